@@ -29,6 +29,7 @@ rejects() {
 }
 rejects scope --set scope=world
 rejects replica --set replica=3
+rejects leaseDurationSeconds --set leaseDurationSeconds=1
 rejects namespace --set namespace=a
 rejects digest --set image.digest=latest
 rejects interval --set monitoring.podMonitor.interval=often

@@ -1,5 +1,7 @@
 # Replicas of the operator. One is the leader, the others are on standby.
 replicas: 2
+# Time until a standby replaces a failed leader, from 5 to 300. Increase it if the API server is slow.
+leaseDurationSeconds: 15
 
 image:
   repository: carillon.dev/carillon-operator

@@ -1,10 +1,10 @@
 //! Leader election between several operators: only the holder of a Lease writes.
 //!
 //! This module owns the Lease object. Invariants:
-//! * [`Leadership::leads`] is true only if the last successful renewal was sent less than
-//!   [`RENEWED_WITHIN`] ago, by the monotonic clock of this machine.
-//! * Another operator takes the Lease only after it was unchanged for [`LEASE`]. Since
-//!   `RENEWED_WITHIN < LEASE`, there are never two leaders.
+//! * [`Leadership::leads`] is true only if the last successful renewal was sent less than two thirds
+//!   of the Lease's duration ago, by the monotonic clock of this machine.
+//! * Another operator takes the Lease only after it was unchanged for the whole duration that its
+//!   holder wrote into it. So there are never two leaders, even if their settings differ.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -16,13 +16,37 @@ use kube::api::PostParams;
 use kube::{Api, Client};
 use tokio_util::sync::CancellationToken;
 
-/// Validity of the Lease after its last renewal.
-pub const LEASE: Duration = Duration::from_secs(15);
-/// Time after the last renewal at which the holder stops writing.
-pub const RENEWED_WITHIN: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const NAME: &str = "carillon-operator";
+
+/// Validity of a Lease after its last renewal. The other times of the election follow from it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaseDuration {
+    pub seconds: u16,
+}
+
+impl LeaseDuration {
+    /// Returns the duration that the holder wrote into the Lease, if it is valid.
+    fn of(lease: &Lease) -> Option<Self> {
+        let seconds = lease.spec.as_ref()?.lease_duration_seconds?;
+        let seconds = u16::try_from(seconds).ok().filter(|seconds| *seconds > 0)?;
+        Some(Self { seconds })
+    }
+
+    fn whole(self) -> Duration {
+        Duration::from_secs(self.seconds.into())
+    }
+
+    /// Time after the last renewal at which the holder stops writing.
+    fn renew_deadline(self) -> Duration {
+        self.whole() * 2 / 3
+    }
+
+    /// Time between two attempts to take or renew the Lease.
+    fn retry_period(self) -> Duration {
+        self.whole() / 5
+    }
+}
 
 /// Whether this operator may write.
 #[derive(Clone, Default)]
@@ -51,18 +75,49 @@ impl Leadership {
 pub struct Election {
     leases: Api<Lease>,
     identity: String,
+    duration: LeaseDuration,
     leadership: Leadership,
-    /// The Lease of another holder as it was first seen, and the time.
-    seen: Option<(String, Instant)>,
+    expiry: Expiry,
+}
+
+/// Detects that another holder no longer renews the Lease. It uses only this machine's clock,
+/// because the clocks of other machines are not trusted.
+#[derive(Default)]
+struct Expiry {
+    /// The resource version of the Lease, and when it was first seen.
+    seen: Option<(Option<String>, Instant)>,
+}
+
+impl Expiry {
+    /// Records the Lease, and returns whether it has expired. `own` applies to a Lease without a
+    /// duration.
+    fn observe(&mut self, lease: &Lease, own: LeaseDuration, now: Instant) -> bool {
+        let version = &lease.metadata.resource_version;
+        match &self.seen {
+            Some((seen, since)) if seen == version => {
+                now - *since >= LeaseDuration::of(lease).unwrap_or(own).whole()
+            }
+            _ => {
+                self.seen = Some((version.clone(), now));
+                false
+            }
+        }
+    }
 }
 
 impl Election {
-    pub fn new(client: Client, namespace: &str, identity: String) -> Election {
+    pub fn new(
+        client: Client,
+        namespace: &str,
+        identity: String,
+        duration: LeaseDuration,
+    ) -> Election {
         Election {
             leases: Api::namespaced(client, namespace),
             identity,
+            duration,
             leadership: Leadership::default(),
-            seen: None,
+            expiry: Expiry::default(),
         }
     }
 
@@ -79,7 +134,8 @@ impl Election {
                     if !self.leadership.leads() {
                         tracing::info!(identity = self.identity, "became leader");
                     }
-                    self.leadership.set(Some(sent + RENEWED_WITHIN));
+                    self.leadership
+                        .set(Some(sent + self.duration.renew_deadline()));
                 }
                 Ok(Ok(false)) => self.leadership.set(None),
                 Ok(Err(error)) => tracing::warn!(%error, "cannot renew Lease; will retry"),
@@ -88,7 +144,7 @@ impl Election {
             // Cancel-safe: both arms only wait.
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = tokio::time::sleep(RETRY) => {}
+                () = tokio::time::sleep(self.duration.retry_period()) => {}
             }
         }
         if self.leadership.leads() {
@@ -114,7 +170,8 @@ impl Election {
         };
         let spec = lease.spec.clone().unwrap_or_default();
         let holder = spec.holder_identity.clone().unwrap_or_default();
-        if holder != self.identity && !holder.is_empty() && !self.is_over(&lease) {
+        let is_foreign = holder != self.identity && !holder.is_empty();
+        if is_foreign && !self.expiry.observe(&lease, self.duration, Instant::now()) {
             return Ok(false);
         }
         lease.spec = Some(self.spec(Some(&spec)));
@@ -123,21 +180,7 @@ impl Election {
         self.leases
             .replace(NAME, &PostParams::default(), &lease)
             .await?;
-        self.seen = None;
         Ok(true)
-    }
-
-    /// Whether the Lease has expired, by this machine's clock. The clocks of other machines are not
-    /// trusted.
-    fn is_over(&mut self, lease: &Lease) -> bool {
-        let version = lease.metadata.resource_version.clone().unwrap_or_default();
-        match &self.seen {
-            Some((seen, since)) if *seen == version => since.elapsed() >= LEASE,
-            _ => {
-                self.seen = Some((version, Instant::now()));
-                false
-            }
-        }
     }
 
     fn spec(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
@@ -148,7 +191,7 @@ impl Election {
             .unwrap_or_default();
         LeaseSpec {
             holder_identity: Some(self.identity.clone()),
-            lease_duration_seconds: i32::try_from(LEASE.as_secs()).ok(),
+            lease_duration_seconds: Some(self.duration.seconds.into()),
             acquire_time: ours
                 .and_then(|spec| spec.acquire_time.clone())
                 .or_else(|| Some(now.clone())),
@@ -172,5 +215,55 @@ impl Election {
                 .await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN: LeaseDuration = LeaseDuration { seconds: 5 };
+
+    fn lease(version: &str, seconds: Option<i32>) -> Lease {
+        Lease {
+            metadata: kube::core::ObjectMeta {
+                resource_version: Some(version.to_owned()),
+                ..Default::default()
+            },
+            spec: Some(LeaseSpec {
+                lease_duration_seconds: seconds,
+                ..LeaseSpec::default()
+            }),
+        }
+    }
+
+    /// Returns whether the last Lease has expired, after each was seen at its second.
+    fn has_expired(observations: &[(u64, &Lease)]) -> bool {
+        let (start, mut expiry) = (Instant::now(), Expiry::default());
+        observations.iter().fold(false, |_, (second, lease)| {
+            expiry.observe(lease, OWN, start + Duration::from_secs(*second))
+        })
+    }
+
+    #[test]
+    fn lease_expires_after_duration_of_its_holder() {
+        let long = lease("1", Some(60));
+        assert!(!has_expired(&[(0, &long), (59, &long)]));
+        assert!(has_expired(&[(0, &long), (60, &long)]));
+    }
+
+    #[test]
+    fn renewed_lease_does_not_expire() {
+        let (first, renewed) = (lease("1", Some(15)), lease("2", Some(15)));
+        assert!(!has_expired(&[(0, &first), (10, &renewed), (24, &renewed)]));
+    }
+
+    #[test]
+    fn lease_without_valid_duration_expires_after_own_duration() {
+        for seconds in [None, Some(0), Some(-1)] {
+            let odd = lease("1", seconds);
+            assert!(!has_expired(&[(0, &odd), (4, &odd)]), "{seconds:?}");
+            assert!(has_expired(&[(0, &odd), (5, &odd)]), "{seconds:?}");
+        }
     }
 }

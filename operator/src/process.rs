@@ -15,7 +15,7 @@ use tracing_subscriber::EnvFilter;
 use crate::cluster::grpc::Grpc;
 use crate::controller::{Controller, Scope};
 use crate::events::Events;
-use crate::lease::Election;
+use crate::lease::{Election, LeaseDuration};
 use crate::reconcile::Reconciler;
 use crate::telemetry::{self, Telemetry};
 
@@ -42,6 +42,16 @@ pub struct Options {
         default_value = "carillon-system"
     )]
     lease_namespace: String,
+    /// Seconds until another operator replaces a failed leader
+    ///
+    /// From 5 to 300. The leader renews its Lease five times in this time.
+    #[arg(
+        long,
+        env = "CARILLON_OPERATOR_LEASE_DURATION_SECONDS",
+        default_value_t = 15,
+        value_parser = clap::value_parser!(u16).range(5..=300)
+    )]
+    lease_duration_seconds: u16,
     /// Name of this operator in the Lease and in events
     ///
     /// Each operator needs a different one.
@@ -92,6 +102,9 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         client.clone(),
         &options.lease_namespace,
         options.identity.clone(),
+        LeaseDuration {
+            seconds: options.lease_duration_seconds,
+        },
     );
     let leadership = election.leadership();
     let telemetry = Telemetry::new(leadership.clone());

@@ -45,6 +45,7 @@ spec:
             {{- if eq .Values.scope "namespaced" }}
             - --namespace={{ include "carillon.namespace" . }}
             {{- end }}
+            - --lease-duration-seconds={{ .Values.leaseDurationSeconds }}
             - --log={{ .Values.logging.filter }}
             - --log-format={{ .Values.logging.format }}
           env:

@@ -334,6 +334,7 @@ spec:
           imagePullPolicy: IfNotPresent
           args:
             - --image-repository=carillon.dev/carillon-node
+            - --lease-duration-seconds=15
             - --log=info
             - --log-format=json
           env:

@@ -365,6 +365,7 @@ spec:
           imagePullPolicy: Always
           args:
             - --image-repository=registry.example.com/carillon-node
+            - --lease-duration-seconds=15
             - --log=info,carillon_operator=debug
             - --log-format=text
           env:

@@ -314,6 +314,7 @@ spec:
           args:
             - --image-repository=carillon.dev/carillon-node
             - --namespace=chat
+            - --lease-duration-seconds=15
             - --log=info
             - --log-format=json
           env:
