@@ -83,6 +83,10 @@ pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClus
             .all
             .iter()
             .map(|member| member_status(facts, member))
+            .map(|member| match facts.cluster {
+                Some(_) => member,
+                None => with_last_known_node(member, &before.members),
+            })
             .collect(),
         certificates: facts
             .certificates
@@ -190,6 +194,20 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
         message: of_it
             .min_by_key(|blocker| weight(blocker.kind))
             .map(|blocker| blocker.reason.clone()),
+    }
+}
+
+/// Adds the facts about a member's node from the previous status, while the cluster does not answer.
+/// `kubectl carillon` needs the node's ID.
+fn with_last_known_node(member: MemberStatus, before: &[MemberStatus]) -> MemberStatus {
+    match before.iter().find(|known| known.name == member.name) {
+        Some(known) => MemberStatus {
+            node_id: known.node_id,
+            zone: known.zone.clone(),
+            version: known.version.clone(),
+            ..member
+        },
+        None => member,
     }
 }
 
@@ -447,6 +465,25 @@ mod tests {
 
     fn reasons(plan: &Plan) -> [String; 3] {
         from_blockers(plan).map(|state| state.reason)
+    }
+
+    #[test]
+    fn member_keeps_its_node_when_cluster_does_not_answer() {
+        let member = |name: &str, state, node_id: Option<u64>| MemberStatus {
+            name: name.to_owned(),
+            state,
+            node_id,
+            zone: node_id.map(|id| format!("zone-{id}")),
+            version: node_id.map(|_| "0.3.0".to_owned()),
+            updated: true,
+            volume: None,
+            message: None,
+        };
+        let before = [member("chat-0", MemberState::Ready, Some(7))];
+        let now = |name| with_last_known_node(member(name, MemberState::Starting, None), &before);
+        let known = member("chat-0", MemberState::Starting, Some(7));
+        assert_eq!(now("chat-0"), known);
+        assert_eq!(now("chat-1").node_id, None);
     }
 
     /// A reason must be clear without its condition.
