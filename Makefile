@@ -53,4 +53,5 @@ dist:
 clean:
 	-tests/kubernetes/cluster/down
 	@$(ENVIRONMENT) rm -rf .cargo/local.toml "$$CARGO_TARGET_DIR" "$$CARILLON_CACHE/venv" "$$CARILLON_CACHE/go" \
-		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" "$$HOME/.local/share/carillon/dev"
+		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/conda" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" \
+		"$$HOME/.local/share/carillon/dev"

@@ -6,8 +6,9 @@ set -euo pipefail
 BUF_VERSION=1.75.0
 CARGO_CYCLONEDX_VERSION=0.5.10
 CARGO_DEB_VERSION=3.8.0
-CARGO_DENY_VERSION=0.20.2
-HELM_VERSION=v3.22.0
+# conda-forge has prebuilt programs of these two versions.
+CARGO_DENY_VERSION=0.19.0
+HELM_VERSION=3.19.0
 VALE_VERSION=v3.26.0
 scripts=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
@@ -33,11 +34,8 @@ fi
 if [ "$what" = build ] && ! compgen -G "$cache/rocksdb/*/librocksdb.so" >/dev/null &&
     { [ "$(id -u)" = 0 ] || command -v sudo >/dev/null; }; then
     command -v unzip >/dev/null || packages+=(unzip)
-    if [ -z "${MAVEN_REPOSITORY_URL:-}" ]; then
-        command -v mvn >/dev/null || packages+=(maven)
-    elif ! command -v curl >/dev/null && ! command -v wget >/dev/null; then
+    command -v curl >/dev/null || command -v wget >/dev/null || command -v mvn >/dev/null ||
         packages+=(curl ca-certificates)
-    fi
 fi
 if [ "$what" = rocksdb-source ] && ! command -v clang++ >/dev/null; then
     packages+=(clang)
@@ -98,7 +96,8 @@ cargo_program() {
 }
 
 if [ "$what" = lint ]; then
-    cargo_program cargo-deny "$CARGO_DENY_VERSION"
+    "$scripts/conda-install.sh" "$cache/bin" cargo-deny=$CARGO_DENY_VERSION cargo-deny ||
+        cargo_program cargo-deny $CARGO_DENY_VERSION
 fi
 if [ "$what" = dist ]; then
     cargo_program cargo-deb "$CARGO_DEB_VERSION"
@@ -132,7 +131,8 @@ if [ "$what" = lint ]; then
     CGO_ENABLED=1 CGO_CFLAGS=-O0 "$scripts/go-install.sh" github.com/vale-cli/vale/v3/cmd/vale "$VALE_VERSION"
 fi
 if [ "$what" = charts ]; then
-    "$scripts/go-install.sh" helm.sh/helm/v3/cmd/helm "$HELM_VERSION"
+    "$scripts/conda-install.sh" "$cache/bin" kubernetes-helm=$HELM_VERSION helm ||
+        "$scripts/go-install.sh" helm.sh/helm/v3/cmd/helm v$HELM_VERSION
     # Extract only promtool from Debian's package. Installing the package would start a server.
     if ! command -v promtool >/dev/null && [ ! -x "$cache/bin/promtool" ]; then
         echo "installs: promtool"

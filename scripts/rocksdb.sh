@@ -3,8 +3,8 @@
 # Releases and benchmarks never use it: scripts/build-release.sh compiles RocksDB from source.
 # Prints the directory for ROCKSDB_LIB_DIR. If the library is not available, prints only the reason on stderr.
 #
-# Maven downloads the package with the settings and mirrors of this machine. If MAVEN_REPOSITORY_URL is the
-# URL of a Maven repository, the script downloads the package from there, without Maven.
+# If Maven is installed, it downloads the package with the settings and mirrors of this machine. Otherwise
+# curl or wget downloads it from Maven Central. MAVEN_REPOSITORY_URL names another repository for them.
 #
 # With --check it only checks that there is a checksum for the version in Cargo.lock.
 set -euo pipefail
@@ -12,6 +12,7 @@ cd "$(dirname "$0")/.."
 . scripts/environment.sh
 
 MAVEN_DEPENDENCY_PLUGIN_VERSION=3.8.1
+MAVEN_CENTRAL=https://repo.maven.apache.org/maven2
 DOWNLOAD_SECONDS_MAX=300
 
 # The RocksDB version of the crate: librocksdb-sys 0.19.0+11.8.1 has RocksDB 11.8.1.
@@ -54,6 +55,7 @@ mkdir -p "$CARILLON_CACHE/rocksdb"
 work=$(mktemp -d "$CARILLON_CACHE/rocksdb/new.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 url=${MAVEN_REPOSITORY_URL:-}
+command -v mvn >/dev/null || url=${url:-$MAVEN_CENTRAL}
 url=${url:+${url%/}/org/rocksdb/rocksdbjni/$version/$package}
 if [ -n "$url" ] && command -v curl >/dev/null; then
     curl --fail --silent --show-error --location --max-time $DOWNLOAD_SECONDS_MAX \
@@ -68,7 +70,7 @@ elif command -v mvn >/dev/null; then
         -Dartifact="org.rocksdb:rocksdbjni:$version:jar:linux64" -DoutputDirectory="$work" >"$work/log" 2>&1 ||
         fail "Maven cannot download org.rocksdb:rocksdbjni: $(grep -m 1 ERROR "$work/log" || tail -n 1 "$work/log")"
 else
-    fail "Maven is not installed"
+    fail "none of curl, wget and Maven is installed"
 fi
 (cd "$work" && grep " $package\$" "$OLDPWD/scripts/rocksdb.sha256" | sha256sum --check --status) ||
     fail "the checksum of $package does not match scripts/rocksdb.sha256"

@@ -1,6 +1,6 @@
-// All components of Kubernetes in one binary: `kube COMPONENT [flags]`, or a link that is named
-// after the component. One binary shares the common code of the components, and needs only one link
-// step.
+// All components of Kubernetes in one binary, for machines without prebuilt ones. Start it through a
+// link that is named after the component. One binary shares the common code of the components, and
+// needs only one link step.
 package main
 
 import (
@@ -8,10 +8,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/server/v3/etcdmain"
 	"k8s.io/component-base/cli"
 	_ "k8s.io/component-base/logs/json/register"
 	_ "k8s.io/component-base/metrics/prometheus/clientgo"
@@ -35,36 +33,17 @@ var components = map[string]func() *cobra.Command{
 
 func main() {
 	name := filepath.Base(os.Args[0])
-	if name == "kube" {
-		if len(os.Args) < 2 {
-			unknown("")
-		}
-		name, os.Args = os.Args[1], os.Args[1:]
-	}
-	switch name {
-	case "etcd":
-		etcdmain.Main(os.Args)
-	case "disks":
-		disks(os.Args[1:])
-	case "kubectl":
+	if name == "kubectl" {
 		if err := cli.RunNoErrOutput(kubectl.NewDefaultKubectlCommand()); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
-	default:
-		component, known := components[name]
-		if !known {
-			unknown(name)
-		}
-		os.Exit(cli.Run(component()))
+		return
 	}
-}
-
-func unknown(name string) {
-	names := []string{"etcd", "disks", "kubectl"}
-	for component := range components {
-		names = append(names, component)
+	component, known := components[name]
+	if !known {
+		fmt.Fprintf(os.Stderr, "%s is not a component of Kubernetes\n", name)
+		os.Exit(2)
 	}
-	fmt.Fprintf(os.Stderr, "unknown component %q; one of: %s\n", name, strings.Join(names, ", "))
-	os.Exit(2)
+	os.Exit(cli.Run(component()))
 }

@@ -7,16 +7,16 @@ set -euo pipefail
 HERE=$RUN/control-plane
 PARTS=(etcd apiserver controllers scheduler disks)
 
-flags_of() {
+command_of() {
     case $1 in
         etcd) # Nothing here is to survive a crash of the machine.
-            flags=(etcd --name carillon-test --data-dir "$HERE/etcd" --unsafe-no-fsync
+            command=(etcd --name carillon-test --data-dir "$HERE/etcd" --unsafe-no-fsync
                 --listen-client-urls "http://$ETCD" --advertise-client-urls "http://$ETCD"
                 --listen-peer-urls "http://$ETCD_PEER" --initial-advertise-peer-urls "http://$ETCD_PEER"
                 --initial-cluster "carillon-test=http://$ETCD_PEER")
             ;;
         apiserver) # Pods leave a dead node soon, so that tests are short.
-            flags=(kube-apiserver --etcd-servers="http://$ETCD"
+            command=(kube-apiserver --etcd-servers="http://$ETCD"
                 --bind-address="${api%:*}" --advertise-address="${api%:*}" --secure-port="${api#*:}"
                 --tls-cert-file="$KEYS/apiserver.crt" --tls-private-key-file="$KEYS/apiserver.key"
                 --client-ca-file="$KEYS/ca.crt" --service-cluster-ip-range=$SERVICE_NET
@@ -39,7 +39,7 @@ flags_of() {
                 --default-unreachable-toleration-seconds=10 --profiling=false)
             ;;
         controllers) # With the default rates it starts slowly; a node is Unknown after 10 s.
-            flags=(kube-controller-manager --kubeconfig="$RUN/controllers.kubeconfig"
+            command=(kube-controller-manager --kubeconfig="$RUN/controllers.kubeconfig"
                 --authentication-kubeconfig="$RUN/controllers.kubeconfig"
                 --authorization-kubeconfig="$RUN/controllers.kubeconfig"
                 --bind-address=127.0.0.1 --leader-elect=false --use-service-account-credentials=true
@@ -50,13 +50,13 @@ flags_of() {
                 --node-monitor-period=2s --node-monitor-grace-period=10s)
             ;;
         scheduler)
-            flags=(kube-scheduler --kubeconfig="$RUN/scheduler.kubeconfig"
+            command=(kube-scheduler --kubeconfig="$RUN/scheduler.kubeconfig"
                 --authentication-kubeconfig="$RUN/scheduler.kubeconfig"
                 --authorization-kubeconfig="$RUN/scheduler.kubeconfig"
                 --bind-address=127.0.0.1 --leader-elect=false)
             ;;
         disks)
-            flags=(disks -kubeconfig "$ADMIN" -root "$RUN/volumes")
+            command=(disks -kubeconfig "$ADMIN" -root "$RUN/volumes")
             ;;
         *) fail "$1 is not a component of the control plane; one of: ${PARTS[*]}" ;;
     esac
@@ -66,10 +66,10 @@ start() {
     if ours "$(cat "$HERE/$1.pid" 2>/dev/null)"; then
         return
     fi
-    local flags
-    flags_of "$1"
+    local command
+    command_of "$1"
     # In its own session, so that Ctrl-C in the terminal does not reach it.
-    (cd "$HERE" && exec setsid "$BIN/kube" "${flags[@]}" >>"$HERE/$1.log" 2>&1 </dev/null) &
+    (cd "$HERE" && exec setsid "$BIN/${command[0]}" "${command[@]:1}" >>"$HERE/$1.log" 2>&1 </dev/null) &
     echo $! >"$HERE/$1.pid"
 }
 

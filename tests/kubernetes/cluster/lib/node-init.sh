@@ -112,7 +112,7 @@ start_kubelet() {
     if kill -0 "$(cat /run/kubelet.pid 2>/dev/null)" 2>/dev/null; then
         return
     fi
-    "$BIN/kube" kubelet --config="$disk/kubelet.yaml" --kubeconfig="$RUN/node$n.kubeconfig" \
+    "$BIN/kubelet" --config="$disk/kubelet.yaml" --kubeconfig="$RUN/node$n.kubeconfig" \
         --hostname-override="node$n" --node-ip="$ip" \
         --node-labels="topology.kubernetes.io/zone=$(node_zone "$n"),topology.kubernetes.io/region=here" \
         --v=2 >>"$disk/kubelet.log" 2>&1 &
@@ -136,7 +136,7 @@ done
 within $((API_SECONDS_MAX + NODE_SECONDS_MAX)) "the API server" test -e "$RUN/control-plane/ready"
 trap start_kubelet USR1
 start_kubelet
-"$BIN/kube" kube-proxy --config="$disk/proxy.yaml" --v=2 >>"$disk/proxy.log" 2>&1 &
+"$BIN/kube-proxy" --config="$disk/proxy.yaml" --v=2 >>"$disk/proxy.log" 2>&1 &
 
 # Reaps all children, including orphans. Without children, `wait` would return at once.
 set +e

@@ -45,7 +45,7 @@ node_link() { echo "$BRIDGE-n$1"; }
 
 say() { echo "$*" >&2; }
 
-# fail MESSAGE [WHAT-TO-DO]
+# fail MESSAGE [ADVICE]
 fail() {
     say "error: $1"
     [ $# -lt 2 ] || say "  do:  $2"

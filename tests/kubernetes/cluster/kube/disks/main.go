@@ -42,11 +42,10 @@ type controller struct {
 	root    string
 }
 
-func disks(arguments []string) {
-	flags := flag.NewFlagSet("disks", flag.ExitOnError)
-	kubeconfig := flags.String("kubeconfig", "", "kubeconfig file of the API server")
-	root := flags.String("root", "", "the directory of all volumes")
-	flags.Parse(arguments)
+func main() {
+	kubeconfig := flag.String("kubeconfig", "", "kubeconfig file of the API server")
+	root := flag.String("root", "", "the directory of all volumes")
+	flag.Parse()
 	config, err := clientcmd.BuildConfigFromFlags("", *kubeconfig)
 	if err != nil {
 		log.Fatal(err)
