@@ -82,12 +82,14 @@ else
         "$bed/load" "$work/node.tar"
         scripts/build-image.sh operator carillon.test/operator:one "$work/operator.tar"
         "$bed/load" "$work/operator.tar"
-        # Install the chart with one operator, and then upgrade it to two.
+        # Install the chart with one operator, and then upgrade it to two. The tests kill the leader
+        # about fifty times, so its Lease is short. All tests wait for it, so it gets CPU time first.
         for replicas in 1 2; do
             "$CARILLON_CACHE/bin/helm" upgrade --install carillon charts/carillon \
                 --namespace carillon-system --create-namespace --wait --timeout 2m \
                 --set replicas=$replicas --set image.repository=carillon.test/operator \
-                --set-string image.tag=one >/dev/null
+                --set-string image.tag=one --set leaseDurationSeconds=5 \
+                --set resources.requests.cpu=500m >/dev/null
         done
         # An S3-compatible object store (moto) with one bucket. It stops with these tests.
         python=$(tests/compatibility/venv.sh)/bin/python
@@ -120,9 +122,9 @@ export RUST_LIB_BACKTRACE=0
 export CARILLON_COMMAND=$CARILLON_BIN_DIR/carillon
 cargo test "${select[@]}" --locked --test smoke -- \
     --include-ignored --test-threads 1 "$@" | tee "$work/output"
-# These tests mostly wait, so three run at a time. Those that disrupt nodes take turns.
+# These tests mostly wait, so four run at a time. Those that disrupt nodes take turns.
 cargo test "${select[@]}" --locked --test operator -- \
-    --include-ignored --test-threads 3 "$@" | tee "$work/output"
+    --include-ignored --test-threads 4 "$@" | tee "$work/output"
 
 if [ ${#untested[@]} = 0 ]; then
     echo "all tests on Kubernetes passed"

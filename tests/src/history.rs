@@ -327,14 +327,16 @@ pub struct Scan {
     pub last_seq: Seq,
 }
 
-/// A full scan of an inbox after the run.
+/// A scan of an inbox to its end, after the run.
 #[derive(Debug, Clone)]
 pub struct InboxScan {
     /// The node that was asked, for messages.
     pub via: String,
     /// The owner of the inbox.
     pub user: UserId,
-    /// All entries, in order.
+    /// The position after which the scan starts; 0 for a full scan.
+    pub after: InboxSeq,
+    /// The entries, in order.
     pub entries: Vec<(InboxSeq, Entry)>,
     /// The last position that the server reported.
     pub head: InboxSeq,
@@ -358,7 +360,7 @@ pub struct Summary {
 pub struct FinalState {
     /// Scans of conversations: at least one for each.
     pub scans: Vec<Scan>,
-    /// Scans of inboxes: at least one for each user.
+    /// Scans of inboxes. The first one of each user must be a full scan.
     pub inboxes: Vec<InboxScan>,
     /// Conversation rows: one for each member of each conversation.
     pub summaries: Vec<Summary>,

@@ -26,6 +26,8 @@ const DELIVERY_LIMIT: Duration = Duration::from_secs(20);
 const CHECKSUM_LIMIT: Duration = Duration::from_secs(20);
 /// Number of entries in a page.
 const PAGE_LIMIT: u32 = 500;
+/// Number of entries at the end of an inbox that are read through every node.
+const INBOX_END_ENTRIES: u64 = 100;
 /// Maximum number of attempts of a call of the final scans.
 const TRIES_MAX: u32 = 20;
 /// Delay between two attempts.
@@ -131,14 +133,19 @@ async fn scan_all(
     Ok(heads)
 }
 
+/// Reads the inbox and the conversation list of each user. All nodes read an inbox from the same
+/// leader, so they take turns at the full scans, and the others read only its end.
 async fn read_user_states(
     nodes: &[(String, Chat)],
     users: impl Iterator<Item = &UserId>,
     last: &mut FinalState,
 ) -> Result<()> {
-    for user in users {
-        for (via, chat) in nodes {
-            last.inboxes.push(scan_inbox(chat, via, user).await?);
+    for (turn, user) in users.enumerate() {
+        let mut after = InboxSeq(0);
+        for (via, chat) in nodes.iter().cycle().skip(turn).take(nodes.len()) {
+            let scan = scan_inbox(chat, via, user, after).await?;
+            after = InboxSeq(scan.head.0.saturating_sub(INBOX_END_ENTRIES));
+            last.inboxes.push(scan);
         }
         let (_, chat) = nodes.first().context("no node is up")?;
         summarise(chat, user, last).await?;
@@ -213,14 +220,15 @@ async fn scan(
     }
 }
 
-async fn scan_inbox(chat: &Chat, via: &str, user: &UserId) -> Result<InboxScan> {
+async fn scan_inbox(chat: &Chat, via: &str, user: &UserId, after: InboxSeq) -> Result<InboxScan> {
     let mut scan = InboxScan {
         via: via.to_owned(),
         user: user.clone(),
+        after,
         entries: Vec::new(),
         head: InboxSeq(0),
     };
-    let mut cursor = 0;
+    let mut cursor = after.0;
     loop {
         let request = v1::SyncRequest {
             inbox_cursor: cursor,

@@ -21,7 +21,8 @@ const SIZES: [&str; 4] = ["2Gi", "3Gi", "4Gi", "5Gi"];
 /// Size of the volumes of a new cluster. A fifth of it stays free for a while.
 const SMALL: &str = "300Mi";
 /// Free space that messages fill up, so that the test does not depend on how fast the machine is.
-const MESSAGES_BYTES: u64 = 96 << 20;
+/// The volumes grow below about 48 MiB.
+const MESSAGES_BYTES: u64 = 64 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]

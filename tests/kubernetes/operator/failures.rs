@@ -214,10 +214,7 @@ async fn evict(trial: &Trial, pod: &str, host: &str) -> anyhow::Result<u32> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn member_on_lost_node_is_replaced() -> anyhow::Result<()> {
     let test = "a permanently lost Kubernetes node";
-    let spec = json!({
-        "topology": {"spread": "Preferred"},
-        "failureReplacement": {"after": "30s"},
-    });
+    let spec = json!({"topology": {"spread": "Preferred"}});
     Test::new(test, spec, Kind::Failure)
         .disrupts_nodes()
         .run(async |trial| {
@@ -225,7 +222,9 @@ async fn member_on_lost_node_is_replaced() -> anyhow::Result<()> {
                 println!("SKIPPED: {test}: this needs the Kubernetes nodes of the test bed");
                 return Ok(());
             };
-            let before = trial.chat.ready().await?;
+            // Only now, so that the faults of other tests have replaced no member.
+            let soon = json!({"failureReplacement": {"after": "30s"}});
+            let before = trial.chat.becomes(soon).await?;
             let replacing = async {
                 bed.node(3, Fault::PowerOff).await?;
                 let other = |seen: &CarillonCluster| is_ready(seen) && ids(seen) != ids(&before);

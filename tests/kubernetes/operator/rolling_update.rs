@@ -245,7 +245,7 @@ async fn call_until_success(chat: &ChatCluster, image: &str) -> anyhow::Result<(
     let mut client = chat.access().await?.target(&format!("{ip}:7400"))?.chat();
     loop {
         let request = v1::ListEditsRequest {
-            conversation_id: "nobody-talks-here".to_owned(),
+            conversation_id: "unknown-group".to_owned(),
             ..v1::ListEditsRequest::default()
         };
         let mut request = tonic::Request::new(request);

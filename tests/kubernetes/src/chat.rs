@@ -34,10 +34,10 @@ const MAKING_SHORTEST: Duration = Duration::from_secs(6);
 /// Time over which a draining node disconnects its clients.
 const DRAIN_TIME: &str = "2s";
 /// Average time between two sends of a device. Ten devices send twenty messages a second, which
-/// leaves the CPU to three clusters at a time and to Kubernetes.
+/// leaves the CPU to four clusters at a time and to Kubernetes.
 const SEND_INTERVAL: Duration = Duration::from_millis(500);
-/// The same for tests that fill disks.
-const FILL_INTERVAL: Duration = Duration::from_millis(250);
+/// Time between two other calls of a device.
+const CALL_INTERVAL: Duration = Duration::from_secs(1);
 /// Acknowledged messages that count as progress.
 const SOME_MESSAGES: u64 = 60;
 /// Time limit for `SOME_MESSAGES`.
@@ -285,10 +285,8 @@ impl ChatCluster {
             groups: 4,
             group_members: 4,
             directs: 4,
-            send_interval: match text_bytes {
-                None => SEND_INTERVAL,
-                Some(_) => FILL_INTERVAL,
-            },
+            send_interval: SEND_INTERVAL,
+            call_interval: CALL_INTERVAL,
             access: self.access().await?,
             ..light
         };

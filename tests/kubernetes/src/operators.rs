@@ -29,7 +29,7 @@ const LABELS: &str = "app.kubernetes.io/name=carillon-operator";
 /// The Lease with which operators elect their leader.
 const LEASE: &str = "carillon-operator";
 /// How long an operator is leader before it is killed, unless an operation needs an earlier kill.
-/// The next operator becomes leader after 15 s.
+/// The next operator becomes leader when the Lease has expired.
 const WORKS_MS: Range<u64> = 3_000..90_000;
 /// Percentage of kills that kill all operators, and not only the leader.
 const ALL_PERCENT: u32 = 30;

@@ -19,6 +19,8 @@ pub(super) fn check(history: &History, timelines: &Timelines<'_>, report: &mut R
             continue;
         }
         match inboxes.get(&scan.user) {
+            // The user's devices report that there is no full scan.
+            None if scan.after != InboxSeq(0) => {}
             None => {
                 inboxes.insert(&scan.user, &scan.entries);
                 check_complete(history, scan, timelines, report);
@@ -38,7 +40,7 @@ pub(super) fn check(history: &History, timelines: &Timelines<'_>, report: &mut R
 }
 
 fn check_dense(scan: &InboxScan, report: &mut Report) -> bool {
-    let mut expected = InboxSeq(1);
+    let mut expected = scan.after.next();
     for (inbox_seq, _) in &scan.entries {
         if *inbox_seq != expected {
             report.add(Violation::InboxNotDense {
@@ -64,6 +66,7 @@ fn check_dense(scan: &InboxScan, report: &mut Report) -> bool {
 }
 
 fn check_same(scan: &InboxScan, reference: &[(InboxSeq, Entry)], report: &mut Report) {
+    let reference = reference.get(scan.after.0 as usize..).unwrap_or_default();
     let differs = scan
         .entries
         .iter()
@@ -72,7 +75,7 @@ fn check_same(scan: &InboxScan, reference: &[(InboxSeq, Entry)], report: &mut Re
         .map(|(found, _)| found.0)
         .or_else(|| {
             let shorter = scan.entries.len().min(reference.len()) as u64;
-            (scan.entries.len() != reference.len()).then_some(InboxSeq(shorter + 1))
+            (scan.entries.len() != reference.len()).then_some(InboxSeq(scan.after.0 + shorter + 1))
         });
     if let Some(inbox_seq) = differs {
         report.add(Violation::InboxDiffers {

@@ -30,6 +30,8 @@ pub struct LoadOptions {
     pub in_flight_max: usize,
     /// Average time between two sends of a device.
     pub send_interval: Duration,
+    /// Time between two calls of a device that read, mark or delete messages.
+    pub call_interval: Duration,
     /// Size of a message's text in bytes.
     pub text_bytes: usize,
     /// How the devices reach the cluster.
@@ -48,6 +50,7 @@ impl LoadOptions {
             directs: 8,
             in_flight_max: 8,
             send_interval: Duration::from_millis(50),
+            call_interval: Duration::from_millis(150),
             text_bytes: 128,
             access: Access::default(),
         }
@@ -57,6 +60,7 @@ impl LoadOptions {
     pub fn light(seed: u64) -> Self {
         Self {
             send_interval: Duration::from_millis(200),
+            call_interval: Duration::from_millis(400),
             in_flight_max: 4,
             ..Self::new(seed)
         }

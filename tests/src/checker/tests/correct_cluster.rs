@@ -254,11 +254,12 @@ impl CorrectCluster {
         for (user, entries) in &self.inboxes {
             let dense =
                 |(index, entry): (usize, &Entry)| (InboxSeq(index as u64 + 1), entry.clone());
-            for via in ["node 1", "node 2"] {
+            for (via, after) in [("node 1", 0), ("node 2", 0), ("node 3", 3)] {
                 last.inboxes.push(InboxScan {
                     via: via.to_owned(),
                     user: user.clone(),
-                    entries: entries.iter().enumerate().map(dense).collect(),
+                    after: InboxSeq(after as u64),
+                    entries: entries.iter().enumerate().skip(after).map(dense).collect(),
                     head: InboxSeq(entries.len() as u64),
                 });
             }

@@ -59,6 +59,31 @@ fn detects_inbox_violations() {
         },
     );
     expect(
+        "an inbox of which only the end was scanned",
+        |history| {
+            let last = &mut history.last;
+            last.inboxes.retain(|scan| scan.after != InboxSeq(0));
+        },
+        |v| matches!(v, Violation::InboxNotScanned { .. }),
+    );
+    expect(
+        "a node that shows another end of an inbox",
+        |history| {
+            let index = scan(history, "bob", 2);
+            let entries = &mut history.last.inboxes[index].entries;
+            entries[1].1 = entries[2].1.clone();
+        },
+        |v| {
+            matches!(
+                v,
+                Violation::InboxDiffers {
+                    inbox_seq: InboxSeq(5),
+                    ..
+                }
+            )
+        },
+    );
+    expect(
         "two nodes that show different inboxes",
         |history| {
             let index = scan(history, "bob", 1);

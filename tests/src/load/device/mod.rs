@@ -39,8 +39,6 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(12);
 /// Delay before a retry on the same stream, and before the next node is tried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Interval between checks whether to read or to mark.
-const CALL_INTERVAL: Duration = Duration::from_millis(150);
 /// Maximum number of parallel unary calls of a device, without `Sync`.
 const CALLS_MAX: usize = 2;
 
@@ -235,7 +233,7 @@ impl Device {
         let jitter = self.parts.rng.random_range(0.5..1.5);
         let mut pace = interval(self.parts.options.send_interval.mul_f64(jitter));
         let mut heartbeat = interval(HEARTBEAT_INTERVAL);
-        let mut call = interval(CALL_INTERVAL);
+        let mut call = interval(self.parts.options.call_interval);
         for ticker in [&mut pace, &mut heartbeat, &mut call] {
             ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         }

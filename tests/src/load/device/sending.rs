@@ -23,9 +23,10 @@ impl Device {
             .random_range(0..self.parts.conversations.len());
         let id = format!("{}-{}", self.parts.name, self.sent);
         let mut body = format!("{} says {} ", self.parts.user, self.sent);
-        while body.len() < self.parts.options.text_bytes {
-            body.push(char::from(self.parts.rng.random_range(b'a'..=b'z')));
-        }
+        // All letters at once: a call of the generator for each letter takes longer than the send.
+        let mut letters = vec![0_u8; self.parts.options.text_bytes.saturating_sub(body.len())];
+        self.parts.rng.fill(&mut letters[..]);
+        body.extend(letters.iter().map(|byte| char::from(b'a' + byte % 26)));
         self.outstanding.push_back(OutgoingMessage {
             conversation: self.parts.conversations[which].clone(),
             client_message_id: id.into(),
