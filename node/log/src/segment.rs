@@ -207,8 +207,9 @@ impl SegmentFile {
             if chunk.is_empty() {
                 return self.sync();
             }
-            if chunk.iter().any(|byte| *byte != 0) {
-                self.write_at(&zeros[..chunk.len()], offset)?;
+            let zeros = &zeros[..chunk.len()];
+            if chunk != zeros {
+                self.write_at(zeros, offset)?;
             }
             offset += chunk.len() as u64;
         }
