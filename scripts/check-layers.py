@@ -178,6 +178,9 @@ MODULE = re.compile(
 PATH = re.compile(r'#\[path\s*=\s*"([^"]+)"\]')
 USE = re.compile(r"\buse\s+([^;]+);")
 REFERENCE = re.compile(r"\b(?:crate|super)(?:::\w+)+")
+# A second name for the items of an ancestor, which would hide their use from this script.
+ALIAS = re.compile(r"\buse\s+(?:crate|super(?:::super)*)(?:::\*|\s+as\b|::\{[^;{]*(?<!:)(?:\*|self\s+as\b))")
+FIELD = re.compile(r"\s*(?:pub(?:\([^)]*\))?\s+)?\w+\s*:(?!:)")
 ITEM = re.compile(
     r"\bpub(?:\([^)]*\))?\s+(?:async\s+|unsafe\s+|const\s+)*"
     r"(?:fn|struct|enum|trait|type|const|static|union)\s+(\w+)"
@@ -190,9 +193,10 @@ def blank(text, start, end):
 
 
 def end_of_item(text, start):
-    """The offset after the item, with its attributes, that begins at an offset."""
+    """The offset after the item or field, with its attributes, that begins at an offset."""
     depth = 0
-    for match in re.compile(r"[()\[\]{};]").finditer(text, start):
+    ends = r"[()\[\]{};,]" if FIELD.match(text, start) else r"[()\[\]{};]"
+    for match in re.compile(ends).finditer(text, start):
         character = match.group()
         if character in "([{":
             depth += 1
@@ -296,7 +300,8 @@ class Modules:
     def siblings(self):
         """For each parent module: its children, with the other children that each one uses, and where.
 
-        A module counts as one with its own children.
+        A module counts as one with its own children. So a parent and its children may use each other,
+        as when they share the `impl` blocks of one type.
         """
         graphs = defaultdict(lambda: defaultdict(dict))
         for module in self.text:
@@ -345,7 +350,15 @@ def shortest_cycle(graph, start):
 def check_modules(root):
     """The import cycles of a crate: of each group of modules that all use each other, the shortest one."""
     errors = []
-    for parent, graph in sorted(Modules(root).siblings().items()):
+    modules = Modules(root)
+    for module, text in modules.text.items():
+        for alias in ALIAS.finditer(text):
+            line = text.count("\n", 0, alias.start()) + 1
+            errors.append(
+                f"error: {modules.file[module]}:{line}: this import can hide a cycle\n"
+                "  do:  import each name, through crate:: or super::"
+            )
+    for parent, graph in sorted(modules.siblings().items()):
         left = {module for module in graph if module in reachable(graph, module)}
         while left:
             start = min(left)
@@ -404,6 +417,10 @@ def self_test():
         ({}, None),
         ({"d.rs": "fn d() { crate::c::c() }\n"}, "d.rs:1: d uses c"),
         ({"d.rs": "\nuse crate::{\n    a as other};\n"}, "d.rs:2: d uses a"),
+        ({"d.rs": "struct D { #[cfg(test)] x: u8, y: crate::a::A }"}, "d.rs:1: d uses a"),
+        ({"d.rs": "use super::*;"}, "d.rs:1: this import can hide a cycle"),
+        ({"d.rs": "use crate::{X, *};"}, "d.rs:1: this import can hide a cycle"),
+        ({"d.rs": "use crate as root;"}, "d.rs:1: this import can hide a cycle"),
         # Also through a re-export of the parent.
         ({"b.rs": "pub struct B;\nuse crate::d;", "d.rs": "use crate::B;\n"}, "d.rs:1: d uses b"),
         (

@@ -7,6 +7,7 @@
 Vale checks the prose: .vale.ini and styles/Carillon have its rules. NAMES has the rules for identifiers.
 """
 
+import functools
 import os
 import re
 import subprocess
@@ -16,38 +17,47 @@ from pathlib import Path
 
 CACHE = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon"))
 PROSE = ["*.md", "*.rs", "*.proto", "*.js", "*.py"]
-# This script has the old names itself.
-CODE = ["*.rs", "*.proto", "*.js", "*.yaml", "*.py", "*.sh", ":!scripts/check-words.py"]
+# This script and Vale's rules have the old names themselves.
+CODE = ["*.rs", "*.proto", "*.js", "*.mjs", "*.html", "*.py", "*.sh", "*.go", "*.yaml", "*.yml", "*.tpl"]
+CODE += ["*.toml", "*.json", "*.txt", ":!scripts/check-words.py", ":!styles"]
 
-# Old names as regular expressions, and the terms that replaced them. An expression that must match only a
-# whole identifier has ^ and $.
+# Old names, and the terms that replaced them. A regular expression matches whole words of an identifier in
+# any style: `disk short` finds `DiskShort`, `DISK_SHORT` and `is-disk-short`. With ^ and $ it matches a
+# whole identifier.
 NAMES = {
-    r"[Ss]teer(s|ing)?(?![a-z])|(?<![a-z])STEER": "controller",
-    r"(?<![a-z])[Ss]tandings?(?![a-z]|_by)": "node_state, or large_group_summary",
-    r"(?<![a-z])[Kk]ick(s|ed)?(?![a-z])": "disconnect",
-    r"[Hh]indrances?|(?<![a-z])unrest": "blocker",
-    r"Undone|^Denied$|Misunderstood": "…Error",
-    r"Refused(Event|Change|Record)|refused_event": "DeadLetter",
-    r"[Gg]iven_?[Uu]p|give_up|GiveUp": "lost, mark_lost",
-    r"[Ff]orget_?([Nn]ode|[Uu]ser)": "remove_node, erase_user",
-    r"([Ss]erver|SERVER)_?[Kk]eys?(?![a-z])": "api_key",
-    r"([Tt]haw|[Ff]rozen)(?![a-z])|(Freeze|Absorb)Shard": "prepare_merge, commit_merge, roll_back_merge",
-    r"(?<![a-z])[Uu]pto(?![a-z])": "through",
-    r"^(Lead|Beat|Notice|Whom|Whose|Fate|Wish|Wishes|Asked|Wanted|Kept|Sighting)$": "a noun for the role",
+    r"steer(s|ing)?": "controller",
+    r"standings?(?! by)": "node_state, or large_group_summary",
+    r"kick(s|ed)?": "disconnect",
+    r"hindrances?|unrest": "blocker",
+    r"misunderstood": "…Error",
+    r"given? up": "lost, mark_lost",
+    r"anew": "recreate, rebuild",
+    r"forget (node|user)": "remove_node, erase_user",
+    r"server keys?": "api_key",
+    r"thaw|frozen|(freeze|absorb) shard": "prepare_merge, commit_merge, roll_back_merge",
+    r"upto": "through",
+    r"notice (kind|seq)": "system_message",
+    r"authority (file|cert|certificate)": "ca",
     # Operating systems refuse connections, and so do the ports of a node.
-    r"^(?!.*[Cc]onnection).*((?<![a-z])refus|Refus)(e[sd]?|als?)(?![a-z])": "reject, or …Error",
-    r"(?<![a-z])moment(?![a-z])": "what the time is for: target_time",
-    r"Healing": "Recovering",
-    r"AsWanted|as_wanted": "AsExpected",
-    r"ImCluster|imcluster": "CarillonCluster",
-    r"NOT_OWNER": "INSUFFICIENT_ROLE",
-    r"(Get|Set)Policy|TriggerSnapshot": "GetClusterSettings, FlushShard",
-    r"(disk|Disk)_?[Ss]hort(?![a-z])": "disk_pressure",
-    r"^(who|whom|whose|what|nothing|nobody|somebody|everybody)_\w+_\w+": "a subject: banned_user_cannot_join",
+    r"^(?!.*connection).*\brefus(e[sd]?|als?)": "reject, dead_letter, or …Error",
+    r"moment": "what the time is for: target_time",
+    r"look (interval|every)": "poll_interval",
+    r"healing": "recovering",
+    r"as wanted": "as_expected",
+    r"im ?cluster": "CarillonCluster",
+    r"not owner": "INSUFFICIENT_ROLE",
+    r"(get|set) policy|trigger snapshot": "GetClusterSettings, FlushShard",
+    r"disk short": "disk_pressure",
+    r"^(who|whom|whose|what|nothing|nobody|somebody|everybody) \w+ \w+": "a subject: banned_user_cannot_join",
 }
+# Old names of types. They are ordinary words in a sentence, so only this spelling counts.
+TYPES = "Lead Beat Notice Whom Whose Fate Wish Wishes Asked Wanted Kept Sighting Undone Denied".split()
 
 # Phrases in comments and texts that have a word of NAMES in another meaning.
 PHRASES = re.compile(r"connections? refused|refus\w+ connections?|(a|same|that) moment", re.IGNORECASE)
+IDENTIFIER = re.compile(r"[A-Za-z_]\w*(?:-\w+)*")
+WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+")
+ANY_NAME = re.compile(rf"\b(?:{'|'.join(NAMES)})\b")
 
 
 def tracked(patterns):
@@ -72,19 +82,24 @@ def check_prose(files):
     return checked.stdout.splitlines()
 
 
+@functools.cache
+def replacement(name):
+    """The term that replaced an identifier, or None."""
+    if name in TYPES:
+        return "a noun for the role"
+    words = " ".join(WORD.findall(name)).lower()
+    if ANY_NAME.search(words):
+        return next(term for pattern, term in NAMES.items() if re.search(rf"\b(?:{pattern})\b", words))
+    return None
+
+
 def check_names(files):
     """The old identifiers in code."""
-    old = re.compile("|".join(f"(?:{pattern})" for pattern in NAMES))
     errors = []
-    # Most identifiers occur often.
-    seen = {}
     for file in files:
         text = PHRASES.sub("", file.read_text())
-        for name in set(re.findall(r"[A-Za-z_]\w*", text)):
-            if name not in seen:
-                seen[name] = bool(old.search(name))
-            if seen[name]:
-                term = next(term for pattern, term in NAMES.items() if re.search(pattern, name))
+        for name in sorted(set(IDENTIFIER.findall(text))):
+            if term := replacement(name):
                 line = text.count("\n", 0, re.search(rf"\b{name}\b", text).start()) + 1
                 errors.append(f"{file}:{line}: '{name}' is an old name; use '{term}'")
     return errors
@@ -117,6 +132,10 @@ def self_test():
         )
         errors = check_names([file])
     assert len(errors) == 4 and any("a.rs:2: 'SteeringLoop'" in error for error in errors), errors
+    for name in "SetStanding UserKicked GIVEN_UP FORGET_USER ERROR_REFUSED server-key ImCluster Kept".split():
+        assert replacement(name), name
+    for name in "outstanding ConnectionRefused kept standing_by momentum".split():
+        assert not replacement(name), name
     print("check-words.py finds old terms")
 
 

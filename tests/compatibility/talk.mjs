@@ -6,8 +6,8 @@ import { setTimeout as pause } from "node:timers/promises";
 
 import { Chat, direct, text } from "../../clients/javascript/carillon.js";
 
-const GIVE_UP_MS = 60_000, PACE_MS = 5;
-setTimeout(() => process.exit(1), GIVE_UP_MS).unref();
+const TIMEOUT_MS = 60_000, PACE_MS = 5;
+setTimeout(() => process.exit(1), TIMEOUT_MS).unref();
 
 const [count, ...endpoints] = process.argv.slice(2);
 const [from, to] = ["from", "to"].map(name => `${name}-${process.pid}`);

@@ -216,7 +216,7 @@ impl AdminService {
             let report = &mut |segment: SegmentId, outcome| {
                 now.segments += 1;
                 match outcome {
-                    Outcome::Whole => {}
+                    Outcome::Intact => {}
                     Outcome::Repaired => now.repaired.push(segment.to_string()),
                     Outcome::Lost => now.lost.push(segment.to_string()),
                 }

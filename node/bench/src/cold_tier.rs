@@ -33,7 +33,7 @@ const PROSE: &str = include_str!("prose.txt");
 const FIRST_SENT_AT_MS: i64 = 1_600_000_000_000;
 /// Maximum time until all messages are in the search index.
 const INDEX_LIMIT: Duration = Duration::from_secs(600);
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Args)]
 pub struct ColdTierArguments {
@@ -109,7 +109,7 @@ pub async fn run(
             filled.elapsed() < INDEX_LIMIT,
             "the search does not find the last message"
         );
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     let index_lag_s = filled.elapsed().as_secs_f64();
     say("searching");

@@ -16,7 +16,7 @@ use carillon_cli::output;
 use carillon_load::meter::Nanos;
 
 /// Interval between two queries of a merge.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
 pub struct MergeArguments {
@@ -90,7 +90,7 @@ async fn ended(
         if Instant::now() >= deadline {
             bail!("the merge of shard {shard} is not complete after {timeout:?}");
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -21,9 +21,9 @@ use carillon_cli::output;
 use carillon_load::meter::Nanos;
 
 /// Interval between two queries of the moves.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of consecutive queries without moves after which a node counts as done.
-const QUIET_LOOKS: u32 = 20;
+const QUIET_POLLS: u32 = 20;
 /// Size of a filler message in bytes.
 const FILLER_BYTES: usize = 50_000;
 /// Characters of filler messages.
@@ -153,7 +153,7 @@ pub(super) async fn fill(bytes: u64, targets: &Targets) -> anyhow::Result<u64> {
 async fn settle(admin: &AdminClient, arguments: &MovesArguments) -> anyhow::Result<()> {
     let deadline = Instant::now() + arguments.timeout;
     let mut quiet = 0;
-    while quiet < QUIET_LOOKS {
+    while quiet < QUIET_POLLS {
         let moves = admin.list_moves().await;
         let node = node(admin, arguments.node).await?;
         let settled = moves.is_ok_and(|moves| moves.moves.is_empty())
@@ -166,7 +166,7 @@ async fn settle(admin: &AdminClient, arguments: &MovesArguments) -> anyhow::Resu
                 arguments.timeout
             );
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -193,7 +193,7 @@ async fn phase(
     set.context("cannot set the state of the node")?;
     settle(admin, arguments).await?;
     // Subtract the queries after the last move.
-    let looks = LOOK_INTERVAL * QUIET_LOOKS;
+    let looks = POLL_INTERVAL * QUIET_POLLS;
     let took_s = seconds(load.now_ns() - began) - looks.as_secs_f64();
     Ok(PhaseMeasurement {
         took_s,

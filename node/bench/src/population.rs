@@ -26,7 +26,7 @@ const MEMBERS_AT_ONCE_MAX: usize = 500;
 const CREATE_LIMIT: Duration = Duration::from_secs(10);
 /// Timeout until all users have entered a room, and the interval between two queries.
 const GATHER_LIMIT: Duration = Duration::from_secs(60);
-const GATHER_LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The peers of each user in direct conversations: the users at these distances.
 const PEER_OFFSETS: [usize; 4] = [1, 17, 257, 1031];
 
@@ -120,7 +120,7 @@ impl Population {
                 Instant::now() < deadline,
                 "timeout: only {there} users are in {id}"
             );
-            tokio::time::sleep(GATHER_LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -16,7 +16,7 @@ use carillon_cli::output;
 use carillon_load::meter::Nanos;
 
 /// Interval between two queries of a new shard.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
 pub struct SplitArguments {
@@ -71,7 +71,7 @@ pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Resul
                     arguments.timeout
                 );
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     let took_s = seconds(load.now_ns() - began);

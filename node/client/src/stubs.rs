@@ -35,17 +35,17 @@ macro_rules! stubs {
 
 #[expect(dead_code, reason = "sessions use `Connect`, not `SyncStream`")]
 pub(crate) mod chat {
-    use super::{ChatClient as Stub, *};
+    use super::{ANSWER_BYTES_MAX, BoxFuture, Caller, ChatClient as Stub, ClientError};
     carillon_proto::chat_methods!(stubs);
 }
 
 pub(crate) mod backend {
-    use super::{BackendClient as Stub, *};
+    use super::{ANSWER_BYTES_MAX, BackendClient as Stub, BoxFuture, Caller, ClientError};
     carillon_proto::backend_methods!(stubs);
 }
 
 #[expect(dead_code, reason = "the SDK does not offer `BenchmarkReplication`")]
 pub(crate) mod admin {
-    use super::{AdminClient as Stub, *};
+    use super::{ANSWER_BYTES_MAX, AdminClient as Stub, BoxFuture, Caller, ClientError};
     carillon_proto::admin_methods!(stubs);
 }

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use carillon_import_export::{Format, Item, Kind, Message, SortedExport, read, write};
-use carillon_proto::v1::content::Kind as Said;
+use carillon_proto::v1::content::Kind as ContentKind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -43,12 +43,12 @@ fn ids(export: &SortedExport) -> Vec<&str> {
 
 fn words(message: &Message) -> String {
     match &message.content.kind {
-        Some(Said::Text(text)) => text.body.clone(),
-        Some(Said::Image(image)) => {
+        Some(ContentKind::Text(text)) => text.body.clone(),
+        Some(ContentKind::Image(image)) => {
             let media = image.media.as_ref().expect("a file");
             format!("{} [image {}]", image.caption, media.url)
         }
-        Some(Said::File(file)) => {
+        Some(ContentKind::File(file)) => {
             let media = file.media.as_ref().expect("a file");
             format!("{} [file {}]", file.caption, media.url)
         }

@@ -89,7 +89,7 @@ pub(super) async fn until_ready(
                 output::line(&now)?;
             }
             if now != said && output == Output::Json {
-                output::json_line(&json!({ "waits": now }))?;
+                output::json_line(&json!({ "waiting_for": now }))?;
             }
             said = now;
         }

@@ -19,7 +19,7 @@ const READS_CONCURRENT_MAX: usize = 4;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// The segment was undamaged.
-    Whole,
+    Intact,
     /// The segment was restored from a backup.
     Repaired,
     /// The segment is damaged or missing, and no backup has it.
@@ -80,7 +80,7 @@ async fn check_segment(
     if let Ok(bytes) = cold.whole(segment).await {
         let check = move || carillon_segment::check(&bytes).is_ok();
         if tokio::task::spawn_blocking(check).await? {
-            return Ok(Outcome::Whole);
+            return Ok(Outcome::Intact);
         }
     }
     let copies = copies.get(&segment.to_string());

@@ -15,7 +15,7 @@ use crate::duration::parse_duration;
 use crate::output;
 
 /// Interval between two queries of the merge.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this many responses without the merge, it was cancelled. One response is not enough: each
 /// may come from another node, which may learn of the merge later.
 const LOOKS_WITHOUT_MAX: u32 = 5;
@@ -109,7 +109,7 @@ async fn wait(
         if started.elapsed() >= timeout {
             return Ok(Outcome::NotYet);
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

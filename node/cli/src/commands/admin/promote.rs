@@ -14,7 +14,7 @@ use crate::format::{self, printable};
 use crate::output;
 
 /// Interval between two queries of the promotion.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the state of a standby: the cluster that it follows, and its lag.
 pub(super) fn standby_line(standby: &proto::Standby) -> String {
@@ -57,7 +57,7 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
             Err(error) => bar.set_message(error.to_string()),
         }
         bar.tick();
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     };
     bar.finish_and_clear();
     let id = cluster.cluster_id;

@@ -21,7 +21,7 @@ use crate::failure::advised;
 use crate::output;
 
 /// Interval between two queries.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub struct RollingRestartArguments {
@@ -197,7 +197,7 @@ impl NodeRestart<'_> {
                     "run the command again: it continues where it stopped",
                 ));
             }
-            sleep(LOOK_INTERVAL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::duration::parse_duration;
 use crate::output;
 
 /// Interval between two queries of the new shard.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub struct SplitArguments {
@@ -51,7 +51,7 @@ pub async fn run(
         if started.elapsed() >= arguments.timeout {
             break false;
         }
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     };
     if output == Output::Json {
         let mut value = to_value(&split);
