@@ -21,7 +21,7 @@ if [ -e "$CARGO_TARGET_DIR/debug/.fingerprint" ]; then
 else
     cores=$(nproc)
     minutes=$(((MINUTES_ON_TWO_CORES[$what] * 2 + cores - 1) / cores))
-    echo "[2/2] first build: about $minutes minutes on $cores cores; later builds take seconds"
+    echo "[2/2] first build: about $minutes minutes on $cores cores; later builds compile only changes"
 fi
 read -ra selection <<<"${SELECTION[$what]}"
 run_cargo build --locked "${selection[@]}"

@@ -24,7 +24,7 @@ use crate::format;
 use crate::output;
 
 /// Interval between two queries of a drain.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A node, selected by its ID or by the name of its member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -153,6 +153,12 @@ pub async fn drain(
     // The node that answers may not have heard of the last transfers yet.
     status.leaders = drain.leaders_remaining;
     print_state(&status, selector, output)?;
+    if output == Output::Table {
+        output::line(&match drain.done {
+            true => "done: you can stop the node".to_owned(),
+            false => format!("not done, but continuing; {}", remaining(&drain)),
+        })?;
+    }
     Ok(if drain.done {
         ExitCode::SUCCESS
     } else {
@@ -212,7 +218,7 @@ async fn wait_drained(
         let blocker = blocker.map(|blocker| format!("; blocked: {blocker}"));
         let blocker = blocker.unwrap_or_default();
         bar.set_message(format!("{}{blocker}", remaining(&drain)));
-        sleep(LOOK_INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

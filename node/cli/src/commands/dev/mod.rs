@@ -71,7 +71,8 @@ pub struct DevArguments {
     shards: Option<u16>,
     /// Add a node to the running cluster
     ///
-    /// The node runs as long as this command. With --fresh it starts with an empty disk.
+    /// The node runs as long as this command. With --fresh it starts with an empty disk. If the
+    /// cluster was started with --data, give the same directory.
     #[arg(long, conflicts_with_all = ["nodes", "shards", "demo", "port_base"])]
     join: bool,
     /// Create two users and a group with some messages
@@ -79,7 +80,8 @@ pub struct DevArguments {
     demo: bool,
     /// Base of the port numbers
     ///
-    /// Node N listens on this + N for clients, + 100 + N for other nodes, and + 200 + N for HTTP.
+    /// Node N listens on this + N for gRPC, + 100 + N for other nodes, + 200 + N for metrics and
+    /// probes, and + 400 + N for browsers.
     #[arg(long, default_value_t = PORT_BASE, value_parser = clap::value_parser!(u16).range(1024..=65000))]
     port_base: u16,
 }
