@@ -83,7 +83,7 @@ else
         scripts/build-image.sh operator carillon.test/operator:one "$work/operator.tar"
         "$bed/load" "$work/operator.tar"
         # Install the chart with one operator, and then upgrade it to two. The tests kill the leader
-        # about fifty times, so its Lease is short. All tests wait for it, so it gets CPU time first.
+        # often, so its Lease is short. All tests wait for it, so it gets CPU time first.
         for replicas in 1 2; do
             "$CARILLON_CACHE/bin/helm" upgrade --install carillon charts/carillon \
                 --namespace carillon-system --create-namespace --wait --timeout 2m \
@@ -122,7 +122,7 @@ export RUST_LIB_BACKTRACE=0
 export CARILLON_COMMAND=$CARILLON_BIN_DIR/carillon
 cargo test "${select[@]}" --locked --test smoke -- \
     --include-ignored --test-threads 1 "$@" | tee "$work/output"
-# These tests mostly wait, so four run at a time. Those that disrupt nodes take turns.
+# Four at a time keep two cores busy. Those that disrupt nodes take turns.
 cargo test "${select[@]}" --locked --test operator -- \
     --include-ignored --test-threads 4 "$@" | tee "$work/output"
 
