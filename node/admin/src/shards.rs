@@ -104,7 +104,7 @@ impl AdminService {
         }
         let deadline = tokio::time::Instant::now() + LEADER_TIMEOUT;
         // The leader may change before it receives the request, especially after an outage: retry.
-        while let Err(status) = self.request_transfer(shard, NodeId(target_node_id)).await {
+        while let Err(status) = self.transfer_once(shard, NodeId(target_node_id)).await {
             if status.code() != Code::Unavailable || tokio::time::Instant::now() >= deadline {
                 return Err(status);
             }
@@ -133,13 +133,25 @@ impl AdminService {
         })
     }
 
-    /// Asks the shard's leader to transfer its leadership to node `to`, unless `to` is the leader.
-    /// Returns `UNAVAILABLE` if the shard has no leader, or the leader does not answer.
-    async fn request_transfer(&self, shard: ShardId, to: NodeId) -> Result<(), Status> {
+    /// Makes node `to` the shard's leader. Returns `UNAVAILABLE` if the shard has no leader, if the
+    /// leader does not answer, or if `to` does not report that it leads yet.
+    async fn transfer_once(&self, shard: ShardId, to: NodeId) -> Result<(), Status> {
         let leader = self.leader(shard).await?;
-        if leader == to {
-            return Ok(());
+        if leader != to {
+            self.request_transfer(shard, leader, to).await?;
         }
+        // The route here may be outdated, so the target must confirm. Only a leader accepts a
+        // transfer to itself.
+        self.request_transfer(shard, to, to).await
+    }
+
+    /// Asks node `leader` to transfer the shard's leadership to node `to`.
+    async fn request_transfer(
+        &self,
+        shard: ShardId,
+        leader: NodeId,
+        to: NodeId,
+    ) -> Result<(), Status> {
         let (shard_id, target_node_id) = (shard.0, to.0);
         let mut client = self.client(leader)?;
         let transferred = client

@@ -139,7 +139,8 @@ pub enum MembershipError {
 impl Group {
     /// Transfers leadership to the replica on node `to`, and returns when it is the leader. The
     /// target must be a voter that is reachable and has almost caught up, because a leader accepts
-    /// no more proposals once it has started a transfer.
+    /// no more proposals once it has started a transfer. Afterwards [`Group::status`] no longer
+    /// shows this replica as the leader.
     ///
     /// # Errors
     /// [`TransferError`]. Only `Timeout` changes the state of the group.
@@ -163,10 +164,17 @@ impl Group {
             .await
             .map_err(fatal)?;
         let mut leadership = self.leadership();
-        let leads = leadership.wait_for(|now| now.leader == Some(target));
+        let leads = async {
+            let known = leadership.wait_for(|now| now.leader == Some(target));
+            let term = known.await.ok()?.term;
+            // openraft publishes the metrics of `status` after those of `leadership`.
+            let published = inner.raft.wait(None);
+            let published = published.metrics(|now| now.current_term >= term, "transfer");
+            published.await.ok()
+        };
         let result = match tokio::time::timeout_at(deadline, leads).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(GroupError::Stopped {
+            Ok(Some(_)) => Ok(()),
+            Ok(None) => Err(GroupError::Stopped {
                 shard,
                 reason: "the Raft core has stopped".to_owned(),
             }

@@ -190,6 +190,24 @@ fn config(group: &Group) -> LogPosition {
     group.status().config.expect("the group is initialized")
 }
 
+/// The test's thread wakes while the Raft core is still publishing the change on another one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_leader_reports_no_leadership_after_transfer() {
+    let cluster = Cluster::voting(fast()).await;
+    for round in 0..300 {
+        cluster.propose(payload(round)).await;
+        let leader = cluster.leader().await;
+        let target = cluster.nodes[(leader + 1) % 3].me;
+        let group = cluster.nodes[leader].group();
+        let term = group.status().term;
+        // A busy machine may cause an election, and so fail the transfer.
+        if group.transfer_leader(target.node, PATIENCE).await.is_ok() {
+            let status = group.status();
+            assert!(status.term > term, "round {round}: {status:?}");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_transfers_to_requested_node() {
     let mut cluster = Cluster::voting(fast()).await;
