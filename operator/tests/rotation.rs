@@ -29,7 +29,7 @@ const SEEDS: u64 = 200;
 const TROUBLED_TICKS: u64 = 1_500;
 /// Maximum number of ticks until a cluster without faults converges.
 const CALM_TICKS: u64 = 1_500;
-/// Number of CAs. They are created once, because key generation is slow.
+/// Number of CAs.
 const POOL: usize = 64;
 /// Probability of a stop of the operator before a write, in percent.
 const STOPS_PERCENT: u32 = 5;
@@ -414,9 +414,16 @@ impl World {
     }
 }
 
+/// A rotation only compares certificates, so four characters tell them apart. With whole ones, the
+/// simulation spends nearly all of its time decoding them.
 fn pool() -> Pool {
-    let made = (0..POOL).map(|_| {
-        let made = tls::create_ca("prod.chat", 1_800_000_000).expect("creates a CA");
+    let made = (0..POOL).map(|number| {
+        let made = IssuedCertificate {
+            certificate: format!(
+                "-----BEGIN CERTIFICATE-----\n{number:04}\n-----END CERTIFICATE-----\n"
+            ),
+            key: format!("key {number}"),
+        };
         let id = tls::id(&made.certificate).expect("valid certificate");
         (made, id)
     });
