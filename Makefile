@@ -33,7 +33,8 @@ e2e:
 	@tests/kubernetes/run.sh
 
 bench:
-	@scripts/build-release.sh --package carillon-tests --example bucket --package carillon-search --example measure
+	@scripts/build-release.sh --package carillon-node --package carillon-cli --package carillon-bench \
+		--package carillon-tests --example bucket --package carillon-search --example measure
 	@scripts/bench.sh
 
 lint:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compiles the release binaries from source into $CARGO_TARGET_DIR/release, with the release profile.
-# Passes its arguments to cargo, for example more packages.
+# Arguments select packages and examples for cargo, in place of all programs. They must include the node.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
@@ -12,6 +12,8 @@ export ROCKSDB_COMPILE=1 CXX=clang++
 if [ "$(uname -m)" = x86_64 ]; then
     export RUSTFLAGS="${RUSTFLAGS:-} -C target-cpu=x86-64-v2"
 fi
-cargo build --release --locked --bins --features carillon-node/jemalloc \
-    --package carillon-node --package carillon-cli --package carillon-import-export \
-    --package carillon-bench --package carillon-kubectl --package carillon-operator "$@"
+if [ $# = 0 ]; then
+    set -- --package carillon-node --package carillon-cli --package carillon-import-export \
+        --package carillon-bench --package carillon-kubectl --package carillon-operator
+fi
+cargo build --release --locked --bins --features carillon-node/jemalloc "$@"
