@@ -4,7 +4,7 @@
 # cache. Arguments go to pytest (for example: -k groups).
 set -euo pipefail
 
-GRPCURL_VERSION=v1.9.3
+GRPCURL_VERSION=1.9.3
 # The oldest Go that can build grpcurl is 1.$GO_MINOR_MIN.
 GO_MINOR_MIN=21
 
@@ -62,7 +62,8 @@ mkdir -p "$cache"
 exec 9>"$cache/compatibility.lock"
 flock 9
 make_stubs
-GO=$(find_go) "$root/scripts/go-install.sh" github.com/fullstorydev/grpcurl/cmd/grpcurl $GRPCURL_VERSION
+"$root/scripts/conda-install.sh" "$cache/bin" grpcurl=$GRPCURL_VERSION grpcurl ||
+    GO=$(find_go) "$root/scripts/go-install.sh" github.com/fullstorydev/grpcurl/cmd/grpcurl v$GRPCURL_VERSION
 flock --unlock 9
 exec 9>&-
 

@@ -30,7 +30,8 @@ if [ "$(cat "$venv/.made-for" 2>/dev/null)" != "$key" ] || ! "$venv/bin/python" 
     echo "creating the Python environment $venv" >&2
     rm -rf "$venv"
     python3 -m venv "$venv"
-    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: \
+    # The tests import few of the modules, so do not compile them all.
+    "$venv/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: --no-compile \
         --requirement "$here/requirements.txt" >&2
     echo "$key" >"$venv/.made-for"
 fi
