@@ -139,8 +139,8 @@ pub enum MembershipError {
 impl Group {
     /// Transfers leadership to the replica on node `to`, and returns when it is the leader. The
     /// target must be a voter that is reachable and has almost caught up, because a leader accepts
-    /// no more proposals once it has started a transfer. Afterwards [`Group::status`] no longer
-    /// shows this replica as the leader.
+    /// no more proposals once it has started a transfer. After a transfer to another replica,
+    /// [`Group::status`] no longer shows this one as the leader.
     ///
     /// # Errors
     /// [`TransferError`]. Only `Timeout` changes the state of the group.

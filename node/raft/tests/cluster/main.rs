@@ -194,6 +194,7 @@ fn config(group: &Group) -> LogPosition {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_leader_reports_no_leadership_after_transfer() {
     let cluster = Cluster::voting(fast()).await;
+    let mut transfers = 0;
     for round in 0..300 {
         cluster.propose(payload(round)).await;
         let leader = cluster.leader().await;
@@ -204,8 +205,10 @@ async fn old_leader_reports_no_leadership_after_transfer() {
         if group.transfer_leader(target.node, PATIENCE).await.is_ok() {
             let status = group.status();
             assert!(status.term > term, "round {round}: {status:?}");
+            transfers += 1;
         }
     }
+    assert!(transfers >= 100, "only {transfers} transfers succeeded");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
