@@ -1167,15 +1167,17 @@ spec:
                     description: |-
                       Events to send. MessageCreated: each entry of a conversation. MessageMissed: messages that
                       no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
-                      connect and disconnect. The last two are sent at most once.
+                      connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
+                      at most once.
                     items:
                       enum:
                       - MessageCreated
                       - MessageMissed
                       - MessageRead
                       - PresenceChanged
+                      - MessageAnnotated
                       type: string
-                    maxItems: 4
+                    maxItems: 5
                     type: array
                   review:
                     description: Review of users' messages before they are accepted.

@@ -10,7 +10,7 @@ set -euo pipefail
 
 PORT_BASE=8400
 BUCKET_PORT=8490
-LIMIT_SECONDS=1200
+LIMIT_SECONDS=1400
 # Measure the release binaries.
 target=$CARGO_TARGET_DIR
 carillon=$target/release/carillon
@@ -128,6 +128,12 @@ bench history --out "$out"
 bench reconnect --out "$out"
 bench idle --out "$out"
 bench append --out "$out"
+stop
+start
+# The first page of a long conversation list.
+bench reconnect --conversations 10000 --messages 1 --out "$out/list"
+bench open --out "$out"
+bench reactions --duration "$duration" --out "$out"
 stop
 start
 bench --rate "$rates" --warmup "$warmup" --duration "$duration" --out "$out"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fails if carillon.v1 differs from its released copy in a way that breaks existing clients. docs/protocol.md
-# has the rules.
+# Fails if carillon.v1 differs from its promised copy in a way that breaks existing clients.
+# docs/protocol.md has the rules. --release adds new calls and fields to the promise.
 # Usage: check-contract.sh [--self-test|--release]
 set -euo pipefail
 . scripts/environment.sh
@@ -30,11 +30,13 @@ case ${1:-} in
         rm -rf "$released"
         mkdir -p "$released/$package"
         cp "$contract/proto/$package"/*.proto "$released/$package"
-        echo "stored the released carillon.v1 in $released"
+        echo "stored the promised carillon.v1 in $released"
         ;;
     "")
         if [ ! -d "$released" ]; then
-            echo "skipped: changes of carillon.v1, because it has no release yet"
+            echo "error: $released is missing; it has the promised copy of carillon.v1" >&2
+            echo "  do:  restore it from git" >&2
+            exit 1
         elif ! breaks "$contract" "$released"; then
             echo "error: carillon.v1 has changes that break existing clients" >&2
             echo "  do:  keep the old names, numbers and types, and add new ones" >&2

@@ -50,6 +50,11 @@ fi
 if [ "$what" = test ] && [ "$(id -u)" = 0 ] && ! command -v ip >/dev/null; then
     packages+=(iproute2)
 fi
+# The tests of web pages need a browser, and are skipped without one. Ubuntu has Chromium only as a snap.
+if [ "$what" = test ] && [ "$(id -u)" = 0 ] && grep -qsx ID=debian /etc/os-release &&
+    ! command -v chromium >/dev/null; then
+    packages+=(chromium)
+fi
 # A local Kubernetes cluster with several nodes needs these, and root. Without root, or with KUBECONFIG,
 # they are not needed.
 if [ "$what" = e2e ] && [ -z "${KUBECONFIG:-}" ]; then

@@ -109,12 +109,12 @@ async fn rate_limited_sender_gets_retry_time() -> Result<()> {
         message: String::new(),
     };
     let send = |id: u64| rpc::send_request(&direct, &format!("m{id}"), rpc::text("hello"));
-    let outcome = chat.send(rpc::as_user("ann", send(0))).await;
+    let outcome = chat.send_message(rpc::as_user("ann", send(0))).await;
     rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_CONTACT");
     chat.add_contact(rpc::as_user("ben", request)).await?;
     let mut rejected = 0;
     for id in 1..=2 * BURST {
-        match chat.send(rpc::as_user("ann", send(id))).await {
+        match chat.send_message(rpc::as_user("ann", send(id))).await {
             Ok(_) => {}
             Err(status) => {
                 rejected += 1;
@@ -156,15 +156,15 @@ async fn rejected_sends_do_not_use_up_conversation_rate_limit() -> Result<()> {
             .send(&group, &format!("m{id}"), rpc::text("hello"))
             .await?;
         let rejected = stream.rejected(request).await?;
-        assert_eq!(rejected.reason, "NOT_A_MEMBER");
-        let outcome = chat.send(rpc::as_user("otto", send(id))).await;
-        rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+        assert_eq!(rejected.reason, "CONVERSATION_NOT_FOUND");
+        let outcome = chat.send_message(rpc::as_user("otto", send(id))).await;
+        rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     }
 
     let mut stored = 0;
     for id in 0.. {
         let insider = insiders[id as usize % insiders.len()];
-        let Err(status) = chat.send(rpc::as_user(insider, send(id))).await else {
+        let Err(status) = chat.send_message(rpc::as_user(insider, send(id))).await else {
             stored += 1;
             continue;
         };
@@ -196,7 +196,7 @@ async fn rate_limits_can_be_overridden() -> Result<()> {
         .await?;
     for id in 0..3 * BURST {
         let request = rpc::send_request(&room, &format!("m{id}"), rpc::text("hello"));
-        chat.send(rpc::as_user("robot", request)).await?;
+        chat.send_message(rpc::as_user("robot", request)).await?;
     }
     let listed = loop {
         let request = v1::ListFeedRequest::default();

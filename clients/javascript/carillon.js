@@ -42,7 +42,7 @@ const CODES = ["ok", "canceled", "unknown", "invalid_argument", "deadline_exceed
 /** The reasons of a `disconnect` after which the client does not reconnect. */
 const FINAL_DISCONNECTS = new Set(["REPLACED", "DEVICE_REMOVED", "PROTOCOL_ERROR"]);
 /** Frames that become events as they are. Other unknown kinds belong to newer versions, and are ignored. */
-const EVENT_FRAMES = new Set(["ephemeral_event", "presence", "timeline_head", "room_entered", "error"]);
+const EVENT_FRAMES = new Set(["ephemeral_event", "presence", "timeline_head", "watch_ack", "error"]);
 /** The characters that a WebSocket protocol, and so a token, may have. */
 const TOKEN = /^[\w.~+-]+$/;
 
@@ -60,7 +60,7 @@ const randomId = () =>
 export const direct = (one, other) => "direct:" + [one, other].sort().join(",");
 
 /** The content of a text message. */
-export const text = body => ({ text: { body } });
+export const text = body => ({ text: body });
 
 /** The error of a call, a send or a stream. */
 export class CarillonError extends Error {
@@ -110,8 +110,8 @@ class Line {
   }
 
   /**
-   * Adds a page that was read after `from` through `through`, as pairs of number and item. Skips expired numbers, and
-   * returns their range.
+   * Adds a page that was read after `from` through `through`, as pairs of number and item. A number without an item is
+   * skipped. So are the expired numbers before the first pair: returns their range.
    */
   read(from, things, through) {
     const first = (things[0]?.[0] ?? through + 1) - 1;
@@ -136,9 +136,11 @@ class Line {
   }
 
   next() {
-    const thing = this.held.get(this.position + 1);
-    if (thing) this.held.delete(++this.position);
-    return thing;
+    while (this.hasNext) {
+      const thing = this.held.get(++this.position);
+      this.held.delete(this.position);
+      if (thing) return thing;
+    }
   }
 }
 
@@ -158,8 +160,11 @@ export class Chat {
   #inbox;
   #groups = new Map();
   #rooms = new Set();
-  /** Rooms with a pending `enter_room`, by request id. */
-  #entering = new Map();
+  /** The lists of the last `watch`, and the last lists that a node has accepted. */
+  #watch = { wanted: undefined, accepted: undefined, tried: 0 };
+  /** The lists of unanswered `watch` frames, by request id. */
+  #watching = new Map();
+  #updates = 0;
   /** Events without a number, by subject. A new event replaces an unread one about the same subject. */
   #events = new Map();
   /** Lines whose missing items are being fetched. */
@@ -206,7 +211,7 @@ export class Chat {
   }
 
   /**
-   * Sends a message. Resolves once it is stored, with `{ seq, message_id, sent_at_ms }`.
+   * Sends a message. Resolves once it is stored, with `{ seq, sent_at_ms }`.
    *
    * @param {string} conversation the conversation's id; for two users see `direct`
    * @param {Object} content the content, such as `text("Hello!")`
@@ -254,14 +259,33 @@ export class Chat {
   }
 
   /**
-   * Sends another frame on the stream, such as `{ ephemeral_event }`, `{ watch_presence }` or `{ enter_room }`. The
-   * response is an event. Returns false if there is no stream. Subscriptions end with the stream: send them again after
-   * each `connected`.
+   * Uploads a file. Resolves with the `media` of an attachment: `{ text, attachments: [{ image: { media } }] }`.
+   *
+   * @param {Blob} file the file, for example of an `<input type="file">`
    */
+  async upload(file) {
+    const about = { mime_type: file.type || "application/octet-stream", size_bytes: file.size };
+    const { url, upload_url, method, headers } = await this.call("CreateUpload", about);
+    const answer = await fetch(upload_url, { method, headers, body: file }).catch(error => {
+      throw passing("unavailable", `cannot upload the file: ${error.message}`);
+    });
+    if (answer.ok) return { url, name: file.name, ...about };
+    const why = `cannot upload the file: the store responds with status ${answer.status}`;
+    throw answer.status >= 500 ? passing("unavailable", why) : new CarillonError("failed_precondition", why);
+  }
+
+  /**
+   * Names the conversations and users that are on the screen, instead of the previous ones. The client renews this
+   * after reconnects. The response is the event `watch_ack`, or `error`, after which the previous lists still apply.
+   */
+  watch({ conversation_ids = [], user_ids = [] } = {}) {
+    this.#watch.wanted = { conversation_ids: [...conversation_ids], user_ids: [...user_ids] };
+    this.#sendWatch();
+  }
+
+  /** Sends another frame on the stream, such as `{ ephemeral_event }`. Returns false if there is no stream. */
   sendFrame(frame) {
-    const request_id = ++this.#requests;
-    if (frame.enter_room) this.#entering.set(request_id, frame.enter_room.conversation_id);
-    this.#sendFrame?.({ request_id, ...frame });
+    this.#sendFrame?.({ request_id: ++this.#requests, ...frame });
     return this.#sendFrame !== undefined;
   }
 
@@ -274,13 +298,14 @@ export class Chat {
    * Iterates over events, `{ type, data }`, for one reader. Asking for the next event marks the last one as processed.
    *
    * - `message`, `state`, `contact`: the next inbox entry, by its content;
-   * - `timeline_head`, `timeline_message`: the last entry of a large group, and each later one;
+   * - `timeline_head`, `timeline_message`: the last entry of a large group, and each later one that the user may see;
+   * - `messages_updated`: edits, deletions, reactions and pins in a watched conversation. `Timeline` applies them;
    * - `connected` (`{ endpoint, session_id, features }`), `disconnected` (an error): the client reconnects
    *   automatically;
    * - `caught_up`: all entries that existed when the client connected have been read;
    * - `inbox_expired` (`{ after, through }`): entries expired while the device was offline. ListConversations returns
    *   the changed conversations;
-   * - `ephemeral_event`, `presence`, `room_entered`, or `error` if a frame of `sendFrame` fails. While the application
+   * - `ephemeral_event`, `presence`, `watch_ack`, or `error` if `watch` or `sendFrame` fails. While the application
    *   does not read, ephemeral events and room messages are dropped; `room_messages_skipped` counts the latter.
    *
    * Ends after `close`. Throws if the cluster rejects the device permanently, for example `REPLACED`, `DEVICE_REMOVED`.
@@ -388,11 +413,16 @@ export class Chat {
     if (expired) this.#queueEvent("inbox_expired", { ...expired, ...(before && { after: before.after }) });
   }
 
+  /** Asks for positions, because pages leave out the entries that report edits and deletions. */
   async #readGroup(id, group, after) {
-    const range = { from_seq: after + 1, direction: "DIRECTION_FORWARD", page_size: PAGE_ENTRIES };
-    const page = await this.call("ListMessages", { conversation_id: id, ...range });
-    const messages = (page.messages ?? []).map(message => [message.seq, message]);
-    group.read(after, messages, page.next_seq ? page.next_seq - 1 : page.last_seq ?? 0);
+    const seqs = Array.from({ length: Math.min(PAGE_ENTRIES, group.target - after) }, (_, at) => after + 1 + at);
+    const page = await this.call("ListMessages", { conversation_id: id, seqs: { seqs } });
+    const { messages = [], first_seq = 1, last_seq = 0 } = page;
+    const through = page.next_page_token ? messages.at(-1)?.seq ?? after : Math.min(seqs.at(-1), last_seq);
+    const found = new Map(messages.map(message => [message.seq, message]));
+    const covered = seqs.filter(seq => first_seq <= seq && seq <= through);
+    const entries = covered.map(seq => [seq, found.get(seq) ?? group.held.get(seq)]);
+    group.read(after, entries, Math.max(through, first_seq - 1));
   }
 
   /** Makes one attempt of a call. */
@@ -552,7 +582,8 @@ export class Chat {
     this.#sendsMax = welcome.limits.sends_in_flight_max;
     this.#clockOffsetMs = welcome.server_time_ms ? welcome.server_time_ms - Date.now() : 0;
     this.#rooms.clear();
-    this.#entering.clear();
+    this.#watching.clear();
+    this.#sendWatch();
     this.#queueEvent("connected", { endpoint, session_id: welcome.session_id, features: welcome.features ?? [] });
     this.#sendMore();
   }
@@ -560,6 +591,7 @@ export class Chat {
   #frame(kind, frame) {
     const id = frame.conversation_id;
     const one = this.#sends.get(frame.request_id);
+    if (this.#watching.has(frame.request_id) && !this.#watchAnswered(kind, frame)) return;
     if (kind === "inbox_entry") this.#inbox.onEntry(frame.inbox_seq, frame);
     else if (kind === "send_ack") one?.stored(frame);
     else if (kind === "error" && one) this.#rejected(one, frame);
@@ -569,13 +601,42 @@ export class Chat {
     else if (kind === "timeline_head" && this.#groups.has(id)) {
       this.#groups.get(id).exists(frame.last_seq ?? 0);
     } else if (kind === "timeline_message" || kind === "room_messages_skipped") this.#queueRoomMessage(kind, frame);
+    else if (kind === "messages_updated") this.#queueUpdate(frame);
     else if (kind === "ephemeral_event" && this.#events.size) return;
     else if (EVENT_FRAMES.has(kind)) {
-      if (kind === "room_entered") this.#rooms.add(frame.conversation.conversation_id);
       if (kind === "timeline_head" && !this.#rooms.has(id)) this.#groups.set(id, new Line(frame.last_seq ?? 0));
-      if (kind === "error") frame.conversation_id = this.#entering.get(frame.request_id);
-      this.#queueEvent(kind, frame, [kind, frame.user_id, frame.conversation_id, frame.request_id].join());
+      this.#queueEvent(kind, frame, [kind, frame.user_id, id, kind === "error" && frame.request_id].join());
     }
+  }
+
+  #sendWatch() {
+    const { wanted } = this.#watch;
+    if (wanted && this.sendFrame({ watch: wanted })) this.#watching.set(this.#requests, wanted);
+  }
+
+  /** Handles the response to a `watch`. Returns whether it is final. */
+  #watchAnswered(kind, frame) {
+    const watch = this.#watch, lists = this.#watching.get(frame.request_id);
+    this.#watching.delete(frame.request_id);
+    if (kind === "watch_ack") {
+      Object.assign(watch, { accepted: lists, tried: 0 });
+      const rooms = frame.conversations?.filter(one => one.kind === "CONVERSATION_KIND_ROOM") ?? [];
+      for (const room of rooms) this.#rooms.add(room.conversation_id);
+      return true;
+    }
+    const { isTransient, retryDelayMs = 0 } = rejection(frame);
+    if (lists === watch.wanted && isTransient) {
+      const again = () => lists === watch.wanted && this.#sendWatch();
+      setTimeout(again, Math.max(retryMs(watch.tried++), retryDelayMs));
+    } else if (lists === watch.wanted) watch.wanted = watch.accepted;
+    return !isTransient;
+  }
+
+  /** Emits changes as they arrive. If too many are unread, it only tells that some were missed, as a node does. */
+  #queueUpdate(frame) {
+    const { conversation_id, revision } = frame, type = "messages_updated";
+    if (this.#events.size < HELD_MAX) this.#queueEvent(type, frame, [type, conversation_id, this.#updates++].join());
+    else this.#queueEvent(type, { conversation_id, after_revision: revision, revision }, `${type},${conversation_id}`);
   }
 
   /** Emits room messages as they arrive. If too many are unread, it only counts them. */
@@ -594,7 +655,7 @@ export class Chat {
   async #sendAlone(one) {
     one.isOut = true;
     try {
-      one.stored(await this.call("Send", this.#request(one)));
+      one.stored(await this.call("SendMessage", this.#request(one)));
     } catch (error) {
       if (!error.isTransient) return one.failed(error);
       one.isOut = false;
@@ -646,6 +707,133 @@ export class Chat {
     }
   }
 }
+
+/**
+ * The messages of one conversation as the user sees them, kept up to date. Watch the conversation, call `load`, and
+ * give each event of the client to `apply`. After a failed call, the next event that shows the gap repairs it.
+ */
+export class Timeline {
+  /** The senders' profiles by user id, as far as pages had them. */
+  profiles = new Map();
+  /** Whether `load` can read more. */
+  hasOlder = true;
+  #chat;
+  /** By seq. Hidden messages stay, so that no change brings them back. */
+  #messages = new Map();
+  /** Pages have covered the positions from `#from` through `#to`. Later messages come as events. */
+  #from;
+  #to;
+  /** The messages have all changes through this revision; unset before the first page. */
+  #revision;
+  /** The last step. Steps run one at a time, so that no event overtakes a page. */
+  #busy = Promise.resolve();
+
+  /** @param {string} id the full id of the conversation; for two users see `direct` */
+  constructor(chat, id) {
+    // Events have full ids, so such a timeline would never change.
+    if (id.startsWith("@")) throw new TypeError(`a Timeline needs the full id: use direct(…) instead of "${id}"`);
+    this.#chat = chat;
+    this.id = id;
+  }
+
+  /** The messages to show, oldest first. */
+  get messages() {
+    return [...this.#messages.values()].filter(one => !isGone(one)).sort((one, other) => one.seq - other.seq);
+  }
+
+  /** Reads the newest messages, and with each further call older ones. */
+  load() {
+    return this.#step(() => this.#load());
+  }
+
+  /** Applies an event, and reads what it shows to be missing. Resolves with whether it concerns this conversation. */
+  async apply({ type, data }) {
+    const about = type === "message" ? data.message : type === "state" ? data.state : data;
+    if (type !== "inbox_expired" && (about?.conversation_id !== this.id || type === "ephemeral_event")) return false;
+    await this.#step(async () => {
+      if (this.#revision === undefined) await this.#load();
+      if (type === "messages_updated") await this.#update(about);
+      else if (type === "message" || type === "timeline_message") this.#add(about);
+      else if (type === "state") this.#dropThrough(about.hidden_through_seq);
+      else if (type === "inbox_expired" || about.last_seq > this.#to) await this.#loadNewer();
+    });
+    return true;
+  }
+
+  #step(work) {
+    const done = this.#busy.then(work);
+    this.#busy = done.catch(() => {});
+    return done;
+  }
+
+  async #list(request) {
+    const page = await this.#chat.call("ListMessages", { conversation_id: this.id, ...request });
+    for (const profile of page.profiles ?? []) this.profiles.set(profile.user_id, profile);
+    this.#dropThrough(page.first_seq - 1);
+    return { messages: [], revision: 0, last_seq: 0, ...page };
+  }
+
+  async #load() {
+    const isFirst = this.#revision === undefined;
+    if (!isFirst && !this.hasOlder) return;
+    const page = await this.#list(isFirst ? {} : { before_seq: this.#from });
+    if (isFirst) [this.#revision, this.#to] = [page.revision, page.last_seq];
+    this.hasOlder = Boolean(page.next_page_token);
+    this.#from = page.covered_from ?? this.#from ?? 1;
+    for (const message of page.messages) this.#put(message);
+  }
+
+  async #loadNewer() {
+    for (let page; !page || page.next_page_token; ) {
+      page = await this.#list({ after_seq: this.#to });
+      for (const message of page.messages) this.#put(message);
+      this.#to = Math.max(this.#to, page.covered_to ?? 0);
+    }
+  }
+
+  async #update({ after_revision = 0, revision = 0, messages = [] }) {
+    // A change can overtake the event with its message.
+    const change = message => (this.#messages.has(message.seq) || message.seq > this.#to) && this.#put(message);
+    for (let isMissing = after_revision > this.#revision; isMissing; ) {
+      const page = await this.#list({ changed_after_revision: this.#revision, min_seq: this.#from });
+      if (page.reset) {
+        this.#messages.clear();
+        this.#revision = this.#from = undefined;
+        return this.#load();
+      }
+      page.messages.forEach(change);
+      this.#revision = page.revision;
+      isMissing = Boolean(page.next_page_token);
+    }
+    messages.forEach(change);
+    this.#revision = Math.max(this.#revision, revision);
+  }
+
+  #add(message) {
+    this.#dropThrough(message.system?.trimmed?.through_seq);
+    const isNew = message.seq > this.#to && !message.unlisted && !this.#messages.has(message.seq);
+    if (isNew || isGone(message)) this.#put(message);
+  }
+
+  /** Stores a message, unless the present copy is newer. */
+  #put(message) {
+    const had = this.#messages.get(message.seq), revision = one => one.annotations?.revision ?? 0;
+    if (had && !isGone(message) && (isGone(had) || revision(had) > revision(message))) return;
+    for (const one of message.annotations?.reactions ?? []) {
+      one.own ??= had?.annotations?.reactions?.find(old => old.reaction === one.reaction)?.own ?? false;
+    }
+    this.#messages.set(message.seq, message);
+  }
+
+  #dropThrough(last) {
+    if (!last) return;
+    for (const seq of this.#messages.keys()) if (seq <= last) this.#messages.delete(seq);
+    this.#to = Math.max(this.#to ?? 0, last);
+  }
+}
+
+/** Whether a message leaves no trace on the screen. */
+const isGone = message => ["HIDDEN", "RETENTION"].includes(message.deletion?.reason);
 
 const closed = () => new CarillonError("canceled", "the client was closed", "CLOSED");
 

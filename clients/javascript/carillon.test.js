@@ -62,7 +62,7 @@ const entry = seq => ({ inbox_seq: seq, message: { seq } });
 
 globalThis.WebSocket = Stream;
 globalThis.fetch = async (url, { body }) => {
-  const [status, said] = answer(url.pathname.split("/").at(-1), JSON.parse(body));
+  const [status, said] = answer(String(url).split("/").at(-1), body instanceof Blob ? body : JSON.parse(body));
   return { ok: status === 200, status, json: async () => said };
 };
 
@@ -179,9 +179,9 @@ test("rate-limited send delays only later sends of its conversation", async () =
   stream.receive({ send_ack: { request_id: 3 } });
   await until(() => order().length === 3);
   stream.receive({ send_ack: { request_id: 1 } });
-  stream.receive({ error: { request_id: 2, code: 7, reason: "NOT_A_MEMBER", message: "no" } });
+  stream.receive({ error: { request_id: 2, code: 7, reason: "MUTED", message: "no" } });
   assert.deepEqual(order(), [1, 3, 1, 2]);
-  await assert.rejects(sent[1], { code: "permission_denied", reason: "NOT_A_MEMBER", isTransient: false });
+  await assert.rejects(sent[1], { code: "permission_denied", reason: "MUTED", isTransient: false });
   chat.close();
 });
 
@@ -189,7 +189,7 @@ test("invalid message does not affect other sends", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);
   const sent = ["Hello", text("Hello"), text("cut \uD83D")].map(content => chat.send("group", content));
-  assert.equal(stream.sends[2].content.text.body, "cut \uFFFD");
+  assert.equal(stream.sends[2].content.text, "cut \uFFFD");
   stream.receive({ error: { request_id: 1, code: 3, reason: "INVALID_REQUEST" } });
   stream.receive({ send_ack: { request_id: 2, seq: 1 } });
   await assert.rejects(sent[0], { code: "invalid_argument" });
@@ -263,9 +263,11 @@ test("client retries until it gets a valid token", async () => {
 test("late reader gets the latest presence of each user and the number of skipped room messages", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);
-  assert.ok(chat.sendFrame({ enter_room: { conversation_id: "closed" } }));
+  chat.watch({ conversation_ids: ["room"] });
   const sent = chat.send("group", text("hello"));
-  stream.receive({ error: { request_id: 1, code: 9, reason: "NOT_A_ROOM" } });
+  const conversations = [{ conversation_id: "room", kind: "CONVERSATION_KIND_ROOM" }];
+  stream.receive({ watch_ack: { request_id: 1, conversations } });
+  stream.receive({ timeline_head: { conversation_id: "room" } });
   stream.receive({ send_ack: { request_id: 2, seq: 1 } });
   await sent;
   for (let user = 0; user < 200; user++) stream.receive({ presence: { user_id: `user-${user}`, online: true } });
@@ -277,7 +279,7 @@ test("late reader gets the latest presence of each user and the number of skippe
   for await (const event of chat) if (seen.push(event) && event.type === "room_messages_skipped") break;
   const of = type => seen.filter(event => event.type === type).map(event => event.data);
   assert.equal(of("connected").length, 1);
-  assert.equal(of("error")[0].conversation_id, "closed");
+  assert.deepEqual(of("watch_ack")[0].conversations, conversations);
   assert.equal(of("presence").length, 200);
   assert.ok(!of("presence").at(-1).online);
   assert.equal(of("timeline_message").length + of("room_messages_skipped")[0].skipped_count, 2_000);
@@ -298,17 +300,77 @@ test("call tries other nodes after errors that allow a retry, but not after any 
   chat.close();
 });
 
-test("messages of a large group arrive without gaps", async () => {
+test("entries of a large group arrive in order, without those that the user may not see", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);
   stream.receive({ timeline_head: { conversation_id: "large", last_seq: 4 } });
-  answer = (_, { from_seq }) => [200, { messages: [{ seq: from_seq }], next_seq: from_seq + 1 }];
-  for (const seq of [5, 7]) stream.receive({ timeline_message: { conversation_id: "large", seq } });
+  // Pages have at most two entries.
+  const visible = [250, 251, 253, 256];
+  answer = (_, { seqs: { seqs } }) => {
+    const found = visible.filter(seq => seqs.includes(seq)).map(seq => ({ seq }));
+    const more = found.length > 2 && { next_page_token: "more" };
+    return [200, { messages: found.slice(0, 2), first_seq: 120, last_seq: 259, ...more }];
+  };
+  for (const seq of [5, 259]) stream.receive({ timeline_message: { conversation_id: "large", seq } });
   const seen = [];
   for await (const { type, data } of chat) {
-    if (type === "timeline_message" && seen.push(data.seq) === 3) break;
+    if (type === "timeline_message" && seen.push(data.seq) && data.seq === 259) break;
   }
-  assert.deepEqual(seen, [5, 6, 7]);
+  assert.deepEqual(seen, [5, ...visible, 259]);
+  chat.close();
+});
+
+test("watch is retried, and renewed after a reconnect with the last accepted lists", async () => {
+  const [chat, stream] = await begin();
+  const watched = ({ said }) => said.filter(frame => frame.watch).map(frame => frame.watch.conversation_ids);
+  chat.watch({ conversation_ids: ["team"] });
+  stream.welcome(0, 0);
+  stream.receive({ error: { request_id: 1, code: 8, reason: "RATE_LIMITED", retry_delay_ms: 10 } });
+  await until(() => watched(stream).length === 2);
+  stream.receive({ watch_ack: { request_id: 2 } });
+  chat.watch({ conversation_ids: ["a b"] });
+  stream.receive({ error: { request_id: 3, code: 3, reason: "INVALID_ID" } });
+  assert.deepEqual(watched(stream), [["team"], ["team"], ["a b"]]);
+  for await (const { type, data } of chat) {
+    if (type !== "error") continue;
+    assert.equal(data.reason, "INVALID_ID");
+    break;
+  }
+  stream.drop();
+  await until(() => streams[1]?.said.length);
+  streams[1].welcome(0, 0);
+  assert.deepEqual(watched(streams[1]), [["team"]]);
+  chat.close();
+});
+
+test("late reader gets changes in order, and then the revision that it has missed", async () => {
+  const [chat, stream] = await begin();
+  stream.welcome(0, 0);
+  for (let revision = 1; revision <= 2_000; revision++) {
+    const frame = { conversation_id: "team", after_revision: revision - 1, revision, messages: [{ seq: 1 }] };
+    stream.receive({ messages_updated: frame });
+  }
+  const seen = [];
+  for await (const { type, data } of chat) {
+    if (type === "messages_updated" && seen.push(data) && data.revision === 2_000) break;
+  }
+  assert.deepEqual(seen.pop(), { conversation_id: "team", after_revision: 2_000, revision: 2_000 });
+  assert.ok(seen.length < 1_024 && seen.every((frame, at) => frame.revision === at + 1));
+  chat.close();
+});
+
+test("upload returns the media of an attachment, or tells whether to retry", async () => {
+  const [chat] = await begin();
+  const file = new File(["12345"], "a.png", { type: "image/png" });
+  const statuses = [200, 503, 403];
+  answer = (name, request) => {
+    if (name === "CreateUpload") return [200, { url: "media:1", upload_url: "http://store/put", method: "PUT" }];
+    assert.equal(request, file);
+    return [statuses.shift()];
+  };
+  assert.deepEqual(await chat.upload(file), { url: "media:1", name: "a.png", mime_type: "image/png", size_bytes: 5 });
+  await assert.rejects(chat.upload(file), { isTransient: true });
+  await assert.rejects(chat.upload(file), { isTransient: false });
   chat.close();
 });
 

@@ -33,9 +33,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.enable_type_names();
     // Rare fields that are larger than the rest of their message. Boxing them makes the message
     // smaller in memory.
-    config.boxed(".carillon.v1.Message.changes");
+    config.boxed(".carillon.v1.Message.annotations");
     config.boxed(".carillon.v1.SystemMessage.change.updated");
-    config.boxed(".carillon.v1.Content.context");
     config.boxed(".carillon.v1.Conversation.support");
     config.boxed(".carillon.v1.InboxEntry.state");
     config.boxed(".carillon.v1.InboxEntry.contact");
@@ -44,11 +43,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".carillon.internal.v1.TopicState.restricted_user");
     config.boxed(".carillon.v1.WebhookEvent.event.message_missed");
     config.boxed(".carillon.v1.WebhookEvent.event.message_created");
-    for kind in ["image", "audio", "video", "file", "location"] {
-        config.boxed(format!(".carillon.v1.Content.kind.{kind}"));
+    for kind in ["image", "audio", "video", "file", "link", "location"] {
+        config.boxed(format!(".carillon.v1.Attachment.kind.{kind}"));
     }
     // A sorted map, so that equal contents have equal bytes.
-    config.btree_map([".carillon.v1.Context.attributes"]);
+    config.btree_map([".carillon.v1.Content.attributes"]);
     tonic_prost_build::configure()
         // No transport functions, because their `connect` would conflict with the call `Connect`.
         // Create clients with `new(channel)`.

@@ -8,3 +8,4 @@ mod messages;
 mod peers;
 mod probe;
 mod raw;
+mod unknown_fields;

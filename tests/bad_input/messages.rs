@@ -18,8 +18,8 @@ use tonic::{Code, Status, Streaming};
 use crate::probe::{assert_healthy, cluster, user};
 use crate::raw::{field, stream, unary};
 
-const SEND: &str = "/carillon.v1.Chat/Send";
-const GET_MESSAGES: &str = "/carillon.v1.Chat/ListMessages";
+const SEND: &str = "/carillon.v1.Chat/SendMessage";
+const LIST_MESSAGES: &str = "/carillon.v1.Chat/ListMessages";
 const CONNECT: &str = "/carillon.v1.Chat/Connect";
 const RAFT: &str = "/carillon.internal.v1.Peer/Raft";
 const RELAY: &str = "/carillon.internal.v1.Peer/Relay";
@@ -51,7 +51,7 @@ async fn rejects_malformed_unary_requests() -> Result<()> {
             SEND,
             [field(1, b"c"), field(2, NOT_UTF8), field(3, &text())].concat(),
         ),
-        ("an id that is not UTF-8", GET_MESSAGES, field(1, NOT_UTF8)),
+        ("an id that is not UTF-8", LIST_MESSAGES, field(1, NOT_UTF8)),
         ("a field that is cut off", SEND, vec![0x0a, 200, 1]),
         ("garbage", SEND, vec![0xff; 50]),
         (
@@ -60,13 +60,13 @@ async fn rejects_malformed_unary_requests() -> Result<()> {
             [
                 field(1, b"c"),
                 field(2, b"m"),
-                field(3, &field(1, &field(1, NOT_UTF8))),
+                field(3, &field(1, NOT_UTF8)),
             ]
             .concat(),
         ),
     ];
     for (name, method, body) in broken {
-        let outcome = unary::<v1::SendResponse>(address, method, &alice, body).await?;
+        let outcome = unary::<v1::SendMessageResponse>(address, method, &alice, body).await?;
         let status = outcome
             .err()
             .with_context(|| format!("{name} was accepted"))?;
@@ -74,7 +74,7 @@ async fn rejects_malformed_unary_requests() -> Result<()> {
         assert!(!status.message().is_empty(), "{name}: {status:?}");
     }
     let oversized = field(1, &vec![b'x'; OVERSIZED_BYTES]);
-    let outcome = unary::<v1::SendResponse>(address, SEND, &alice, oversized).await?;
+    let outcome = unary::<v1::SendMessageResponse>(address, SEND, &alice, oversized).await?;
     let code = outcome.err().map(|status| status.code());
     assert!(
         matches!(
@@ -86,15 +86,14 @@ async fn rejects_malformed_unary_requests() -> Result<()> {
     assert_healthy(cluster).await
 }
 
-/// Every call that cannot decode a request returns a machine-readable reason, including streaming
-/// calls and the admin API.
+/// Every call that cannot decode a request returns a machine-readable reason, also in the admin API.
 #[tokio::test]
 async fn all_calls_explain_undecodable_requests() -> Result<()> {
     const CHAT: [&str; 11] = [
-        "/carillon.v1.Chat/Send",
+        "/carillon.v1.Chat/SendMessage",
         "/carillon.v1.Chat/ListMessages",
         "/carillon.v1.Chat/Sync",
-        "/carillon.v1.Chat/SyncStream",
+        "/carillon.v1.Chat/UpdateSettings",
         "/carillon.v1.Chat/ListConversations",
         "/carillon.v1.Chat/MarkRead",
         "/carillon.v1.Chat/CreateConversation",
@@ -117,14 +116,15 @@ async fn all_calls_explain_undecodable_requests() -> Result<()> {
     let alice = user("alice");
     for method in CHAT.into_iter().chain(ADMIN) {
         for garbage in [vec![0xff; 50], vec![0x0a, 200, 1]] {
-            let outcome = unary::<v1::SendResponse>(address, method, &alice, garbage).await?;
+            let outcome =
+                unary::<v1::SendMessageResponse>(address, method, &alice, garbage).await?;
             let status = outcome.err().context(method)?;
             let expected = (Code::InvalidArgument, "INVALID_REQUEST".to_owned());
             let rejection = rpc::error_summary(&status);
             assert_eq!((rejection.code, rejection.reason), expected, "{method}");
         }
         let oversized = field(1, &vec![b'x'; OVERSIZED_BYTES]);
-        let outcome = unary::<v1::SendResponse>(address, method, &alice, oversized).await?;
+        let outcome = unary::<v1::SendMessageResponse>(address, method, &alice, oversized).await?;
         let status = outcome.err().context(method)?;
         let expected = (Code::InvalidArgument, "TOO_LARGE".to_owned());
         let rejection = rpc::error_summary(&status);
@@ -254,7 +254,7 @@ async fn unknown_frames_and_sends_with_non_utf8_ids_fail_alone() -> Result<()> {
         vec![0x08, 6],
         send(1, NOT_UTF8, b"m", &text()),
         send(2, b"c", NOT_UTF8, &text()),
-        send(3, b"c", b"m", &field(1, &field(1, NOT_UTF8))),
+        send(3, b"c", b"m", &field(1, NOT_UTF8)),
         send(4, b"c", b"m", b"\xff\xff"),
     ];
     let frames = iter(frames.into_iter().map(Bytes::from)).chain(pending());

@@ -31,7 +31,8 @@ pub(super) struct TimedMessage {
     pub began_ms: i64,
     pub acknowledged_ms: i64,
     pub says: String,
-    message_id: u64,
+    /// The `seq` and the time in its acknowledgement.
+    place: (u64, i64),
 }
 
 /// Tells for each message of a user's group whether the cluster has it at its `seq`.
@@ -41,8 +42,8 @@ pub(super) async fn are_there(
     all: &[TimedMessage],
 ) -> Result<Vec<bool>> {
     let now = timeline(&api(cluster, user)?, &group(user)).await?;
-    let ids: BTreeSet<u64> = now.iter().map(|message| message.message_id).collect();
-    let there = all.iter().map(|one| ids.contains(&one.message_id));
+    let places: BTreeSet<_> = now.iter().map(|one| (one.seq, one.sent_at_ms)).collect();
+    let there = all.iter().map(|one| places.contains(&one.place));
     Ok(there.collect())
 }
 
@@ -63,7 +64,7 @@ async fn write(api: Api, user: &str, stop: &AtomicBool) -> Result<Vec<TimedMessa
             began_ms,
             acknowledged_ms: now_ms(),
             says,
-            message_id: sent.message_id,
+            place: (sent.seq, sent.sent_at_ms),
         });
     }
     Ok(all)

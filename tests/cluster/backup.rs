@@ -97,18 +97,9 @@ async fn delete(
     Ok(admin.delete_backups(request).await?)
 }
 
+/// Returns the messages of all pages, oldest first.
 pub(super) async fn timeline(api: &Api, conversation: &str) -> Result<Vec<v1::Message>> {
-    let (mut all, mut from) = (Vec::new(), 1);
-    while from != 0 {
-        let range = Range {
-            limit: PAGE,
-            ..Range::forward_from(from)
-        };
-        let page = api.list_messages(conversation, range).await?;
-        all.extend(page.messages);
-        from = page.next_seq;
-    }
-    Ok(all)
+    tiers::all_pages(api, conversation, Range::after(0).limit(PAGE)).await
 }
 
 /// Sends messages to the user's group until `stop` is set.
@@ -146,16 +137,15 @@ pub(super) async fn check_unread_counts(cluster: &Cluster) -> Result<()> {
                     continue;
                 }
                 let messages = timeline(&api, &id).await?;
+                let state = row.state.context("a row has no state")?;
                 let by_others = |message: &&v1::Message| {
-                    let content = message.content.as_ref();
-                    let kind = content.and_then(|content| content.kind.as_ref());
-                    matches!(kind, Some(v1::content::Kind::Text(_)))
+                    message.content().is_some()
                         && message.sender_id != user
-                        && message.seq > row.read_seq
+                        && message.seq > state.read_seq
                 };
                 let expected = messages.iter().filter(by_others).count();
-                if expected != row.unread as usize {
-                    wrong.push(format!("{id}: {} instead of {expected}", row.unread));
+                if expected != state.unread as usize {
+                    wrong.push(format!("{id}: {} instead of {expected}", state.unread));
                 }
             }
             if wrong.is_empty() {
@@ -258,13 +248,13 @@ async fn restore_into_different_cluster_size() -> Result<()> {
             now.len()
         );
         let last = now.last().context("the group has no messages")?;
-        ensure!(new.message_id > last.message_id, "{new:?} after {last:?}");
+        ensure!(new.sent_at_ms >= last.sent_at_ms, "{new:?} after {last:?}");
     }
     check_unread_counts(&cluster).await?;
     let list = api(&cluster, "ann")?.list_conversations(0, "").await?;
     let mut rows = list.conversations.iter();
     let read = rows.find(|row| row.conversation_id == group("bea"));
-    let read = read.map(|row| row.read_seq);
+    let read = read.and_then(|row| Some(row.state.as_ref()?.read_seq));
     ensure!(read == Some(20), "ann had read up to 20, not {read:?}");
     // The backup includes offloaded messages, so the old cold tier is no longer needed.
     drop(cold);

@@ -24,7 +24,7 @@ const DEVICES_PER_NODE: usize = 40;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time until a client notices that its stream or call has ended.
 const NOTICED_WITHIN: Duration = Duration::from_secs(5);
-/// Timeout of a waiting `Sync` call and of a `SyncStream`. Only a ban ends them earlier.
+/// Timeout of a waiting `Sync` call. Only a ban ends it earlier.
 const LISTENING_LIMIT: Duration = Duration::from_secs(60);
 /// A late message would be stored within this time.
 const QUIET: Duration = Duration::from_secs(1);
@@ -53,7 +53,11 @@ async fn write_with_calls(mut chat: Chat, user: &str, conversation: String, node
     for number in 0_u64.. {
         let id = format!("call-{node}-{number}");
         let request = rpc::send_request(&conversation, &id, rpc::text("spam"));
-        if chat.send(rpc::as_user(user, request)).await.is_err() {
+        if chat
+            .send_message(rpc::as_user(user, request))
+            .await
+            .is_err()
+        {
             return;
         }
     }
@@ -80,7 +84,7 @@ async fn banned_user_cannot_send_after_the_answer() -> Result<()> {
     let direct = rpc::direct_id("alice", "bob");
     let mut chat = rpc::chat(&cluster.node(1).addresses().client)?;
     let hello = rpc::send_request(&direct, "hello", rpc::text("hello"));
-    chat.send(rpc::as_user("bob", hello)).await?;
+    chat.send_message(rpc::as_user("bob", hello)).await?;
     let mut devices = Vec::new();
     for node in cluster.node_ids() {
         let address = &cluster.node(node).addresses().client;
@@ -107,7 +111,7 @@ async fn banned_user_cannot_send_after_the_answer() -> Result<()> {
     for node in cluster.node_ids() {
         let mut chat = rpc::chat(&cluster.node(node).addresses().client)?;
         let request = rpc::send_request(&direct, "late", rpc::text("spam"));
-        let rejected = chat.send(rpc::as_user("alice", request)).await;
+        let rejected = chat.send_message(rpc::as_user("alice", request)).await;
         rpc::assert_rejected(rejected, Code::PermissionDenied, "BANNED");
     }
     let ended = timeout(NOTICED_WITHIN, writers.join_all()).await;
@@ -146,8 +150,6 @@ async fn ban_ends_listening_clients_on_all_nodes() -> Result<()> {
     for node in cluster.node_ids() {
         let addresses = cluster.node(node).addresses();
         let mut chat = rpc::chat(&addresses.client)?;
-        let mut stream = chat.sync_stream(news("carol")).await?.into_inner();
-        calls.spawn(async move { stream.message().await.map(drop) });
         calls.spawn(async move { chat.sync(news("carol")).await.map(drop) });
         let mut web_socket = open_web_socket(&addresses.web, "carol").await?;
         web_sockets.spawn(async move { while let Some(Ok(_)) = web_socket.next().await {} });

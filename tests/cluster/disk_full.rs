@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use carillon_proto::admin::NodeStatus;
 use carillon_proto::v1;
+use carillon_proto::v1::list_messages_request::Start;
 use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, may_mount};
 use carillon_tests::rpc;
 use carillon_tests::scenario::Scenario;
@@ -203,16 +204,14 @@ async fn reads_work_when_all_disks_are_full() {
             }
             let chat = rpc::chat(&cluster.node(1).addresses().client)?;
             let send = rpc::send_request("direct:a,b", "m", rpc::text("hello"));
-            let sent = chat.clone().send(rpc::as_user("a", send)).await;
+            let sent = chat.clone().send_message(rpc::as_user("a", send)).await;
             rpc::assert_rejected(sent, Code::ResourceExhausted, "RATE_LIMITED");
             let mut conversations = load.conversations().iter();
             let (conversation, members) = conversations.next().expect("the load has conversations");
             let reader = members.first().expect("the conversation has members");
             let read = v1::ListMessagesRequest {
-                conversation_id: conversation.to_string(),
-                from_seq: 1,
                 page_size: 10,
-                ..v1::ListMessagesRequest::default()
+                ..rpc::list_request(conversation.as_str(), Some(Start::AfterSeq(0)))
             };
             let read = rpc::as_user(reader.as_str(), read);
             let page = chat.clone().list_messages(read).await?.into_inner();

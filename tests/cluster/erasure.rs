@@ -1,5 +1,5 @@
-//! Erasing a user deletes all of their messages and files, also from the cold tier and later
-//! backups, and nothing of other users. The erasure can be repeated if the node that runs it
+//! Erasing a user deletes all of their messages, reactions and files, also from the cold tier and
+//! later backups, and nothing of other users. The erasure can be repeated if the node that runs it
 //! crashes.
 
 use std::path::Path;
@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use carillon_backup::{ChunkError, ChunkName, Content};
 use carillon_client::admin_proto as proto;
-use carillon_client::proto::content::Kind;
-use carillon_client::{AdminClient, BackendClient, Credentials, Range, text};
+use carillon_client::proto::attachment::Kind;
+use carillon_client::{AdminClient, BackendClient, Credentials, Range, attaching, text};
 use carillon_core::SlotRange;
 use carillon_proto::v1;
 use carillon_segment::Block;
@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::backup::{address, files_in, try_backup};
 use super::tiers::{
-    self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, POLL_INTERVAL, admin, api, wait_offloaded,
+    self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, POLL_INTERVAL, admin, api, reactions,
+    wait_offloaded,
 };
 
 const PICTURE: &[u8] = b"a face";
@@ -111,7 +112,7 @@ async fn said(cluster: &Cluster, user: &str, conversation: &str) -> Result<Vec<(
     let written = page.messages.into_iter();
     let written = written.filter(|message| !message.client_message_id.is_empty());
     Ok(written
-        .map(|message| (message.sender_id, message.content.is_some()))
+        .map(|message| (message.sender_id.clone(), message.content().is_some()))
         .collect())
 }
 
@@ -128,13 +129,11 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     let size = PICTURE.len() as u64;
     let face = al.upload("face.png", "image/png", size, PICTURE).await?;
     let url = face.url.clone();
-    let picture = v1::Content {
-        kind: Some(Kind::Image(Box::new(v1::Image {
-            media: Some(face),
-            ..Default::default()
-        }))),
-        context: None,
+    let image = v1::Image {
+        media: Some(face),
+        ..Default::default()
     };
+    let picture = attaching(text(""), Kind::Image(Box::new(image)), "");
     al.send("direct:al,bo", picture).await?;
     bo.send("direct:al,bo", text("nice")).await?;
     let named = v1::ProfileUpdate {
@@ -189,6 +188,44 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     let rejected = al.send(GROUP, text("I am back")).await;
     let reason = rejected.as_ref().err().and_then(|error| error.reason());
     ensure!(reason == Some("USER_DELETED"), "{rejected:?}");
+    cluster.check_checksums(OFFLOAD_LIMIT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erase_user_deletes_their_reactions() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions::default()).await?;
+    let (al, bo) = (api(&cluster, "al")?, api(&cluster, "bo")?);
+    for group in ["stayed", "left"] {
+        bo.create_group(Some(group.into()), group, &["al"]).await?;
+    }
+    let mut messages = Vec::new();
+    for conversation in ["direct:al,bo", "stayed", "left"] {
+        let seq = bo.send(conversation, text("lunch?")).await?.seq;
+        al.add_reaction(conversation, seq, "🎉").await?;
+        al.add_reaction(conversation, seq, "👍").await?;
+        let revision = bo.add_reaction(conversation, seq, "👍").await?.revision;
+        messages.push((conversation, seq, revision));
+    }
+    al.remove_members("left", &["al"]).await?;
+    let admin = admin(&cluster)?;
+    erase(&admin, "al", true).await?;
+    let before = reactions(&bo, "stayed", 2).await?;
+    assert_eq!(before, [("🎉".into(), 1), ("👍".into(), 2)], "a dry run");
+
+    erase(&admin, "al", false).await?;
+    for (conversation, seq, revision) in messages {
+        let left = reactions(&bo, conversation, seq).await?;
+        assert_eq!(left, [("👍".into(), 1)], "{conversation}");
+        let users = bo.list_reactions(conversation, seq, "👍", "").await?.users;
+        ensure!(
+            users.iter().map(|user| &user.user_id).eq(["bo"]),
+            "{users:?}"
+        );
+        // Devices that have the message learn of the change.
+        let changes = Range::changed_after(revision);
+        let changed = bo.list_messages(conversation, changes).await?.messages;
+        ensure!(changed.iter().map(|one| one.seq).eq([seq]), "{changed:?}");
+    }
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
 

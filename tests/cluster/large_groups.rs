@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use carillon_client::proto::content::Kind;
 use carillon_client::{Api, Client, Event, text};
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use tokio::task::JoinHandle;
@@ -52,8 +51,7 @@ async fn reader(
                 Event::TimelineMessage(message) if message.conversation_id == group => message,
                 _ => continue,
             };
-            let kind = message.content.and_then(|content| content.kind);
-            if matches!(kind, Some(Kind::Text(_))) {
+            if message.content().is_some() {
                 seqs.push(message.seq);
             }
         }
@@ -65,7 +63,7 @@ async fn reader(
 async fn unread(api: &Api) -> Result<u32> {
     let list = api.list_conversations(10, "").await?;
     let group = list.conversations.first().context("no group in the list")?;
-    Ok(group.unread)
+    Ok(group.state.as_ref().context("a row has no state")?.unread)
 }
 
 /// Checks that all readers get each message exactly once while each node crashes and restarts.

@@ -28,4 +28,5 @@ mod store_errors;
 mod tiers;
 mod tracing;
 mod upgrades;
+mod watching;
 mod webhooks;

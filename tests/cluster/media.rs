@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use carillon_client::proto::content::Kind;
-use carillon_client::{Client, text};
+use carillon_client::proto::attachment::Kind;
+use carillon_client::{Client, attaching, text};
 use carillon_proto::v1;
 use carillon_tests::harness::{Cluster, ClusterOptions, http_get, http_put};
 use carillon_tests::rpc::{self, as_user, assert_rejected};
@@ -83,16 +83,14 @@ fn picture(url: &str, size_bytes: u64) -> v1::Content {
         size_bytes,
         ..Default::default()
     };
-    v1::Content {
-        kind: Some(Kind::Image(Box::new(v1::Image {
-            media: Some(media),
-            ..Default::default()
-        }))),
-        context: None,
-    }
+    let image = v1::Image {
+        media: Some(media),
+        ..Default::default()
+    };
+    attaching(text(""), Kind::Image(Box::new(image)), "")
 }
 
-fn to_bob(id: &str, content: v1::Content) -> v1::SendRequest {
+fn to_bob(id: &str, content: v1::Content) -> v1::SendMessageRequest {
     rpc::send_request(&rpc::direct_id("ann", "bob"), id, content)
 }
 
@@ -106,7 +104,9 @@ async fn file_can_be_sent_downloaded_and_forwarded() -> Result<()> {
     // The second send repeats the first one, as after a lost answer.
     for (node, is_again) in [(2, false), (3, true)] {
         let send = to_bob("m1", picture(&upload.url, 5));
-        let sent = chat(&cluster, node)?.send(as_user("ann", send)).await?;
+        let sent = chat(&cluster, node)?
+            .send_message(as_user("ann", send))
+            .await?;
         assert_eq!(sent.into_inner().duplicate, is_again);
     }
     let url = read_url(&cluster, "bob", &upload.url).await?;
@@ -154,7 +154,7 @@ async fn rejects_invalid_files_with_reason() -> Result<()> {
     }
     let upload = create(&cluster, 5).await?;
     let missing = to_bob("m1", picture(&upload.url, 0));
-    let sent = ann.send(as_user("ann", missing.clone())).await;
+    let sent = ann.send_message(as_user("ann", missing.clone())).await;
     assert_rejected(sent, Code::FailedPrecondition, "MEDIA_NOT_FOUND");
 
     let too_long = "x".repeat(FILE_BYTES_MAX as usize + 1);
@@ -164,9 +164,9 @@ async fn rejects_invalid_files_with_reason() -> Result<()> {
     assert_eq!(get(&upload.upload_url).await?.0, 403);
     assert_eq!(put(&upload.upload_url, "hello").await?, 200);
     let wrong = to_bob("m1", picture(&upload.url, 6));
-    let sent = ann.send(as_user("ann", wrong)).await;
+    let sent = ann.send_message(as_user("ann", wrong)).await;
     assert_rejected(sent, Code::InvalidArgument, "INVALID_CONTENT");
-    ann.send(as_user("ann", missing)).await?;
+    ann.send_message(as_user("ann", missing)).await?;
 
     let url = read_url(&cluster, "bob", &upload.url).await?;
     assert_eq!(get(&url).await?.0, 200);
@@ -175,6 +175,6 @@ async fn rejects_invalid_files_with_reason() -> Result<()> {
     assert_eq!(put(&upload.upload_url, "hello").await?, 403);
     // Files on other servers are not checked.
     let elsewhere = to_bob("m2", picture("https://example.com/a.png", 6));
-    ann.send(as_user("ann", elsewhere)).await?;
+    ann.send_message(as_user("ann", elsewhere)).await?;
     Ok(())
 }

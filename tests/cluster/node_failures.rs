@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::UpdateClusterSettingsRequest;
+use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, disconnect};
 use carillon_tests::harness::{
     Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT, RESTART_LIMIT, Signal, http_get,
 };
 use carillon_tests::load::Load;
-use carillon_tests::rpc;
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::{End, Session};
+use carillon_tests::{rpc, timeline};
 use tokio::time::{Instant, sleep};
 
 /// Acknowledged messages that count as progress.
@@ -387,7 +388,7 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
     let direct = |number: u64| rpc::direct_id(&format!("user{number}"), "reader");
     for number in 0..USERS {
         let user = format!("user{number}");
-        let send = v1::SendRequest {
+        let send = v1::SendMessageRequest {
             conversation_id: direct(number),
             client_message_id: "first".to_owned(),
             content: Some(rpc::text("gone soon")),
@@ -397,7 +398,7 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
             }),
             first_attempt_ms: 0,
         };
-        chat.send(rpc::as_user(&user, send)).await?;
+        chat.send_message(rpc::as_user(&user, send)).await?;
         let later = v1::ScheduleMessageRequest {
             conversation_id: direct(number),
             client_message_id: "second".to_owned(),
@@ -419,16 +420,13 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
     let deadline = Instant::now() + DONE_LIMIT;
     for number in 0..USERS {
         loop {
-            let request = v1::ListMessagesRequest {
-                conversation_id: direct(number),
-                ..Default::default()
-            };
+            let request = rpc::list_request(&direct(number), Some(Start::AfterSeq(0)));
             let page = chat.list_messages(rpc::as_user("reader", request)).await?;
             let messages = page.into_inner().messages;
             let later = messages
                 .iter()
                 .filter(|one| one.client_message_id == "second");
-            let (later, is_gone) = (later.count(), messages[0].content.is_none());
+            let (later, is_gone) = (later.count(), messages[0].deletion().is_some());
             ensure!(later <= 1, "user{number}'s message was sent {later} times");
             if later == 1 && is_gone {
                 break;
@@ -443,11 +441,11 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
 /// What a device shows of each conversation: the ids of the messages, and the unread count.
 type ShownConversations = BTreeMap<String, (Vec<String>, u32)>;
 
-/// Reads all messages of the conversations that changed after an inbox position, or of all.
+/// Reads all messages of the conversations that changed after a `change_token`, or of all.
 async fn all_of(
     chat: &mut rpc::Chat,
     user: &str,
-    changed_after: Option<u64>,
+    changed_after: Option<String>,
 ) -> Result<ShownConversations> {
     use v1::list_conversations_request::Which;
     let request = v1::ListConversationsRequest {
@@ -457,24 +455,11 @@ async fn all_of(
     let list = chat.list_conversations(rpc::as_user(user, request));
     let mut shown = ShownConversations::new();
     for conversation in list.await?.into_inner().conversations {
-        let mut texts = Vec::new();
-        let mut from_seq = 1;
-        while from_seq > 0 {
-            let request = v1::ListMessagesRequest {
-                conversation_id: conversation.conversation_id.clone(),
-                from_seq,
-                ..Default::default()
-            };
-            let page = chat.list_messages(rpc::as_user(user, request)).await?;
-            let page = page.into_inner();
-            texts.extend(
-                page.messages
-                    .iter()
-                    .map(|one| one.client_message_id.clone()),
-            );
-            from_seq = page.next_seq;
-        }
-        shown.insert(conversation.conversation_id, (texts, conversation.unread));
+        let id = conversation.conversation_id;
+        let entries = timeline::read(chat, user, &id).await?.entries;
+        let texts = entries.into_iter().map(|one| one.client_message_id);
+        let state = conversation.state.context("a row has no state")?;
+        shown.insert(id, (texts.collect(), state.unread));
     }
     Ok(shown)
 }
@@ -503,7 +488,13 @@ async fn device_catches_up_after_inbox_entries_expired() -> Result<()> {
             conversation,
         ));
     }
+    let mut change_token = None;
     for number in 0..MESSAGES {
+        if number == SEEN {
+            let request = rpc::as_user("bob", v1::ListConversationsRequest::default());
+            let list = rpc::chat(&address)?.list_conversations(request).await?;
+            change_token = Some(list.into_inner().change_token);
+        }
         let (writer, conversation) = &mut writers[usize::from(number % 3 == 0)];
         let id = format!("m{number}");
         writer.say(conversation, &id, &id).await?;
@@ -534,7 +525,7 @@ async fn device_catches_up_after_inbox_entries_expired() -> Result<()> {
     };
     assert_eq!(page.entries[0].inbox_seq, page.expired_through + 1);
     assert_eq!(
-        all_of(&mut chat, "bob", Some(SEEN)).await?,
+        all_of(&mut chat, "bob", change_token).await?,
         shown,
         "the returning device differs"
     );

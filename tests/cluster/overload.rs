@@ -69,7 +69,10 @@ async fn overloaded_node_accepts_sends_and_rejects_reads() -> Result<()> {
     let mut chat = rpc::chat(&shedding.addresses().client)?;
     let direct = rpc::direct_id("alice", "bob");
     let send = rpc::send_request(&direct, "m1", rpc::text("hello"));
-    let sent = chat.send(rpc::as_user("alice", send)).await?.into_inner();
+    let sent = chat
+        .send_message(rpc::as_user("alice", send))
+        .await?
+        .into_inner();
     assert_eq!(sent.seq, 1);
     let delete = v1::DeleteMessageRequest {
         conversation_id: direct.clone(),
@@ -84,7 +87,6 @@ async fn overloaded_node_accepts_sends_and_rejects_reads() -> Result<()> {
     assert_overloaded(chat.list_messages(rpc::as_user("bob", read)).await);
     let sync = v1::SyncRequest::default();
     assert_overloaded(chat.sync(rpc::as_user("bob", sync)).await);
-    assert_overloaded(chat.sync_stream(rpc::as_user("bob", sync)).await.map(drop));
     let stream = Session::connect(&rpc::endpoint(&shedding.addresses().client)?).await;
     let error = stream
         .err()
@@ -98,7 +100,8 @@ async fn overloaded_node_accepts_sends_and_rejects_reads() -> Result<()> {
     client().connect().await?;
     let api = client().api()?;
     let page = api.list_messages(direct.as_str(), Range::default()).await?;
-    assert_eq!(page.messages.len(), 2, "the message and its deletion");
+    assert_eq!((page.messages.len(), page.last_seq), (1, 2));
+    assert!(page.messages[0].deletion().is_some(), "{page:?}");
     Ok(())
 }
 
@@ -205,7 +208,7 @@ async fn unavailable_shard_does_not_block_other_shards() -> Result<()> {
         let again = rpc::send_request(&silent, &id, rpc::text("again"));
         let deadline = Instant::now() + NOTICED_WITHIN;
         let sent = loop {
-            match chat.send(rpc::as_user(&user, again.clone())).await {
+            match chat.send_message(rpc::as_user(&user, again.clone())).await {
                 Ok(sent) => break sent.into_inner(),
                 Err(status) if Instant::now() < deadline => {
                     rpc::assert_rejected(Err::<(), _>(status), Code::Unavailable, "NO_LEADER");

@@ -168,7 +168,10 @@ async fn search_returns_only_messages_user_may_read() -> Result<()> {
         .await
         .err()
         .context("a non-member could search the group")?;
-    ensure!(rejected.reason() == Some("NOT_A_MEMBER"), "{rejected}");
+    ensure!(
+        rejected.reason() == Some("CONVERSATION_NOT_FOUND"),
+        "{rejected}"
+    );
 
     // Messages acknowledged just before all nodes are killed are found afterwards.
     let mut sent = Vec::new();
@@ -271,21 +274,14 @@ fn one<'a, T>(rng: &mut StdRng, of: &'a [T]) -> &'a T {
 async fn readable(api: &Api, word: &str) -> Result<Vec<String>> {
     let mut all = Vec::new();
     for group in GROUPS {
-        let mut from = 1;
-        while from != 0 {
-            // Non-members can read nothing.
-            let Ok(page) = api.list_messages(group, Range::forward_from(from)).await else {
-                break;
-            };
-            for message in page.messages {
-                let content = message.content.and_then(|content| content.kind);
-                if let Some(v1::content::Kind::Text(text)) = content
-                    && text.body.split(' ').any(|one| one == word)
-                {
-                    all.push(format!("{group}/{}", message.seq));
-                }
+        // Non-members can read nothing.
+        let messages = tiers::all_pages(api, group, Range::after(0)).await;
+        for message in messages.unwrap_or_default() {
+            if let Some(content) = message.content()
+                && content.text.split(' ').any(|one| one == word)
+            {
+                all.push(format!("{group}/{}", message.seq));
             }
-            from = page.next_seq;
         }
     }
     Ok(all)

@@ -87,7 +87,7 @@ async fn is_read_only(standby: &Cluster) -> Result<()> {
         tiers::check(&bo, &[]).await?;
         let mut chat = rpc::chat(&address)?;
         let said = rpc::send_request(GROUP, "late", rpc::text("is anybody there?"));
-        let rejected = chat.send(rpc::as_user("bo", said)).await;
+        let rejected = chat.send_message(rpc::as_user("bo", said)).await;
         rpc::assert_rejected(rejected, tonic::Code::Unavailable, "STANDBY");
     }
     check_unread_counts(standby).await

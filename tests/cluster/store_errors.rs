@@ -37,10 +37,7 @@ async fn read(reader: &Api) -> Result<(u32, u32)> {
     let mut from = 2;
     while Instant::now() < deadline {
         from = (from + 7 * u64::from(PAGE)) % (MESSAGES - u64::from(PAGE)) + 2;
-        let range = Range {
-            limit: PAGE,
-            ..Range::forward_from(from)
-        };
+        let range = Range::forward_from(from).limit(PAGE);
         match reader.list_messages(GROUP, range).await {
             Ok(page) => {
                 right += 1;

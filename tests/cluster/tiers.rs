@@ -1,5 +1,5 @@
-//! Old messages in the cold tier can be read, deleted and pinned like others, whichever node
-//! crashes. An unreachable store and a damaged segment are reported.
+//! Old messages in the cold tier can be read, deleted, pinned and reacted to like others,
+//! whichever node crashes. An unreachable store and a damaged segment are reported.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{AdminClient, Api, BackendClient, Client, Credentials, Range, text};
 use carillon_proto::v1;
+use carillon_proto::v1::list_messages_request::Start;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use carillon_tests::rpc;
 use tempfile::TempDir;
@@ -102,42 +103,47 @@ pub(super) async fn wait_offloaded(cluster: &Cluster) -> Result<u64> {
 /// Checks that an imported message is the one with this `seq`, or deleted if `deleted` names it.
 pub(super) fn is_right(seq: u64, message: &v1::Message, deleted: &[u64]) -> Result<()> {
     ensure!(message.seq == seq, "{} is where {seq} belongs", message.seq);
-    let content = message.content.as_ref();
-    let body = match content.and_then(|content| content.kind.as_ref()) {
-        Some(v1::content::Kind::Text(text)) => Some(text.body.clone()),
-        _ => None,
-    };
+    let body = message.content().map(|content| content.text.clone());
     if (2..=MESSAGES).contains(&seq) {
         let expected = (!deleted.contains(&seq)).then(|| says(seq));
         ensure!(body == expected, "{seq} says {body:?}");
+        ensure!(
+            body.is_some() || message.deletion().is_some(),
+            "{message:?}"
+        );
     }
     Ok(())
 }
 
-/// Checks the whole timeline, from both ends.
+/// Returns the messages of a page and of all further pages.
+pub(super) async fn all_pages(
+    api: &Api,
+    conversation: &str,
+    first: Range,
+) -> Result<Vec<v1::Message>> {
+    let (mut all, mut next) = (Vec::new(), Some(first));
+    while let Some(range) = next {
+        let page = api.list_messages(conversation, range.clone()).await?;
+        next = range.next(&page);
+        all.extend(page.messages);
+    }
+    Ok(all)
+}
+
+/// Checks all pages, from both ends.
 pub(super) async fn check(api: &Api, deleted: &[u64]) -> Result<()> {
-    for backward in [false, true] {
-        let (mut seen, mut from) = (Vec::new(), 0);
-        loop {
-            let range = Range {
-                from_seq: from,
-                backward,
-                limit: PAGE,
-                ..Range::default()
-            };
-            let page = api.list_messages(GROUP, range).await?;
-            seen.extend(page.messages);
-            from = page.next_seq;
-            if from == 0 {
-                break;
-            }
-        }
-        if backward {
-            seen.reverse();
-        }
-        for (seq, message) in (1..).zip(&seen) {
+    let forward = all_pages(api, GROUP, Range::after(0).limit(PAGE)).await?;
+    let mut backward = all_pages(api, GROUP, Range::newest(PAGE)).await?;
+    backward.reverse();
+    for seen in [forward, backward] {
+        // Only the entries after the import can be unlisted.
+        for (seq, message) in (1..=MESSAGES).zip(&seen) {
             is_right(seq, message, deleted)?;
         }
+        ensure!(
+            seen.is_sorted_by(|a, b| a.seq < b.seq),
+            "the pages are out of order"
+        );
         ensure!(
             seen.len() as u64 >= MESSAGES,
             "the timeline has only {} messages",
@@ -145,6 +151,18 @@ pub(super) async fn check(api: &Api, deleted: &[u64]) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Returns the reactions to a message, and the count of each.
+pub(super) async fn reactions(
+    api: &Api,
+    conversation: &str,
+    seq: u64,
+) -> Result<Vec<(String, u32)>> {
+    let page = api.list_messages(conversation, Range::seqs([seq])).await?;
+    let message = page.messages.first().context("there is no such message")?;
+    let all = message.reactions().iter();
+    Ok(all.map(|one| (one.reaction.clone(), one.count)).collect())
 }
 
 /// Kills and restarts all nodes, so that their caches are empty.
@@ -229,6 +247,39 @@ async fn offloaded_messages_can_be_read_and_changed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn reaction_to_offloaded_message_brings_no_range_back() -> Result<()> {
+    let store = tempfile::tempdir()?;
+    let mut options = options(&store);
+    // Only this test offloads the group, so a range that came back would stay.
+    let excluded = format!("excluded_conversations = [\"{GROUP}\"]\n");
+    options.extra_config.push_str(&excluded);
+    let cluster = Cluster::start(options).await?;
+    import(&cluster).await?;
+    let (admin, mut offloaded) = (admin(&cluster)?, 0);
+    let deadline = Instant::now() + OFFLOAD_LIMIT;
+    // Messages are offloaded only after their delivery.
+    while offloaded < MESSAGES - HOT_ENTRIES_MIN - 1 {
+        ensure!(
+            Instant::now() < deadline,
+            "only {offloaded} messages are offloaded"
+        );
+        offloaded += admin.offload_conversation(GROUP).await?;
+    }
+    let cold = wait_offloaded(&cluster).await?;
+    let (al, bo) = (api(&cluster, "al")?, api(&cluster, "bo")?);
+    al.add_reaction(GROUP, 700, "👍").await?;
+    bo.add_reaction(GROUP, 700, "👍").await?;
+    assert_eq!(reactions(&bo, GROUP, 700).await?, [("👍".into(), 2)]);
+    let changes = bo.list_messages(GROUP, Range::changed_after(0)).await?;
+    ensure!(changes.messages.len() == 1, "{changes:?}");
+    is_right(700, &changes.messages[0], &[])?;
+    assert_eq!(cold_messages(&admin).await?, cold);
+    offloaded += admin.offload_conversation(GROUP).await?;
+    ensure!(offloaded <= MESSAGES, "messages were offloaded twice");
+    cluster.check_checksums(OFFLOAD_LIMIT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     let store = tempfile::tempdir()?;
     let cluster = Cluster::start(options(&store)).await?;
@@ -237,11 +288,7 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     let bo = api(&cluster, "bo")?;
     let away = store.path().join("away");
     std::fs::rename(store.path().join("segments"), &away)?;
-    let old = v1::ListMessagesRequest {
-        conversation_id: GROUP.to_owned(),
-        from_seq: 100,
-        ..v1::ListMessagesRequest::default()
-    };
+    let old = rpc::list_request(GROUP, Some(Start::AfterSeq(99)));
     let mut chat = rpc::chat(&cluster.node(1).addresses().client)?;
     let answer = chat.list_messages(rpc::as_user("bo", old)).await;
     rpc::assert_rejected(answer, Code::Unavailable, "COLD_TIER_UNAVAILABLE");
@@ -366,7 +413,7 @@ async fn small_segments_are_compacted_and_unused_segments_deleted() -> Result<()
         let all = page
             .messages
             .iter()
-            .filter(|message| message.content.is_some());
+            .filter(|message| message.content().is_some());
         ensure!(
             all.count() as u64 >= 2 * HOT_ENTRIES_MIN - 1,
             "{id}: {page:?}"

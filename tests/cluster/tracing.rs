@@ -115,19 +115,30 @@ impl Spans {
             .with_context(|| format!("the collector received no {what}"))?
     }
 
-    /// Waits for these spans of a message's trace, in any order.
-    async fn of_message(&mut self, id: u64, names: &[&str]) -> Result<Vec<ReceivedSpan>> {
-        let mut seen = Vec::new();
-        let is_missing = |seen: &[ReceivedSpan]| {
-            let mut names = names.iter();
-            names.any(|name| !seen.iter().any(|seen| seen.span.name == **name))
-        };
-        while is_missing(&seen) {
-            let of_it = |seen: &ReceivedSpan| seen.span.trace_id.starts_with(&id.to_be_bytes());
-            seen.push(self.find(&format!("all of {names:?}"), of_it).await?);
+    /// Waits for these spans of the trace of the message at `seq`, in any order.
+    async fn of_message(&mut self, seq: u64, names: &[&str]) -> Result<Vec<ReceivedSpan>> {
+        let mut seen: Vec<ReceivedSpan> = Vec::new();
+        loop {
+            seen.push(self.find(&format!("all of {names:?}"), |_| true).await?);
+            let Some(send) = seen.iter().find(|seen| is_send_of(seen, seq)) else {
+                continue;
+            };
+            let trace_id = send.span.trace_id.clone();
+            let of_it = |seen: &ReceivedSpan| seen.span.trace_id == trace_id;
+            let has = |name| {
+                seen.iter()
+                    .any(|seen| of_it(seen) && seen.span.name == name)
+            };
+            if names.iter().copied().all(has) {
+                seen.retain(of_it);
+                return Ok(seen);
+            }
         }
-        Ok(seen)
     }
+}
+
+fn is_send_of(seen: &ReceivedSpan, seq: u64) -> bool {
+    seen.span.name == "send" && attribute(&seen.span.attributes, "carillon.seq") == seq.to_string()
 }
 
 fn traced(endpoint: SocketAddr) -> ClusterOptions {
@@ -166,11 +177,13 @@ async fn message_has_one_trace_across_nodes() -> Result<()> {
     bob.delivery().await?;
 
     let way = ["send", "replicate", "deliver", "push"];
-    let seen = spans.of_message(sent.message_id, &way).await?;
+    let seen = spans.of_message(sent.seq, &way).await?;
     let named = |name: &str| seen.iter().find(|seen| seen.span.name == name);
     let send = named("send").context("no send")?;
     assert_eq!(send.node, "1", "the node of Alice's stream");
     assert!(send.span.parent_span_id.is_empty());
+    let deliver = &named("deliver").context("no deliver")?.span;
+    assert_eq!(attribute(&deliver.attributes, "carillon.seq"), "1");
     let replicate = &named("replicate").context("no replicate")?.span;
     assert!(send.span.start_time_unix_nano <= replicate.start_time_unix_nano);
     assert!(replicate.end_time_unix_nano <= send.span.end_time_unix_nano);
@@ -199,13 +212,14 @@ async fn message_has_one_trace_across_nodes() -> Result<()> {
     // Unary sends are traced like sends on a stream, and so are rejected sends.
     let mut calls = chat(&addresses[2])?;
     let request = |conversation: &str| send_request(conversation, "m2", text("by call"));
-    let sent = calls.send(as_user("alice", request(&to_bob))).await?;
-    let id = sent.into_inner().message_id;
-    let is_call = |seen: &ReceivedSpan| {
-        seen.span.name == "send" && seen.span.trace_id.starts_with(&id.to_be_bytes())
-    };
+    let sent = calls
+        .send_message(as_user("alice", request(&to_bob)))
+        .await?;
+    let is_call = |seen: &ReceivedSpan| is_send_of(seen, sent.get_ref().seq);
     assert_eq!(spans.find("call", is_call).await?.node, "3");
-    let rejected = calls.send(as_user("alice", request("nowhere"))).await;
+    let rejected = calls
+        .send_message(as_user("alice", request("nowhere")))
+        .await;
     let reason = error_summary(&rejected.expect_err("there is no such group")).reason;
     let is_rejection =
         |seen: &ReceivedSpan| attribute(&seen.span.attributes, "error.type") == reason;

@@ -17,11 +17,11 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use carillon_client::proto::content::Kind;
 use carillon_client::proto::webhook_event::Event;
+use carillon_client::proto::{QuietHours, UserSettings};
 use carillon_client::{Api, BackendClient, Client, Credentials, Range, text};
 use carillon_tests::harness::{Cluster, ClusterOptions, since_epoch};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -188,11 +188,8 @@ async fn rejected(server: &BackendClient) -> Result<Vec<(String, String)>> {
             let Some(Event::MessageCreated(message)) = event.event else {
                 bail!("{} is an event of another kind", event.id);
             };
-            let words = match message.content.and_then(|content| content.kind) {
-                Some(Kind::Text(text)) => text.body,
-                _ => String::new(),
-            };
-            all.push((event.id, words));
+            let words = message.content().map(|content| content.text.clone());
+            all.push((event.id, words.unwrap_or_default()));
         }
         token = page.next_page_token;
         if token.is_empty() {
@@ -202,7 +199,7 @@ async fn rejected(server: &BackendClient) -> Result<Vec<(String, String)>> {
 }
 
 fn body(message: &Value) -> &str {
-    message["content"]["text"]["body"].as_str().unwrap_or("")
+    message["content"]["text"].as_str().unwrap_or("")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,6 +305,62 @@ async fn missed_events_are_sent_for_offline_users_only() -> Result<()> {
     told.none_of("message_missed").await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn missed_events_are_quiet_in_the_time_zone_of_the_user() -> Result<()> {
+    const DAY_MINUTES: u64 = 24 * 60;
+    /// India is 5:30 hours ahead of UTC all year.
+    const AHEAD_MINUTES: u64 = 330;
+    let mut told = ReceivedEvents::listen().await?;
+    let (cluster, _secret) = cluster(&told, "\"message_missed\"").await?;
+    let in_india = since_epoch().as_secs() / 60 + AHEAD_MINUTES;
+    let around_now = QuietHours {
+        from_minute: ((in_india - 60) % DAY_MINUTES) as u32,
+        to_minute: ((in_india + 60) % DAY_MINUTES) as u32,
+    };
+    let ann = api(&cluster, "ann")?;
+    for (user, time_zone, is_quiet) in [("bob", "Asia/Kolkata", true), ("cy", "", false)] {
+        let settings = UserSettings {
+            quiet_hours: Some(around_now),
+            time_zone: Some(time_zone.to_owned()),
+            ..Default::default()
+        };
+        api(&cluster, user)?.update_settings(settings).await?;
+        ann.send(format!("@{user}"), text("awake?")).await?;
+        let missed = told.next_of("message_missed").await?;
+        assert_eq!(missed["user_id"], user);
+        assert_eq!(missed["quiet"] == true, is_quiet, "{missed}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn annotated_events_report_each_reaction_and_pin() -> Result<()> {
+    let mut told = ReceivedEvents::listen().await?;
+    let (cluster, _secret) = cluster(&told, "\"message_annotated\"").await?;
+    let (ann, bob) = (api(&cluster, "ann")?, api(&cluster, "bob")?);
+    ann.create_group(Some(GROUP.into()), GROUP, &["bob"])
+        .await?;
+    let seq = ann.send(GROUP, text("lunch?")).await?.seq;
+    let mut expect = async |user: &str, revision: u64, change: &str, value: Value| -> Result<()> {
+        let expected = json!({
+            "user_id": user, "conversation_id": GROUP, "seq": seq,
+            "revision": revision, change: value,
+        });
+        assert_eq!(told.next_of("message_annotated").await?, expected);
+        Ok(())
+    };
+    bob.add_reaction(GROUP, seq, "👍").await?;
+    expect("bob", 1, "reaction_added", "👍".into()).await?;
+    // A call that changes nothing causes no event.
+    bob.add_reaction(GROUP, seq, "👍").await?;
+    ann.pin_message(GROUP, seq).await?;
+    expect("ann", 2, "pinned", true.into()).await?;
+    bob.delete_reaction(GROUP, seq, "👍").await?;
+    expect("bob", 3, "reaction_deleted", "👍".into()).await?;
+    ann.unpin_message(GROUP, seq).await?;
+    expect("ann", 4, "pinned", false.into()).await
+}
+
 /// The review webhook: it rejects some texts and replaces others.
 async fn review(
     State(receiver): State<Arc<Receiver>>,
@@ -321,9 +374,9 @@ async fn review(
         return (StatusCode::UNAUTHORIZED, String::new());
     }
     let message: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let verdict = match message["content"]["text"]["body"].as_str() {
+    let verdict = match message["content"]["text"].as_str() {
         Some("spam") => r#"{"rejection_reason": "no advertising"}"#,
-        Some("darn") => r#"{"content": {"text": {"body": "d***"}}}"#,
+        Some("darn") => r#"{"content": {"text": "d***"}}"#,
         _ => "",
     };
     (StatusCode::OK, verdict.to_owned())
@@ -378,13 +431,11 @@ async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
     once.send(GROUP, text("unseen"))
         .await
         .expect_err("a message was accepted without a review");
-    let page = ann.list_messages(GROUP, Range::default()).await?;
-    let said = page.messages.iter().filter_map(|message| {
-        match message.content.as_ref()?.kind.as_ref()? {
-            Kind::Text(text) => Some(text.body.as_str()),
-            _ => None,
-        }
-    });
+    let page = ann.list_messages(GROUP, Range::after(0)).await?;
+    let said = page
+        .messages
+        .iter()
+        .filter_map(|message| Some(message.content()?.text.as_str()));
     assert_eq!(said.collect::<Vec<_>>(), ["hello", "d***"]);
     assert_eq!(darn.seq, 3);
     client.close().await;

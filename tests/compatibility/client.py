@@ -42,7 +42,12 @@ def direct(one: str, other: str) -> str:
 
 
 def text(body: str) -> chat.Content:
-    return chat.Content(text=chat.Text(body=body))
+    return chat.Content(text=body)
+
+
+def attached(fallback: str = "", **kind: object) -> chat.Content:
+    """Returns a content with one attachment."""
+    return chat.Content(attachments=[chat.Attachment(fallback=fallback, **kind)])
 
 
 def error_info(error: grpc.RpcError) -> error_details_pb2.ErrorInfo:
@@ -85,7 +90,7 @@ def rejected(code: grpc.StatusCode, reason: str, **metadata: object) -> Iterator
 
 
 class Caller:
-    """Unary calls (and SyncStream) as one user: `alice.Send(request)`.
+    """Unary calls as one user: `alice.SendMessage(request)`.
 
     Without a user, the call has no user id.
     """
@@ -105,8 +110,8 @@ class Caller:
 
     def say(self, conversation: str, body: str, message_id: str | None = None):
         """Sends a text with a new client_message_id, or with the given one."""
-        return self.Send(
-            chat.SendRequest(
+        return self.SendMessage(
+            chat.SendMessageRequest(
                 conversation_id=conversation,
                 client_message_id=message_id or unique("m"),
                 content=text(body),
@@ -156,13 +161,13 @@ class Device:
         threading.Thread(target=self._read, daemon=True).start()
 
     def write(self, **frame: object) -> None:
-        """Queues a frame: `device.write(request_id=7, send=chat.SendRequest(...))`."""
+        """Queues a frame: `device.write(request_id=7, send=chat.SendMessageRequest(...))`."""
         self._outgoing.put(chat.ClientFrame(**frame))
 
     def say(self, conversation: str, body: str, message_id: str | None = None) -> int:
         """Sends a text, and returns the request_id."""
         request_id = next(_numbers)
-        send = chat.SendRequest(
+        send = chat.SendMessageRequest(
             conversation_id=conversation,
             client_message_id=message_id or unique("m"),
             content=text(body),

@@ -8,6 +8,8 @@ import pytest
 from carillon.v1 import chat_pb2 as chat
 from client import Caller, Device, unique
 from cluster import Cluster
+from web import CONNECT, OWN
+from websockets.sync import client as websocket
 
 # Short limits, so that the tests of timeouts are fast.
 CLIENTS = '[clients]\nheartbeat = "1s"\nhello_timeout = "2s"\n'
@@ -113,3 +115,19 @@ def group(caller) -> Callable[..., str]:
         return answer.conversation.conversation_id
 
     return new
+
+
+@pytest.fixture
+def open_socket(cluster: Cluster) -> Iterator[Callable[..., websocket.ClientConnection]]:
+    """Opens WebSockets that are closed at the end of the test."""
+    with contextlib.ExitStack() as opened:
+
+        def open_one(form: str = "json", origin: str | None = OWN) -> websocket.ClientConnection:
+            url = f"ws://{cluster.nodes[0].web}{CONNECT}"
+            protocols = [f"carillon.v1.{form}"]
+            socket = websocket.connect(url, origin=origin, subprotocols=protocols)
+            socket = opened.enter_context(socket)
+            assert socket.subprotocol == protocols[0]
+            return socket
+
+        yield open_one

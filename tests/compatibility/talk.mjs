@@ -29,7 +29,7 @@ async function listen() {
   let streams = 0;
   for await (const { type, data } of listener) {
     if (type === "connected") streams++;
-    if (type === "message" && heard.push(Number(data.message.content.text.body)) >= count) return { heard, streams };
+    if (type === "message" && heard.push(Number(data.message.content.text)) >= count) return { heard, streams };
   }
 }
 

@@ -34,14 +34,14 @@ def test_bot_answers_each_question_once(caller, start) -> None:
     alice.say(conversation, "hello")
     alice.say(conversation, "/roll 2")
     first = alice.inbox(head=3)[2].message
-    assert first.content.text.body in ("You rolled 1.", "You rolled 2.")
-    assert (first.sender_id, first.content.context.reply_to_seq) == (dice, 2)
+    assert first.content.text in ("You rolled 1.", "You rolled 2.")
+    assert (first.sender_id, first.content.reply_to_seq) == (dice, 2)
     bot.kill()
     bot.wait()
     alice.say(conversation, "/roll one")
     start(dice)
     second = alice.inbox(head=5, cursor=3)[1].message
-    assert second.content.text.body.startswith("A die has 2 to")
+    assert second.content.text.startswith("A die has 2 to")
     alice.say(conversation, "/roll")
     third = alice.inbox(head=7, cursor=5)[1].message
-    assert third.content.context.reply_to_seq == 6
+    assert third.content.reply_to_seq == 6

@@ -12,21 +12,25 @@ def test_message_can_be_edited_and_deleted(caller, at):
     edited = alice.EditMessage(
         chat.EditMessageRequest(conversation_id=conversation, seq=1, content=text("hello"))
     )
-    assert (edited.system_message_seq, edited.edits) == (2, 1)
-    first, system_message = (entry.message for entry in bob.inbox(head=2))
-    assert (first.content.text.body, first.changes.edits) == ("hello", 1)
-    assert system_message.content.system.edited == chat.MessageEdited(actor_id=alice.user, seq=1)
+    assert edited.revision == 1
+    first, report = (entry.message for entry in bob.inbox(head=2))
+    assert (first.content.text, first.annotations.revision) == ("hello", 1)
+    assert first.edited_at_ms >= first.sent_at_ms
+    change = report.system.message_edited
+    assert report.unlisted
+    assert (change.actor_id, change.seq, change.message.content.text) == (alice.user, 1, "hello")
     former = at(bob, 2).ListEdits(chat.ListEditsRequest(conversation_id=conversation, seq=1))
-    assert [edit.content.text.body for edit in former.edits] == ["helo"]
+    assert [edit.content.text for edit in former.edits] == ["helo"]
 
     delete = chat.DeleteMessageRequest(conversation_id=conversation, seq=1)
     with rejected(grpc.StatusCode.PERMISSION_DENIED, "INSUFFICIENT_ROLE"):
         bob.DeleteMessage(delete)
-    assert at(alice, 3).DeleteMessage(delete).system_message_seq == 3
-    assert alice.DeleteMessage(delete).system_message_seq == 0, "the message was deleted before"
+    assert at(alice, 3).DeleteMessage(delete).revision == 2
+    assert alice.DeleteMessage(delete).revision == 2, "the message was deleted before"
     gone = bob.inbox(head=3)[0].message
     assert not gone.HasField("content")
-    assert (gone.seq, gone.changes.deleted_by_id) == (1, alice.user)
+    assert (gone.seq, gone.deletion.actor_id) == (1, alice.user)
+    assert gone.deletion.reason == chat.Deletion.SENDER
     assert bob.ListConversations(chat.ListConversationsRequest()).unread_total == 0
 
 

@@ -9,16 +9,15 @@ import time
 import grpc
 import pytest
 from carillon.v1 import chat_pb2 as chat
-from client import CALL_SECONDS_MAX, Caller, direct, raw_call, rejected, text, unique
+from client import CALL_SECONDS_MAX, Caller, attached, direct, raw_call, rejected, text, unique
 
 INVALID_ARGUMENT = grpc.StatusCode.INVALID_ARGUMENT
 NOT_FOUND = grpc.StatusCode.NOT_FOUND
-PERMISSION_DENIED = grpc.StatusCode.PERMISSION_DENIED
 UNAUTHENTICATED = grpc.StatusCode.UNAUTHENTICATED
 
 # A valid request for each unary call. Tests change single fields.
 REQUESTS = {
-    "Send": chat.SendRequest(
+    "SendMessage": chat.SendMessageRequest(
         conversation_id="direct:a,b", client_message_id="m", content=text("hi")
     ),
     "ListMessages": chat.ListMessagesRequest(conversation_id="direct:a,b"),
@@ -64,11 +63,6 @@ def test_call_without_user_id_is_rejected(channels, method):
             getattr(Caller(channels[0], user), method)(REQUESTS[method])
 
 
-def test_stream_without_user_id_is_rejected(channels):
-    with rejected(UNAUTHENTICATED, "USER_ID_REQUIRED"):
-        next(Caller(channels[0], None).SyncStream(chat.SyncRequest()))
-
-
 @pytest.mark.parametrize("method", WITH_CONVERSATION)
 def test_invalid_conversation_id_is_rejected(caller, method):
     alice = caller("alice")
@@ -87,7 +81,7 @@ def test_invalid_conversation_id_is_rejected(caller, method):
 @pytest.mark.parametrize(
     ("method", "field"),
     [
-        ("Send", "client_message_id"),
+        ("SendMessage", "client_message_id"),
         ("CreateConversation", "request_id"),
         ("CreateConversation", "member_ids"),
         ("AddMembers", "member_ids"),
@@ -117,7 +111,7 @@ def test_unknown_conversation_is_rejected(caller, method):
 )
 def test_non_member_is_rejected(caller, group, method):
     request = changed(method, conversation_id=group(caller("bob")))
-    with rejected(PERMISSION_DENIED, "NOT_A_MEMBER"):
+    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
         getattr(caller("alice"), method)(request)
 
 
@@ -125,9 +119,9 @@ def test_direct_conversation_of_other_users_is_rejected(caller):
     alice, bob, eve = caller("alice"), caller("bob"), caller("eve")
     conversation = direct(alice.user, bob.user)
     alice.say(conversation, "secret")
-    with rejected(PERMISSION_DENIED, "NOT_A_MEMBER"):
+    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
         eve.ListMessages(chat.ListMessagesRequest(conversation_id=conversation))
-    with rejected(PERMISSION_DENIED, "NOT_A_MEMBER"):
+    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
         eve.say(conversation, "me too")
     with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
         eve.MarkRead(chat.MarkReadRequest(conversation_id=conversation, read_seq=1))
@@ -138,19 +132,12 @@ def test_direct_conversation_of_other_users_is_rejected(caller):
     [
         (chat.Content(), INVALID_ARGUMENT, "INVALID_CONTENT"),
         (text(""), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (chat.Content(custom=chat.Custom(data=b"x")), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (
-            chat.Content(custom=chat.Custom(type="x" * 65)),
-            INVALID_ARGUMENT,
-            "INVALID_CONTENT",
-        ),
-        (
-            chat.Content(
-                system=chat.SystemMessage(created=chat.ConversationCreated(actor_id="a", name="n"))
-            ),
-            INVALID_ARGUMENT,
-            "CONTENT_NOT_ALLOWED",
-        ),
+        (attached("a poll", custom=chat.Custom(data=b"x")), INVALID_ARGUMENT, "INVALID_CONTENT"),
+        (attached("a poll", custom=chat.Custom(type="x" * 65)), INVALID_ARGUMENT, "INVALID_CONTENT"),
+        (attached(custom=chat.Custom(type="no.fallback")), INVALID_ARGUMENT, "INVALID_CONTENT"),
+        (attached("no kind"), INVALID_ARGUMENT, "INVALID_CONTENT"),
+        # A field that a newer release may have.
+        (chat.Content.FromString(b"\x0a\x01a\x7a\x00"), INVALID_ARGUMENT, "INVALID_CONTENT"),
         (text("x" * 65_536), INVALID_ARGUMENT, "TOO_LARGE"),
     ],
 )
@@ -158,15 +145,14 @@ def test_invalid_content_is_rejected(caller, content, code, reason):
     alice = caller("alice")
     conversation = direct(alice.user, unique("bob"))
     with rejected(code, reason):
-        alice.Send(changed("Send", conversation_id=conversation, content=content))
+        alice.SendMessage(changed("SendMessage", conversation_id=conversation, content=content))
     # The call had no effect.
-    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
-        alice.ListMessages(chat.ListMessagesRequest(conversation_id=conversation))
+    assert alice.ListMessages(chat.ListMessagesRequest(conversation_id=conversation)).last_seq == 0
 
 
 def test_message_without_content_is_rejected(caller):
     with rejected(INVALID_ARGUMENT, "INVALID_CONTENT"):
-        caller("alice").Send(chat.SendRequest(conversation_id="g", client_message_id="m"))
+        caller("alice").SendMessage(chat.SendMessageRequest(conversation_id="g", client_message_id="m"))
 
 
 @pytest.mark.parametrize(
@@ -202,30 +188,23 @@ def test_member_change_without_members_is_rejected(caller, method):
         getattr(caller("alice"), method)(changed(method, member_ids=[]))
 
 
-@pytest.mark.parametrize(
-    "fields",
-    [
-        dict(direction=chat.DIRECTION_FORWARD, from_seq=6, to_seq=5),
-        dict(from_seq=6, to_seq=5),
-        dict(direction=chat.DIRECTION_BACKWARD, from_seq=5, to_seq=6),
-    ],
-)
-def test_reversed_range_is_rejected(caller, fields):
-    with rejected(INVALID_ARGUMENT, "RANGE_REVERSED"):
-        caller("alice").ListMessages(changed("ListMessages", **fields))
+def test_invalid_number_of_seqs_is_rejected(caller, group):
+    alice = caller("alice")
+    request = changed("ListMessages", conversation_id=group(alice), seqs=chat.Seqs())
+    request.seqs.SetInParent()
+    with rejected(INVALID_ARGUMENT, "SEQS_REQUIRED"):
+        alice.ListMessages(request)
+    request.seqs.seqs.extend(range(1, 502))
+    with rejected(INVALID_ARGUMENT, "TOO_LARGE", limit="seqs_max"):
+        alice.ListMessages(request)
 
 
-def test_unknown_direction_is_rejected(caller):
-    with rejected(INVALID_ARGUMENT, "INVALID_DIRECTION"):
-        caller("alice").ListMessages(changed("ListMessages", direction=3))
-
-
-@pytest.mark.parametrize("method", ["ListConversations", "ListMembers"])
+@pytest.mark.parametrize("method", ["ListConversations", "ListMembers", "ListMessages"])
 @pytest.mark.parametrize("token", ["x", "garbage garbage", "AAAAAAAA", "é", "A" * 4_000])
 def test_invalid_page_token_is_rejected(caller, group, method, token):
     alice = caller("alice")
     fields = dict(page_token=token)
-    if method == "ListMembers":
+    if method != "ListConversations":
         fields["conversation_id"] = group(alice)
     with rejected(INVALID_ARGUMENT, "INVALID_PAGE_TOKEN"):
         getattr(alice, method)(changed(method, **fields))
@@ -242,7 +221,7 @@ def test_page_token_of_another_call_is_rejected(caller, group):
         alice.ListConversations(chat.ListConversationsRequest(page_token=token))
 
 
-@pytest.mark.parametrize("name", [*REQUESTS, "SyncStream"])
+@pytest.mark.parametrize("name", REQUESTS)
 def test_undecodable_request_is_rejected(channels, name):
     """A request that cannot be decoded fails alone. The connection stays open."""
     call = raw_call(channels[0], f"/carillon.v1.Chat/{name}")
@@ -256,8 +235,8 @@ def test_undecodable_request_is_rejected(channels, name):
 @pytest.mark.parametrize(
     ("name", "request_"),
     [
-        ("Send", b"\x0a\x02\xff\xfe"),
-        ("Send", b"\x0a\x0adirect:a,b\x12\x01m\x1a\x05\x0a\x03\x0a\x01\xff"),
+        ("SendMessage", b"\x0a\x02\xff\xfe"),
+        ("SendMessage", b"\x0a\x0adirect:a,b\x12\x01m\x1a\x03\x0a\x01\xff"),
         ("CreateConversation", b"\x0a\x01g\x12\x01\xff\x22\x01r"),
         ("ListMembers", b"\x0a\x01g\x1a\x01\xff"),
     ],
@@ -272,11 +251,11 @@ def test_non_utf8_text_is_rejected(channels, name, request_):
 
 def test_oversized_request_is_rejected(caller):
     with rejected(INVALID_ARGUMENT, "TOO_LARGE", limit="request_bytes_max", max=1_048_576):
-        caller("alice").Send(changed("Send", content=text("x" * 1_048_576)))
+        caller("alice").SendMessage(changed("SendMessage", content=text("x" * 1_048_576)))
 
 
 def test_unknown_method_is_rejected(channels):
-    for path in ("/carillon.v1.Chat/Nothing", "/carillon.v9.Chat/Send"):
+    for path in ("/carillon.v1.Chat/Nothing", "/carillon.v9.Chat/SendMessage"):
         with rejected(grpc.StatusCode.UNIMPLEMENTED, "NOT_SUPPORTED"):
             raw_call(channels[0], path)(b"", timeout=CALL_SECONDS_MAX)
 
@@ -284,6 +263,6 @@ def test_unknown_method_is_rejected(channels):
 def test_retry_of_old_message_is_rejected(caller):
     """After a week, the cluster may no longer recognise the message."""
     began_ms = int((time.time() - 8 * 24 * 60 * 60) * 1_000)
-    request = changed("Send", conversation_id=f"@{unique('bob')}", first_attempt_ms=began_ms)
+    request = changed("SendMessage", conversation_id=f"@{unique('bob')}", first_attempt_ms=began_ms)
     with rejected(grpc.StatusCode.FAILED_PRECONDITION, "RETRY_TOO_OLD"):
-        caller("alice").Send(request)
+        caller("alice").SendMessage(request)

@@ -15,6 +15,7 @@ import pytest
 from carillon.admin.v1 import admin_pb2 as admin
 from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
+from carillon.v1 import chat_pb2_grpc
 from client import WAIT_SECONDS_MAX, Caller, Device, check_error, direct, rejected, text, unique
 from cluster import Cluster, Node
 from grpc_health.v1 import health_pb2, health_pb2_grpc
@@ -201,12 +202,12 @@ def test_sessions_above_limit_are_rejected(open_channel):
         full = dict(limit="sessions_max", max=2, actual=3)
         with device(channel, alice.user) as phone:
             phone.take("welcome")
-            follow = alice.SyncStream(chat.SyncRequest())
+            follow = chat_pb2_grpc.ChatStub(channel).Sync.future(
+                chat.SyncRequest(wait_ms=30_000), metadata=[("carillon-user", alice.user)]
+            )
             wait_for_sessions(channel, 2)
             with device(channel, alice.user, "laptop") as laptop:
                 check_error(laptop.end(), RESOURCE_EXHAUSTED, "RATE_LIMITED", **full)
-            with rejected(RESOURCE_EXHAUSTED, "RATE_LIMITED", **full):
-                next(alice.SyncStream(chat.SyncRequest()))
             with rejected(RESOURCE_EXHAUSTED, "RATE_LIMITED", **full):
                 alice.Sync(chat.SyncRequest(wait_ms=1_000))
             assert not alice.Sync(chat.SyncRequest()).entries
@@ -255,7 +256,7 @@ def test_retry_after_timeout_returns_result(own_cluster, open_channel):
     channel = open_channel(own_cluster.nodes[0].client)
     alice = Caller(channel, unique("alice"))
     conversation = direct(alice.user, unique("bob"))
-    request = chat.SendRequest(
+    request = chat.SendMessageRequest(
         conversation_id=conversation, client_message_id="two", content=text("a call")
     )
     with device(channel, alice.user) as stream:
@@ -263,14 +264,14 @@ def test_retry_after_timeout_returns_result(own_cluster, open_channel):
         with others_paused(own_cluster):
             stream.say(conversation, "on the stream", message_id="one")
             with rejected(grpc.StatusCode.DEADLINE_EXCEEDED, "TIMEOUT"):
-                alice.Send(request, timeout=None)
+                alice.SendMessage(request, timeout=None)
             error = stream.take("error")
             assert error.code == grpc.StatusCode.DEADLINE_EXCEEDED.value[0]
             assert error.reason == "TIMEOUT"
         for node in own_cluster.nodes:
             node.wait_ready()
         stream.say(conversation, "on the stream", message_id="one")
-        seqs = [stream.take("send_ack").seq, alice.Send(request).seq]
+        seqs = [stream.take("send_ack").seq, alice.SendMessage(request).seq]
         assert sorted(seqs) == [1, 2], "messages are missing or duplicated"
 
 
@@ -279,7 +280,7 @@ def test_leadership_can_be_transferred_right_after_outage(own_cluster, open_chan
     channel = open_channel(own_cluster.nodes[0].client)
     stub = admin_pb2_grpc.AdminStub(channel)
     alice = Caller(channel, unique("alice"))
-    request = chat.SendRequest(
+    request = chat.SendMessageRequest(
         conversation_id=direct(alice.user, unique("bob")),
         client_message_id="one",
         content=text("a call"),
@@ -287,7 +288,7 @@ def test_leadership_can_be_transferred_right_after_outage(own_cluster, open_chan
     for target in (2, 3, 2, 3):
         with others_paused(own_cluster), rejected(grpc.StatusCode.DEADLINE_EXCEEDED, "TIMEOUT"):
             # The call takes longer than an election, so the first node tries to become leader.
-            alice.Send(request, timeout=None)
+            alice.SendMessage(request, timeout=None)
         for shard_id in range(1, SHARDS + 1):
             change = admin.TransferLeaderRequest(shard_id=shard_id, target_node_id=target)
             assert stub.TransferLeader(change, timeout=15).leader_node_id == target
@@ -577,17 +578,13 @@ def test_stopping_node_disconnects_clients_and_exits_with_0(open_channel):
         wait_for_status(watch, SERVING)
         with device(channel, alice.user) as stream:
             stream.take("welcome")
-            follow = alice.SyncStream(chat.SyncRequest(), timeout=30)
             poll = pool.submit(alice.Sync, chat.SyncRequest(wait_ms=20_000), timeout=30)
-            wait_for_sessions(channel, 3)
+            wait_for_sessions(channel, 2)
             node.signal(signal.SIGTERM)
             disconnect = stream.take("disconnect")
             assert disconnect.reason == chat.Disconnect.DRAINING
             assert disconnect.reconnect_after_ms <= 500
             assert stream.end() is None
-        with pytest.raises(grpc.RpcError) as raised:
-            next(follow)
-        check_error(raised.value, UNAVAILABLE, "DRAINING")
         assert not poll.result(timeout=10).entries
         wait_for_status(watch, NOT_SERVING)
         assert node.wait() == 0

@@ -32,7 +32,7 @@ def remove(who, conversation, *users) -> chat.RemoveMembersResponse:
 
 
 def timeline(who, conversation) -> list[chat.Message]:
-    request = chat.ListMessagesRequest(conversation_id=conversation, page_size=500)
+    request = chat.ListMessagesRequest(conversation_id=conversation, after_seq=0, page_size=500)
     return list(who.ListMessages(request).messages)
 
 
@@ -53,7 +53,7 @@ def test_group_can_be_created(caller, at):
         assert who.GetConversation(request).conversation == made
         (system_message,) = timeline(who, made.conversation_id)
         assert (system_message.seq, system_message.sender_id, system_message.client_message_id) == (1, alice.user, "")
-        assert system_message.content.system.created == chat.ConversationCreated(
+        assert system_message.system.created == chat.ConversationCreated(
             actor_id=alice.user, name=name, member_ids=sorted([alice.user, bob.user])
         )
 
@@ -88,7 +88,7 @@ def test_members_can_be_added(caller, group):
 
     seen = timeline(carol, conversation)
     assert [message.seq for message in seen] == [3, 4], "from the system message about her"
-    assert seen[0].content.system.members_added == chat.MembersAdded(
+    assert seen[0].system.members_added == chat.MembersAdded(
         actor_id=bob.user, member_ids=sorted([carol.user, dave.user])
     )
     assert len(timeline(alice, conversation)) == 4
@@ -126,7 +126,7 @@ def test_members_can_be_removed(caller, group):
     removed = remove(alice, conversation, bob, caller("stranger"))
     assert list(removed.removed_ids) == [bob.user]
     assert removed.conversation.member_count == 2
-    system_message = timeline(alice, conversation)[-1].content.system.members_removed
+    system_message = timeline(alice, conversation)[-1].system.members_removed
     assert system_message == chat.MembersRemoved(actor_id=alice.user, member_ids=[bob.user])
     alice.say(conversation, "without bob")
     carol.inbox(head=3)
@@ -142,7 +142,7 @@ def test_members_can_be_removed(caller, group):
         lambda: members(bob, conversation),
         lambda: add(bob, conversation, bob),
     ):
-        with rejected(grpc.StatusCode.PERMISSION_DENIED, "NOT_A_MEMBER"):
+        with rejected(grpc.StatusCode.NOT_FOUND, "CONVERSATION_NOT_FOUND"):
             attempt()
 
 
@@ -152,7 +152,7 @@ def test_oldest_member_becomes_owner_when_owner_leaves(caller, group):
     add(alice, conversation, carol)
     add(alice, conversation, bob)
     remove(alice, conversation, alice)
-    system_message = timeline(carol, conversation)[-1].content.system.members_removed
+    system_message = timeline(carol, conversation)[-1].system.members_removed
     assert system_message.new_owner_id == carol.user, "the oldest member becomes the owner"
     roles = {member.user_id: member.role for member in members(bob, conversation).members}
     assert roles == {bob.user: MEMBER, carol.user: OWNER}
@@ -180,13 +180,13 @@ def test_group_becomes_large_above_500_members(caller, connect):
     head = device.take("welcome").inbox_head
     owner.say(made.conversation_id, "everyone")
     pushed = [device.take("inbox_entry") for _ in range(2 - head)]
-    assert pushed[-1].message.content.text.body == "everyone"
+    assert pushed[-1].message.content.text == "everyone"
     for other in others[::50]:
         assert [entry.message.seq for entry in other.inbox(head=2)] == [1, 2]
     add(owner, made.conversation_id, caller("one-more"))
     assert device.take("timeline_head").last_seq == 3
     owner.say(made.conversation_id, "everyone and one more")
-    assert device.take("timeline_message").content.text.body == "everyone and one more"
+    assert device.take("timeline_message").content.text == "everyone and one more"
     assert [entry.message.seq for entry in others[0].inbox(head=3)] == [1, 2, 3]
 
 

@@ -92,20 +92,18 @@ def test_message_can_be_sent_read_and_synced(cluster):
     message = {
         "conversation_id": conversation,
         "client_message_id": "m-1",
-        "content": {"text": {"body": "hello from Go"}},
+        "content": {"text": "hello from Go"},
     }
-    sent = call(first, "Send", alice, **message)
+    sent = call(first, "SendMessage", alice, **message)
     assert sent["seq"] == "1"
-    again = call(second, "Send", alice, **message)
+    again = call(second, "SendMessage", alice, **message)
     assert again == {**sent, "duplicate": True}
 
     read = call(third, "ListMessages", bob, conversation_id=conversation)
     assert read["lastSeq"] == "1"
-    assert read["messages"][0]["content"]["text"]["body"] == "hello from Go"
-    backward = call(
-        third, "ListMessages", bob, conversation_id=conversation, direction="DIRECTION_BACKWARD"
-    )
-    assert backward["messages"] == read["messages"]
+    assert read["messages"][0]["content"]["text"] == "hello from Go"
+    forward = call(third, "ListMessages", bob, conversation_id=conversation, after_seq=0)
+    assert forward["messages"] == read["messages"]
 
     synced = call(second, "Sync", bob, wait_ms=5_000)
     assert (synced["inboxCursor"], synced["inboxHead"]) == ("1", "1")
@@ -153,7 +151,7 @@ def test_stream_answers_all_frames_from_standard_input(address):
             "send": {
                 "conversation_id": direct(alice, "someone"),
                 "client_message_id": f"m-{number}",
-                "content": {"text": {"body": f"{number}"}},
+                "content": {"text": f"{number}"},
             },
         }
         for number in range(1, 11)
@@ -189,7 +187,7 @@ def test_two_streams_can_chat(cluster):
             # The receiver's stream also has the messages that it sends.
             while entry["message"]["senderId"] == receiver.user:
                 entry = receiver.take("inboxEntry")
-            assert entry["message"]["content"]["text"]["body"] == f"line {number}"
+            assert entry["message"]["content"]["text"] == f"line {number}"
             assert entry["inboxSeq"] == str(number)
 
 
@@ -246,7 +244,7 @@ class Terminal:
                 "send": {
                     "conversation_id": conversation,
                     "client_message_id": unique("m"),
-                    "content": {"text": {"body": body}},
+                    "content": {"text": body},
                 },
             }
         )

@@ -10,8 +10,8 @@ def heard(device, conversation: str) -> str:
     """Waits for the next text of a room, a broadcast or a large group."""
     while True:
         message = device.take("timeline_message")
-        if message.conversation_id == conversation and message.content.HasField("text"):
-            return message.content.text.body
+        if message.conversation_id == conversation and message.HasField("content"):
+            return message.content.text
 
 
 def test_room_messages_reach_visitors(caller, connect):
@@ -21,15 +21,18 @@ def test_room_messages_reach_visitors(caller, connect):
     ).conversation.conversation_id
     device = connect(bob.user)
     device.take("welcome")
-    device.write(request_id=7, enter_room=chat.EnterRoom(conversation_id=room))
-    entered = device.take("room_entered")
-    assert (entered.request_id, entered.conversation.kind) == (7, chat.CONVERSATION_KIND_ROOM)
+    device.write(request_id=7, watch=chat.Watch(conversation_ids=[room]))
+    ack = device.take("watch_ack")
+    assert (ack.request_id, ack.conversations[0].kind) == (7, chat.CONVERSATION_KIND_ROOM)
     while device.take("timeline_head").conversation_id != room:
         pass
     alice.say(room, "hello")
     assert heard(device, room) == "hello"
-    device.write(request_id=8, enter_room=chat.EnterRoom(conversation_id="no-room"))
-    assert device.take("error").reason == "CONVERSATION_NOT_FOUND"
+    device.write(request_id=8, watch=chat.Watch(conversation_ids=["no-room"]))
+    assert list(device.take("watch_ack").not_found_ids) == ["no-room"]
+    device.write(request_id=9, watch=chat.Watch(conversation_ids=[f"g{n}" for n in range(11)]))
+    error = device.take("error")
+    assert (error.reason, error.metadata["limit"]) == ("TOO_LARGE", "watched_conversations_max")
 
 
 def test_support_conversation_can_be_assigned_and_closed(caller, at):
@@ -67,9 +70,9 @@ def test_broadcast_and_presence_reach_user(caller, connect, channels):
     product.say(f"broadcast:{tag}", "news")
     assert heard(device, f"broadcast:{tag}") == "news"
     history = alice.ListMessages(chat.ListMessagesRequest(conversation_id=f"broadcast:{tag}"))
-    assert [message.content for message in history.messages] == [text("welcome"), text("news")]
+    assert [message.content for message in history.messages] == [text("news"), text("welcome")]
 
-    device.write(watch_presence=chat.WatchPresence(user_ids=[product.user]))
+    device.write(watch=chat.Watch(user_ids=[product.user]))
     assert not device.take("presence").online
     other = connect(product.user)
     other.take("welcome")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import grpc
 import pytest
 from carillon.v1 import chat_pb2 as chat
-from client import direct, rejected, unique
+from client import attached, direct, rejected, unique
 from cluster import Cluster
 
 FILE = b"\x89PNG and more"
@@ -22,7 +22,7 @@ def cluster(tmp_path_factory) -> Iterator[Cluster]:
 
 
 def picture(url: str) -> chat.Content:
-    return chat.Content(image=chat.Image(media=chat.Media(url=url, size_bytes=len(FILE))))
+    return attached(image=chat.Image(media=chat.Media(url=url, size_bytes=len(FILE))))
 
 
 def test_picture_can_be_uploaded_sent_and_downloaded(caller):
@@ -30,22 +30,23 @@ def test_picture_can_be_uploaded_sent_and_downloaded(caller):
     upload = alice.CreateUpload(
         chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
     )
-    send = chat.SendRequest(
+    send = chat.SendMessageRequest(
         conversation_id=direct(alice.user, bob.user),
         client_message_id=unique("m"),
         content=picture(upload.url),
     )
     with rejected(grpc.StatusCode.FAILED_PRECONDITION, "MEDIA_NOT_FOUND", url=upload.url):
-        alice.Send(send)
+        alice.SendMessage(send)
     request = urllib.request.Request(
         upload.upload_url, data=FILE, method=upload.method, headers=dict(upload.headers)
     )
     with urllib.request.urlopen(request, timeout=10) as answer:
         assert answer.status == 200
-    alice.Send(send)
+    alice.SendMessage(send)
 
     message = bob.inbox(head=1)[0].message
-    urls = bob.GetMediaUrls(chat.GetMediaUrlsRequest(urls=[message.content.image.media.url])).urls
+    address = message.content.attachments[0].image.media.url
+    urls = bob.GetMediaUrls(chat.GetMediaUrlsRequest(urls=[address])).urls
     with urllib.request.urlopen(urls[0], timeout=10) as answer:
         assert answer.read() == FILE
     with pytest.raises(urllib.error.HTTPError) as forged:

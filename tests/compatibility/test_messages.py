@@ -1,11 +1,8 @@
-"""Send and ListMessages: retries, reads in both directions, and limits of a page."""
+"""SendMessage and ListMessages: retries, reads in both directions, and limits of a page."""
 
 import pytest
 from carillon.v1 import chat_pb2 as chat
 from client import direct, text, unique
-
-BACKWARD = chat.DIRECTION_BACKWARD
-FORWARD = chat.DIRECTION_FORWARD
 
 
 @pytest.fixture
@@ -38,14 +35,13 @@ def test_sent_message_can_be_read(caller, at):
             chat.Message(
                 conversation_id=conversation,
                 seq=1,
-                message_id=sent.message_id,
                 sender_id=alice.user,
                 client_message_id="first",
                 sent_at_ms=sent.sent_at_ms,
                 content=text("hello"),
             )
         ]
-        assert (page.last_seq, page.next_seq) == (1, 0)
+        assert (page.last_seq, page.next_page_token) == (1, "")
 
 
 def test_repeated_send_returns_first_answer(caller, at):
@@ -54,94 +50,84 @@ def test_repeated_send_returns_first_answer(caller, at):
     first = alice.say(conversation, "hello", message_id="m")
     for node in (1, 2, 3):
         again = at(alice, node).say(conversation, "hello", message_id="m")
-        assert again == chat.SendResponse(
+        assert again == chat.SendMessageResponse(
             seq=first.seq,
-            message_id=first.message_id,
             sent_at_ms=first.sent_at_ms,
             duplicate=True,
         )
     # Client message ids are per sender and conversation.
     assert not bob.say(conversation, "hello", message_id="m").duplicate
     assert not alice.say(direct(alice.user, unique("carol")), "hello", message_id="m").duplicate
-    assert seqs(read(alice, conversation)) == [1, 2]
+    assert seqs(read(alice, conversation)) == [2, 1]
 
 
-def test_message_ids_increase(history):
+def test_times_never_decrease(history):
     alice, conversation = history
-    messages = read(alice, conversation).messages
-    ids = [message.message_id for message in messages]
-    assert ids == sorted(set(ids))
-    times = [message.sent_at_ms for message in messages]
+    times = [message.sent_at_ms for message in read(alice, conversation, after_seq=0).messages]
     assert times == sorted(times)
-    # The first 42 bits are milliseconds since 2025-01-01 UTC.
-    epoch_ms = 1_735_689_600_000
-    for message in messages:
-        assert abs((message.message_id >> 22) + epoch_ms - message.sent_at_ms) < 60_000
 
 
 @pytest.mark.parametrize(
-    ("fields", "expected", "next_seq"),
+    ("fields", "expected", "has_more"),
     [
-        (dict(), range(1, 26), 0),
-        (dict(direction=FORWARD, page_size=10), range(1, 11), 11),
-        (dict(direction=FORWARD, from_seq=11, page_size=10), range(11, 21), 21),
-        (dict(direction=FORWARD, from_seq=21, page_size=10), range(21, 26), 0),
-        (dict(direction=FORWARD, from_seq=5, to_seq=7), range(5, 8), 0),
-        (dict(direction=FORWARD, to_seq=3), range(1, 4), 0),
-        (dict(direction=FORWARD, from_seq=26), [], 0),
-        (dict(direction=FORWARD, from_seq=20, to_seq=9_999), range(20, 26), 0),
-        (dict(direction=BACKWARD), range(25, 0, -1), 0),
-        (dict(direction=BACKWARD, page_size=10), range(25, 15, -1), 15),
-        (dict(direction=BACKWARD, from_seq=15, page_size=10), range(15, 5, -1), 5),
-        (dict(direction=BACKWARD, from_seq=5, page_size=10), range(5, 0, -1), 0),
-        (dict(direction=BACKWARD, from_seq=7, to_seq=5), range(7, 4, -1), 0),
-        (dict(direction=BACKWARD, to_seq=23), range(25, 22, -1), 0),
-        (dict(direction=BACKWARD, from_seq=9_999, page_size=2), [25, 24], 23),
+        (dict(), range(25, 0, -1), False),
+        (dict(page_size=10), range(25, 15, -1), True),
+        (dict(min_seq=23), range(25, 22, -1), False),
+        (dict(after_seq=0), range(1, 26), False),
+        (dict(after_seq=10, page_size=10), range(11, 21), True),
+        (dict(after_seq=20, page_size=10), range(21, 26), False),
+        (dict(after_seq=25), [], False),
+        (dict(after_seq=9_999), [], False),
+        (dict(before_seq=16, page_size=10), range(15, 5, -1), True),
+        (dict(before_seq=6, page_size=10), range(5, 0, -1), False),
+        (dict(before_seq=8, min_seq=5), range(7, 4, -1), False),
+        (dict(before_seq=1), [], False),
+        (dict(before_seq=9_999, page_size=2), [25, 24], True),
+        (dict(around_seq=10, page_size=6), range(13, 7, -1), True),
+        (dict(around_seq=25, page_size=4), range(25, 21, -1), True),
+        (dict(seqs=chat.Seqs(seqs=[7, 5, 9_999])), [5, 7], False),
     ],
 )
-def test_range_returns_expected_messages(history, fields, expected, next_seq):
+def test_start_returns_expected_messages(history, fields, expected, has_more):
     alice, conversation = history
     page = read(alice, conversation, **fields)
     assert seqs(page) == list(expected)
-    assert (page.last_seq, page.next_seq) == (25, next_seq)
+    assert (page.last_seq, bool(page.next_page_token)) == (25, has_more)
 
 
-@pytest.mark.parametrize("direction", [FORWARD, BACKWARD])
-def test_pages_cover_whole_timeline(history, direction):
+@pytest.mark.parametrize(
+    ("start", "expected"), [(dict(after_seq=0), range(1, 26)), (dict(), range(25, 0, -1))]
+)
+def test_pages_cover_whole_timeline(history, start, expected):
     alice, conversation = history
-    found, from_seq = [], 0
+    found, token = [], ""
     while True:
-        page = read(alice, conversation, direction=direction, from_seq=from_seq, page_size=7)
+        page = read(alice, conversation, page_size=7, page_token=token, **start)
         found += seqs(page)
-        from_seq = page.next_seq
-        if from_seq == 0:
+        token = page.next_page_token
+        if not token:
             break
-    whole = list(range(1, 26))
-    assert found == (whole if direction == FORWARD else whole[::-1])
+    assert found == list(expected)
 
 
 def test_pages_respect_byte_limit(caller):
     alice, bob = caller("alice"), caller("bob")
     conversation = direct(alice.user, bob.user)
-    for _ in range(8):
+    for _ in range(20):
         alice.say(conversation, "x" * 60_000)
-    page = read(alice, conversation)
-    assert seqs(page) == [1, 2, 3, 4], "the default limit is 262,144 bytes"
-    assert page.next_seq == 5
-    page = read(alice, conversation, bytes_max=1_048_576)
-    assert seqs(page) == list(range(1, 9))
-    page = read(alice, conversation, bytes_max=1, direction=BACKWARD)
-    assert seqs(page) == [8], "always one"
-    assert page.next_seq == 7
+    page = read(alice, conversation, after_seq=0)
+    assert seqs(page) == list(range(1, 18)), "the limit is 1,048,576 bytes"
+    page = read(alice, conversation, after_seq=0, page_token=page.next_page_token)
+    assert (seqs(page), page.next_page_token) == ([18, 19, 20], "")
 
 
 def test_largest_content_is_accepted(caller):
     alice, bob = caller("alice"), caller("bob")
     conversation = direct(alice.user, bob.user)
-    # The tags and lengths of Content.text and Text.body take eight bytes.
-    content = text("x" * (65_536 - 8))
+    # The tag and the length of Content.text take four bytes.
+    content = text("x" * (65_536 - 4))
     assert content.ByteSize() == 65_536
-    alice.Send(
-        chat.SendRequest(conversation_id=conversation, client_message_id="m", content=content)
+    alice.SendMessage(
+        chat.SendMessageRequest(conversation_id=conversation, client_message_id="m", content=content)
     )
     assert read(bob, conversation).messages[0].content == content

@@ -88,11 +88,11 @@ def test_media_file_is_stored_in_s3(caller):
     )
     urllib.request.urlopen(request, timeout=10).close()
     image = chat.Image(media=chat.Media(url=upload.url, size_bytes=len(FILE)))
-    alice.Send(
-        chat.SendRequest(
+    alice.SendMessage(
+        chat.SendMessageRequest(
             conversation_id=direct(alice.user, bob.user),
             client_message_id=unique("m"),
-            content=chat.Content(image=image),
+            content=chat.Content(attachments=[chat.Attachment(image=image)]),
         )
     )
     urls = bob.GetMediaUrls(chat.GetMediaUrlsRequest(urls=[upload.url])).urls
@@ -108,14 +108,14 @@ def cold_messages(channel: grpc.Channel) -> int:
 
 
 def bodies(reader: Caller, conversation: str) -> list[str]:
-    found, start = [], 1
-    while start:
-        page = reader.ListMessages(
-            chat.ListMessagesRequest(conversation_id=conversation, from_seq=start, page_size=100)
-        )
-        found += [message.content.text.body for message in page.messages]
-        start = page.next_seq
-    return found
+    request = chat.ListMessagesRequest(conversation_id=conversation, after_seq=0, page_size=100)
+    found = []
+    while True:
+        page = reader.ListMessages(request)
+        found += [message.content.text for message in page.messages]
+        if not page.next_page_token:
+            return found
+        request.page_token = page.next_page_token
 
 
 def test_old_messages_are_offloaded_to_s3_and_readable(caller, channels):
@@ -126,7 +126,7 @@ def test_old_messages_are_offloaded_to_s3_and_readable(caller, channels):
         backend.ImportedMessage(
             sender_id=alice.user,
             client_message_id=f"old{number}",
-            content=chat.Content(text=chat.Text(body=body)),
+            content=chat.Content(text=body),
             sent_at_ms=SENT_AT_MS + number,
         )
         for number, body in enumerate(said)

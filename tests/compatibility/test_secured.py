@@ -155,16 +155,16 @@ def bearer(token: str) -> list[tuple[str, str]]:
 def test_user_can_chat_with_token(connect, signers: Signers, kind: str) -> None:
     stub = chat_pb2_grpc.ChatStub(connect())
     token = signers.token(kind, sub="alice", exp=int(time.time()) + LIFETIME_SECONDS)
-    request = chat.SendRequest(
+    request = chat.SendMessageRequest(
         conversation_id="direct:alice,bob",
         client_message_id=f"m-{kind}",
-        content=chat.Content(text=chat.Text(body="hello")),
+        content=chat.Content(text="hello"),
     )
     # The token names the user, so the call needs no user id.
-    sent = stub.Send(request, metadata=bearer(token), timeout=10)
+    sent = stub.SendMessage(request, metadata=bearer(token), timeout=10)
     assert sent.seq > 0
     with rejected(grpc.StatusCode.PERMISSION_DENIED, "NOT_ALLOWED"):
-        stub.Send(request, metadata=[*bearer(token), ("carillon-user", "bob")], timeout=10)
+        stub.SendMessage(request, metadata=[*bearer(token), ("carillon-user", "bob")], timeout=10)
 
 
 def test_call_without_valid_token_is_rejected(connect, signers: Signers) -> None:

@@ -39,7 +39,7 @@ def test_reflection_lists_public_services(channels):
     pool = DescriptorPool(database)
     methods = pool.FindServiceByName("carillon.v1.Chat").methods_by_name
     assert methods["Connect"].client_streaming and methods["Connect"].server_streaming
-    assert set(methods) >= {"Send", "ListMessages", "Sync", "SyncStream", "MarkRead"}
+    assert set(methods) >= {"SendMessage", "ListMessages", "Sync", "MarkRead"}
     assert "sent_at_ms" in pool.FindMessageTypeByName("carillon.v1.Message").fields_by_name
 
 

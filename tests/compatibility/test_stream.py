@@ -5,7 +5,7 @@ import time
 import grpc
 import pytest
 from carillon.v1 import chat_pb2 as chat
-from client import WAIT_SECONDS_MAX, Device, check_error, direct, text, unique
+from client import WAIT_SECONDS_MAX, Device, attached, check_error, direct, text, unique
 
 
 def test_hello_is_answered_with_welcome(caller, connect):
@@ -22,6 +22,8 @@ def test_hello_is_answered_with_welcome(caller, connect):
         page_bytes_max=1_048_576,
         members_max=100_000,
         members_changed_max=500,
+        attachments_max=30,
+        styles_max=500,
     )
     server = alice.GetServerInfo(chat.GetServerInfoRequest())
     assert server.version
@@ -47,9 +49,8 @@ def test_messages_are_pushed_between_nodes(caller, connect, node):
     for request, body, entry in zip(requests, bodies, pushed):
         message, sent = entry.message, answers[request]
         assert (message.conversation_id, message.sender_id) == (conversation, alice.user)
-        assert message.content.text.body == body
+        assert message.content.text == body
         assert message.seq == sent.seq
-        assert message.message_id == sent.message_id
         assert message.sent_at_ms == sent.sent_at_ms
 
 
@@ -67,8 +68,8 @@ def test_concurrent_messages_have_one_order(caller, connect):
         entries = [device.take("inbox_entry") for _ in range(100)]
         assert [entry.inbox_seq for entry in entries] == list(range(1, 101))
         assert [entry.message.seq for entry in entries] == list(range(1, 101))
-        orders.append([entry.message.message_id for entry in entries])
-    assert orders[0] == orders[1] == sorted(orders[0])
+        orders.append([entry.message.content.text for entry in entries])
+    assert orders[0] == orders[1]
 
 
 def test_own_message_reaches_other_devices_and_is_not_unread(caller, connect):
@@ -98,20 +99,16 @@ def test_repeated_send_on_stream_returns_first_answer(caller, connect):
     again = device.take("send_ack")
     assert again.duplicate and not first.duplicate
     assert again.request_id != first.request_id
-    assert (again.seq, again.message_id, again.sent_at_ms) == (
-        first.seq,
-        first.message_id,
-        first.sent_at_ms,
-    )
+    assert (again.seq, again.sent_at_ms) == (first.seq, first.sent_at_ms)
 
 
 def test_custom_content_is_delivered_unchanged(caller, connect):
     alice, bob = caller("alice"), caller("bob")
-    content = chat.Content(custom=chat.Custom(type="acme.poll", data=bytes(range(256))))
+    content = attached("a poll", custom=chat.Custom(type="acme.poll", data=bytes(range(256))))
     receiver = connect(bob.user)
     receiver.take("welcome")
-    alice.Send(
-        chat.SendRequest(
+    alice.SendMessage(
+        chat.SendMessageRequest(
             conversation_id=direct(alice.user, bob.user),
             client_message_id=unique("m"),
             content=content,
@@ -187,7 +184,7 @@ def test_sync_and_live_delivery_give_each_entry_once(caller, connect):
     entries = alice.inbox(head=head)[:head]
     entries += [receiver.take("inbox_entry") for _ in range(200 - head)]
     assert [entry.inbox_seq for entry in entries] == list(range(1, 201))
-    assert [entry.message.content.text.body for entry in entries] == [
+    assert [entry.message.content.text for entry in entries] == [
         str(number) for number in range(200)
     ]
     assert not receiver.left("resync")
@@ -269,20 +266,20 @@ def test_unknown_frame_is_rejected_alone(channels, caller, unknown):
 @pytest.mark.parametrize(
     "content",
     [
-        b"\x0a\x03\x0a\x01\xff",
-        b"\x12\x03\x0a\x01\xff",
-        b"\x0a\x03\x0a\x01a\x0a\x03\x0a\x01b",
-        b"\x0a\x06\x0a\x01a\x0a\x01b",
-        b"\x0a\x05\x0a\x01a\x7a\x00",
-        b"\x7a\x00",
+        b"\x0a\x01\xff",
+        b"\x1a\x08\x0a\x01a\x42\x03\x0a\x01\xff",
+        b"\x0a\x01a\x0a\x01b",
+        b"\x1a\x0d\x0a\x01a\x42\x03\x0a\x01t\x22\x03\x0a\x01u",
+        b"\x0a\x01a\x7a\x00",
+        b"\x1a\x05\x0a\x01a\x7a\x00",
         b"\x0a\x09\x0a",
     ],
     ids=[
         "text is not UTF-8",
         "type is not UTF-8",
         "two texts",
-        "text with two bodies",
-        "text with an unknown field",
+        "attachment of two kinds",
+        "unknown field",
         "unknown kind",
         "cut off",
     ],
@@ -290,7 +287,7 @@ def test_unknown_frame_is_rejected_alone(channels, caller, unknown):
 def test_ambiguous_content_is_rejected(channels, caller, content):
     """Content is stored unchanged, so it must have one meaning in all protobuf libraries."""
     alice = caller("alice")
-    send = chat.SendRequest(
+    send = chat.SendMessageRequest(
         conversation_id=direct(alice.user, "bob"), client_message_id="m"
     ).SerializeToString()
     send += bytes([3 << 3 | 2, len(content)]) + content
@@ -410,9 +407,9 @@ def test_rejected_sends_keep_stream_open(caller, connect, group):
             dict(
                 conversation_id=conversation,
                 client_message_id="m",
-                content=chat.Content(system=chat.SystemMessage()),
+                content=attached("no kind"),
             ),
-            "CONTENT_NOT_ALLOWED",
+            "INVALID_CONTENT",
         ),
         7: (
             dict(conversation_id=conversation, client_message_id="m", content=text("x" * 65_536)),
@@ -424,25 +421,23 @@ def test_rejected_sends_keep_stream_open(caller, connect, group):
         ),
         9: (
             dict(conversation_id=foreign, client_message_id="m", content=text("x")),
-            "NOT_A_MEMBER",
+            "CONVERSATION_NOT_FOUND",
         ),
         10: (
             dict(
                 conversation_id=direct("eve", "mallory"), client_message_id="m", content=text("x")
             ),
-            "NOT_A_MEMBER",
+            "CONVERSATION_NOT_FOUND",
         ),
     }
     codes = {
         "INVALID_ID": grpc.StatusCode.INVALID_ARGUMENT,
         "INVALID_CONTENT": grpc.StatusCode.INVALID_ARGUMENT,
-        "CONTENT_NOT_ALLOWED": grpc.StatusCode.INVALID_ARGUMENT,
         "TOO_LARGE": grpc.StatusCode.INVALID_ARGUMENT,
         "CONVERSATION_NOT_FOUND": grpc.StatusCode.NOT_FOUND,
-        "NOT_A_MEMBER": grpc.StatusCode.PERMISSION_DENIED,
     }
     for request_id, (fields, _) in sends.items():
-        device.write(request_id=request_id, send=chat.SendRequest(**fields))
+        device.write(request_id=request_id, send=chat.SendMessageRequest(**fields))
     errors = {error.request_id: error for error in (device.take("error") for _ in sends)}
     for request_id, (_, reason) in sends.items():
         error = errors[request_id]

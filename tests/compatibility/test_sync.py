@@ -1,4 +1,4 @@
-"""Sync and SyncStream: reading from a cursor, long polls, and live entries."""
+"""Sync: reading from a cursor, long polls, and live entries."""
 
 import threading
 import time
@@ -6,7 +6,7 @@ import time
 import grpc
 import pytest
 from carillon.v1 import chat_pb2 as chat
-from client import check_error, direct, rejected
+from client import direct, rejected
 
 
 def sync(who, cursor=0, **fields) -> chat.SyncResponse:
@@ -43,7 +43,7 @@ def test_sync_pages_cover_whole_inbox(inbox):
         cursor = page.inbox_cursor
         assert cursor == found[-1].inbox_seq
     assert [entry.inbox_seq for entry in found] == list(range(1, 31))
-    assert {entry.message.content.text.body for entry in found} == {str(n) for n in range(30)}
+    assert {entry.message.content.text for entry in found} == {str(n) for n in range(30)}
     # The entries of each conversation are in order.
     for conversation in {entry.message.conversation_id for entry in found}:
         seqs = [e.message.seq for e in found if e.message.conversation_id == conversation]
@@ -78,7 +78,7 @@ def test_long_poll_returns_on_new_entry(caller):
     alice.say(conversation, "wake up")
     waiting.join()
     page, seconds = answers[0]
-    assert [entry.message.content.text.body for entry in page.entries] == ["wake up"]
+    assert [entry.message.content.text for entry in page.entries] == ["wake up"]
     assert 0.25 < seconds < 5, "the call did not return on the new entry"
 
 
@@ -95,29 +95,16 @@ def test_long_poll_returns_before_callers_deadline(caller):
     assert list(page.entries) == []
 
 
-def test_sync_stream_catches_up_and_continues_live(inbox, caller):
+def test_long_polls_catch_up_and_continue_live(inbox, caller):
     alice = caller("alice", 3)
-    stream = inbox.SyncStream(chat.SyncRequest(inbox_cursor=5, page_size=10))
-    found = []
-    while len(found) < 25:
-        page = next(stream)
-        assert 0 < len(page.entries) <= 10
-        found += page.entries
-        assert page.inbox_cursor == found[-1].inbox_seq
+    found = inbox.inbox(head=30, cursor=5)
     for number in range(5):
         alice.say(direct(alice.user, inbox.user), f"live {number}")
-    while len(found) < 30:
-        found += next(stream).entries
+    found += inbox.inbox(head=35, cursor=30)
     assert [entry.inbox_seq for entry in found] == list(range(6, 36))
-    assert found[-1].message.content.text.body == "live 4"
-    stream.cancel()
-    with pytest.raises(grpc.RpcError) as ended:
-        next(stream)
-    assert ended.value.code() is grpc.StatusCode.CANCELLED
+    assert found[-1].message.content.text == "live 4"
 
 
-def test_sync_stream_beyond_inbox_head_is_rejected(caller):
-    stream = caller("alice").SyncStream(chat.SyncRequest(inbox_cursor=1))
-    with pytest.raises(grpc.RpcError) as ended:
-        next(stream)
-    check_error(ended.value, grpc.StatusCode.OUT_OF_RANGE, "CURSOR_BEYOND_HEAD")
+def test_long_poll_beyond_inbox_head_is_rejected(caller):
+    with rejected(grpc.StatusCode.OUT_OF_RANGE, "CURSOR_BEYOND_HEAD"):
+        sync(caller("alice"), cursor=1, wait_ms=10_000)

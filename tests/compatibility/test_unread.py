@@ -30,10 +30,10 @@ def test_list_has_last_message_and_unread_count(caller, at):
         assert listed.unread_total == 4
         assert listed.next_page_token == ""
         first, second = listed.conversations
-        assert (first.conversation_id, first.unread, first.read_seq) == (with_carol, 1, 0)
-        assert (second.conversation_id, second.unread, second.read_seq) == (with_bob, 3, 0)
+        assert (first.conversation_id, second.conversation_id) == (with_carol, with_bob)
+        assert [(row.state.unread, row.state.read_seq) for row in (first, second)] == [(1, 0), (3, 0)]
         assert {first.kind, second.kind} == {chat.CONVERSATION_KIND_DIRECT}
-        assert second.last_message.content.text.body == "bob 2"
+        assert second.last_message.content.text == "bob 2"
         assert second.last_message.seq == 3
 
 
@@ -47,7 +47,7 @@ def test_read_position_only_moves_forward(caller):
     assert mark(alice, conversation, 2) == chat.MarkReadResponse(read_seq=4, unread=6)
     assert mark(alice, conversation, 9) == chat.MarkReadResponse(read_seq=9, unread=1)
     listed = conversations(alice)
-    assert (listed.unread_total, listed.conversations[0].read_seq) == (1, 9)
+    assert (listed.unread_total, listed.conversations[0].state.read_seq) == (1, 9)
     assert mark(alice, conversation, 10) == chat.MarkReadResponse(read_seq=10, unread=0)
     bob.say(conversation, "one more")
     # Each of the three changes of the read position is an inbox entry, too.
@@ -73,7 +73,7 @@ def test_system_messages_are_not_unread(caller, group):
     conversation = group(alice, bob)
     bob.inbox(head=1)
     listed = conversations(bob)
-    assert (listed.unread_total, listed.conversations[0].unread) == (0, 0)
+    assert (listed.unread_total, listed.conversations[0].state.unread) == (0, 0)
     assert listed.conversations[0].kind == chat.CONVERSATION_KIND_GROUP
     assert listed.conversations[0].name == "a group"
     alice.say(conversation, "hi")

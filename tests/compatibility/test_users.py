@@ -13,7 +13,7 @@ def test_contact_request_can_be_accepted(caller, at):
     alice, bob = caller("alice"), caller("bob")
     asked = alice.AddContact(chat.AddContactRequest(user_id=bob.user, message="it is me")).contact
     assert asked.state == chat.CONTACT_STATE_REQUEST_SENT
-    system_message = bob.inbox(head=1)[0].message.content.system
+    system_message = bob.inbox(head=1)[0].message.system
     assert system_message.contact_requested.message == "it is me"
     agreed = bob.AddContact(chat.AddContactRequest(user_id=alice.user)).contact
     assert agreed.state == chat.CONTACT_STATE_CONTACT
@@ -124,7 +124,7 @@ def test_channel_can_be_joined_and_read(caller, at):
     alice.say(channel.conversation_id, "hello")
     bob.inbox(head=1)
     feed = at(bob, 2).ListFeed(chat.ListFeedRequest())
-    assert [message.content.text.body for message in feed.messages] == ["hello"]
+    assert [message.content.text for message in feed.messages] == ["hello"]
     with rejected(grpc.StatusCode.PERMISSION_DENIED, "INSUFFICIENT_ROLE"):
         bob.say(channel.conversation_id, "me too")
 
@@ -163,7 +163,7 @@ def test_scheduled_message_can_be_cancelled(caller):
     schedule("later", int(time.time() * 1000) + 3_600_000)
     schedule("now", 0)
     entry = bob.inbox(head=1)[0]
-    assert entry.message.content.text.body == "now"
+    assert entry.message.content.text == "now"
     waiting = alice.ListScheduledMessages(chat.ListScheduledMessagesRequest()).messages
     assert "later" in [one.client_message_id for one in waiting]
     alice.CancelScheduledMessage(chat.CancelScheduledMessageRequest(client_message_id="later"))

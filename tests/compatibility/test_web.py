@@ -1,71 +1,17 @@
 """The web API: calls as HTTP requests with JSON, streams as WebSockets. See docs/web.md."""
 
-import contextlib
 import json
 import time
-from collections.abc import Callable, Iterator
 
 import pytest
 import requests
 from carillon.v1 import chat_pb2 as chat
-from client import WAIT_SECONDS_MAX, direct, unique
-from cluster import Cluster, Node
+from client import direct, unique
+from web import OWN, Page, post, say, wait_until
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync import client as websocket
 
-CONNECT = "/carillon.v1.Chat/Connect"
-OWN = "http://localhost:5173"
 STRANGE = "https://evil.example"
-
-
-def post(node: Node, call: str, user: str, **request: object) -> requests.Response:
-    url = f"http://{node.web}/carillon.v1.Chat/{call}"
-    headers = {"carillon-user": user, "origin": OWN}
-    return requests.post(url, json=request, headers=headers, timeout=WAIT_SECONDS_MAX)
-
-
-def wait_until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
-def say(body: str, **more: object) -> dict:
-    return {"client_message_id": unique("m"), "content": {"text": {"body": body}}, **more}
-
-
-class Page:
-    """A WebSocket stream, as a web page uses it."""
-
-    def __init__(self, socket: websocket.ClientConnection, user: str) -> None:
-        self.socket = socket
-        self.tell(hello={"user_id": user, "device_id": "page", "platform": "web"})
-
-    def tell(self, **frame: object) -> None:
-        self.socket.send(json.dumps(frame))
-
-    def take(self, kind: str) -> dict:
-        """Returns the next frame, which must be of this kind."""
-        frame = json.loads(self.socket.recv(timeout=WAIT_SECONDS_MAX))
-        assert list(frame) == [kind], frame
-        return frame[kind]
-
-
-@pytest.fixture
-def open_socket(cluster: Cluster) -> Iterator[Callable[..., websocket.ClientConnection]]:
-    """Opens WebSockets that are closed at the end of the test."""
-    with contextlib.ExitStack() as opened:
-
-        def open_one(form: str = "json", origin: str | None = OWN) -> websocket.ClientConnection:
-            url = f"ws://{cluster.nodes[0].web}{CONNECT}"
-            protocols = [f"carillon.v1.{form}"]
-            socket = websocket.connect(url, origin=origin, subprotocols=protocols)
-            socket = opened.enter_context(socket)
-            assert socket.subprotocol == protocols[0]
-            return socket
-
-        yield open_one
 
 
 def test_calls_accept_and_return_json(cluster):
@@ -74,20 +20,18 @@ def test_calls_accept_and_return_json(cluster):
     created = post(node, "CreateConversation", alice, conversation_id=group, name="Web",
                    request_id="1")
     assert created.status_code == 200, created.text
-    sent = post(node, "Send", alice, conversation_id=group, **say("from a page – ☎"))
+    sent = post(node, "SendMessage", alice, conversation_id=group, **say("from a page – ☎"))
     assert sent.json()["seq"] == 2
     assert abs(sent.json()["sent_at_ms"] / 1_000 - time.time()) < 60
-    # JavaScript would round this number.
-    assert isinstance(sent.json()["message_id"], str)
-    page = post(cluster.nodes[1], "ListMessages", alice, conversation_id=group, from_seq="2").json()
-    assert [one["content"]["text"]["body"] for one in page["messages"]] == ["from a page – ☎"]
-    assert page["messages"][0]["message_id"] == sent.json()["message_id"]
+    page = post(cluster.nodes[1], "ListMessages", alice, conversation_id=group, after_seq="1").json()
+    assert [one["content"]["text"] for one in page["messages"]] == ["from a page – ☎"]
+    assert page["messages"][0]["sent_at_ms"] == sent.json()["sent_at_ms"]
 
 
 def test_ids_of_identity_providers_work_in_json(cluster):
     auth0, entra = unique("auth0|5f7c"), unique("ann_acme.com#EXT#@example.com")
     node = cluster.nodes[0]
-    sent = post(node, "Send", auth0, conversation_id=f"@{entra}", **say("hello"))
+    sent = post(node, "SendMessage", auth0, conversation_id=f"@{entra}", **say("hello"))
     assert sent.status_code == 200, sent.text
     page = post(node, "ListMessages", entra, conversation_id=f"@{auth0}").json()
     assert [one["conversation_id"] for one in page["messages"]] == [direct(auth0, entra)]
@@ -118,12 +62,12 @@ def test_http_errors_have_details(cluster):
     answer = post(node, "GetMessage", alice)
     assert (answer.status_code, answer.json()["code"]) == (501, "unimplemented")
     # Browsers send forms without a preflight request, so the node rejects them.
-    url = f"http://{node.web}/carillon.v1.Chat/Send"
+    url = f"http://{node.web}/carillon.v1.Chat/SendMessage"
     assert requests.post(url, "{}", headers={"carillon-user": alice}, timeout=10).status_code == 415
 
 
 def test_cors_allows_only_configured_origins(cluster):
-    url = f"http://{cluster.nodes[0].web}/carillon.v1.Chat/Send"
+    url = f"http://{cluster.nodes[0].web}/carillon.v1.Chat/SendMessage"
     asks = {
         "access-control-request-method": "POST",
         "access-control-request-headers": "content-type,carillon-user,authorization",
@@ -151,10 +95,10 @@ def test_web_page_can_chat_with_app(cluster, caller, connect, open_socket):
     frames = dict(json.loads(page.socket.recv(timeout=10)).popitem() for _ in range(2))
     assert frames["send_ack"]["request_id"] == 7
     assert frames["inbox_entry"]["message"]["seq"] == 1
-    assert app.take("inbox_entry").message.content.text.body == "hello"
+    assert app.take("inbox_entry").message.content.text == "hello"
     app.say(conversation, "hello, page")
     message = page.take("inbox_entry")["message"]
-    assert (message["sender_id"], message["content"]["text"]["body"]) == (bob.user, "hello, page")
+    assert (message["sender_id"], message["content"]["text"]) == (bob.user, "hello, page")
     page.tell(heartbeat={"nonce": 9})
     assert page.take("heartbeat_ack")["nonce"] == 9
     # A page may be newer than the node.

@@ -15,7 +15,7 @@ if ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
 fi
 python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' || {
     echo "error: $(python3 --version) is too old for what these tests use" >&2
-    echo "  do:  install Python 3.10 or newer" >&2
+    echo "  do:  install Python 3.11 or newer" >&2
     exit 1
 }
 

@@ -121,7 +121,8 @@ async fn shards_cover_all_slots_and_have_spread_leaders() -> Result<()> {
 #[tokio::test]
 async fn leadership_can_be_transferred_to_each_node() -> Result<()> {
     const SHARD: u32 = 5;
-    let cast = Cast::new().await?;
+    let mut cast = Cast::new().await?;
+    let _alone = cast.alone().await;
     for target_node_id in [1, 2, 3, 3, 1] {
         cast.cluster.transfer(SHARD, target_node_id).await?;
         for node in 1..=3 {

@@ -7,7 +7,7 @@ use carillon_proto::v1::{self, GroupPermission, MemberRole};
 use carillon_tests::rpc;
 use tonic::Code;
 
-use crate::fixtures::{Cast, body, change};
+use crate::fixtures::{Cast, body, change, deleted_as};
 
 fn edit(conversation: &str, seq: u64, body: &str) -> v1::EditMessageRequest {
     v1::EditMessageRequest {
@@ -36,30 +36,27 @@ async fn edited_message_keeps_its_seq_and_is_updated_for_all_members() -> Result
     let (alice, bob, direct) = cast.pair();
     cast.say(&alice, &direct, "m", "helo").await?;
     let request = edit(&direct, 1, "hello");
-    for (node, system_message_seq) in [(1, 2), (2, 0)] {
+    for node in [1, 2] {
         let again = rpc::as_user(&alice, request.clone());
         let edited = cast.chat(node)?.edit_message(again).await?.into_inner();
-        assert_eq!(
-            (edited.system_message_seq, edited.edits),
-            (system_message_seq, 1)
-        );
+        assert_eq!(edited.revision, 1);
     }
     // The inbox returns delivered messages in their current version.
     let inbox = cast.inbox(&bob, 2).await?;
     let message = inbox[0].message.as_ref().context("no message")?;
     assert_eq!((message.seq, body(message)), (1, "hello"));
-    let changes = message
-        .changes
-        .as_ref()
-        .context("the message has no edit record")?;
-    assert_eq!((changes.edits, changes.deleted_by_id.as_str()), (1, ""));
-    assert!(changes.edited_at_ms >= message.sent_at_ms);
+    assert_eq!(message.revision(), 1);
+    assert!(message.edited_at_ms >= message.sent_at_ms);
     let system_message = inbox[1].message.as_ref().and_then(change);
     let expected = v1::MessageEdited {
         actor_id: alice.clone(),
         seq: 1,
+        message: Some(Box::new(message.clone())),
     };
-    assert_eq!(system_message, Some(&Change::Edited(expected)));
+    assert_eq!(
+        system_message,
+        Some(&Change::MessageEdited(Box::new(expected)))
+    );
 
     let request = v1::ListEditsRequest {
         conversation_id: direct.clone(),
@@ -80,7 +77,7 @@ async fn edited_message_keeps_its_seq_and_is_updated_for_all_members() -> Result
     rpc::assert_rejected(outcome.await, Code::NotFound, "MESSAGE_NOT_FOUND");
     let stranger = cast.id("carol");
     let outcome = chat.list_edits(rpc::as_user(&stranger, request));
-    rpc::assert_rejected(outcome.await, Code::PermissionDenied, "NOT_A_MEMBER");
+    rpc::assert_rejected(outcome.await, Code::NotFound, "CONVERSATION_NOT_FOUND");
     Ok(())
 }
 
@@ -94,10 +91,10 @@ async fn deleted_message_has_no_content_and_no_edit_history() -> Result<()> {
     let mut chat = cast.chat(1)?;
     chat.edit_message(rpc::as_user(&alice, edit(&direct, 2, "a secret")))
         .await?;
-    for system_message_seq in [5, 0] {
+    for _ in 0..2 {
         let request = rpc::as_user(&alice, delete(&direct, 2));
         let deleted = chat.delete_message(request).await?.into_inner();
-        assert_eq!(deleted.system_message_seq, system_message_seq);
+        assert_eq!(deleted.revision, 2);
     }
     let inbox = cast.inbox(&bob, 5).await?;
     assert_eq!(unread(&cast, &bob).await?, 2);
@@ -105,12 +102,11 @@ async fn deleted_message_has_no_content_and_no_edit_history() -> Result<()> {
         inbox[1].message.clone().context("no message")?,
         cast.history(&bob, &direct).await?.swap_remove(1),
     ] {
-        assert_eq!((message.seq, message.content), (2, None));
-        let changes = message
-            .changes
-            .context("the message has no deletion record")?;
-        assert_eq!(changes.deleted_by_id, alice);
-        assert!(changes.deleted_at_ms > 0);
+        let reason = Some(v1::deletion::Reason::Sender);
+        assert_eq!((message.seq, deleted_as(&message)), (2, reason));
+        let deletion = message.deletion().context("the message is not deleted")?;
+        assert_eq!(deletion.actor_id, alice);
+        assert!(deletion.deleted_at_ms > 0);
     }
     let request = v1::ListEditsRequest {
         conversation_id: direct.clone(),
@@ -165,7 +161,7 @@ async fn group_permissions_are_enforced() -> Result<()> {
     );
 
     let send = |id: &str| rpc::send_request(&group, id, rpc::text("la"));
-    let outcome = chat.send(rpc::as_user(&bob, send("m1"))).await;
+    let outcome = chat.send_message(rpc::as_user(&bob, send("m1"))).await;
     rpc::assert_rejected(outcome, Code::PermissionDenied, "INSUFFICIENT_ROLE");
     let update = |member: &str, change| v1::UpdateMemberRequest {
         conversation_id: group.clone(),
@@ -176,7 +172,7 @@ async fn group_permissions_are_enforced() -> Result<()> {
     let mute = |seconds| Some(MemberChange::MuteSeconds(seconds));
     chat.update_member(rpc::as_user(&alice, update(&bob, role(MemberRole::Admin))))
         .await?;
-    chat.send(rpc::as_user(&bob, send("m1"))).await?;
+    chat.send_message(rpc::as_user(&bob, send("m1"))).await?;
     for (change, reason) in [
         (role(MemberRole::Unspecified), "INVALID_ROLE"),
         (None, "INVALID_REQUEST"),
@@ -189,11 +185,11 @@ async fn group_permissions_are_enforced() -> Result<()> {
     rpc::assert_rejected(outcome.await, Code::PermissionDenied, "INSUFFICIENT_ROLE");
     chat.update_member(rpc::as_user(&alice, update(&bob, mute(60))))
         .await?;
-    let outcome = chat.send(rpc::as_user(&bob, send("m2"))).await;
+    let outcome = chat.send_message(rpc::as_user(&bob, send("m2"))).await;
     rpc::assert_rejected(outcome, Code::PermissionDenied, "MUTED");
     chat.update_member(rpc::as_user(&alice, update(&bob, mute(0))))
         .await?;
-    chat.send(rpc::as_user(&bob, send("m2"))).await?;
+    chat.send_message(rpc::as_user(&bob, send("m2"))).await?;
 
     let delete = || v1::DeleteConversationRequest {
         conversation_id: group.clone(),
@@ -208,7 +204,7 @@ async fn group_permissions_are_enforced() -> Result<()> {
         actor_id: alice.clone(),
     };
     assert_eq!(last.and_then(change), Some(&Change::Deleted(expected)));
-    let outcome = chat.send(rpc::as_user(&alice, send("m3"))).await;
-    rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+    let outcome = chat.send_message(rpc::as_user(&alice, send("m3"))).await;
+    rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     Ok(())
 }

@@ -5,7 +5,7 @@ use carillon_proto::v1::{self, BlockMode, ContactFilter, ContactState, system_me
 use carillon_tests::rpc;
 use tonic::Code;
 
-use crate::fixtures::{Cast, body, change};
+use crate::fixtures::{Cast, body, change, deleted_as, exactly, seqs};
 
 async fn add(cast: &Cast, user: &str, other: &str) -> Result<v1::AddContactResponse> {
     let request = v1::AddContactRequest {
@@ -142,9 +142,9 @@ async fn blocked_sender_gets_error_and_shadow_blocked_sender_does_not() -> Resul
     let send = |id: &str| rpc::send_request(&direct, id, rpc::text("psst"));
     let mut chat = cast.chat(2)?;
     block(&cast, &bob, &alice, BlockMode::Reject).await?;
-    let outcome = chat.send(rpc::as_user(&alice, send("m2"))).await;
+    let outcome = chat.send_message(rpc::as_user(&alice, send("m2"))).await;
     rpc::assert_rejected(outcome, Code::PermissionDenied, "BLOCKED_BY_RECIPIENT");
-    let outcome = chat.send(rpc::as_user(&bob, send("m2"))).await;
+    let outcome = chat.send_message(rpc::as_user(&bob, send("m2"))).await;
     rpc::assert_rejected(outcome, Code::FailedPrecondition, "RECIPIENT_BLOCKED");
 
     block(&cast, &bob, &alice, BlockMode::Shadow).await?;
@@ -163,23 +163,12 @@ async fn blocked_sender_gets_error_and_shadow_blocked_sender_does_not() -> Resul
 
     // The message keeps its `seq`, but only its sender can read it.
     for (user, said) in [(&alice, "unheard"), (&bob, "")] {
-        let request = v1::ListMessagesRequest {
-            conversation_id: direct.clone(),
-            from_seq: 2,
-            to_seq: 2,
-            ..Default::default()
-        };
-        let page = chat
-            .list_messages(rpc::as_user(user, request))
-            .await?
-            .into_inner();
+        let page = cast.page(user, exactly(&direct, &[2])).await?;
         assert_eq!(page.messages.len(), 1);
         let message = &page.messages[0];
-        let is_hidden = message
-            .changes
-            .as_ref()
-            .is_some_and(|changes| changes.hidden);
+        let is_hidden = deleted_as(message) == Some(v1::deletion::Reason::Hidden);
         assert_eq!((body(message), is_hidden), (said, said.is_empty()));
     }
+    assert_eq!(seqs(&cast.history(&bob, &direct).await?), [1, 3]);
     Ok(())
 }

@@ -5,7 +5,7 @@ use carillon_proto::v1;
 use carillon_tests::rpc;
 use tonic::Code;
 
-use crate::fixtures::{Cast, body};
+use crate::fixtures::{Cast, body, row_ids, state};
 
 async fn list(
     cast: &Cast,
@@ -23,11 +23,6 @@ async fn list(
         .list_conversations(rpc::as_user(user, request))
         .await?;
     Ok(answer.into_inner())
-}
-
-fn ids(list: &v1::ListConversationsResponse) -> Vec<&str> {
-    let rows = list.conversations.iter();
-    rows.map(|row| row.conversation_id.as_str()).collect()
 }
 
 async fn mark_read(
@@ -59,12 +54,12 @@ async fn conversations_are_listed_newest_first() -> Result<()> {
         expected.insert(0, direct);
     }
     let whole = list(&cast, &alice, 0, "").await?;
-    assert_eq!(ids(&whole), expected);
+    assert_eq!(row_ids(&whole), expected);
     assert_eq!(whole.unread_total, CONVERSATIONS * 2);
     assert!(whole.next_page_token.is_empty());
     for row in &whole.conversations {
         assert_eq!(row.kind(), v1::ConversationKind::Direct);
-        assert_eq!((row.unread, row.read_seq), (2, 0));
+        assert_eq!((state(row).unread, state(row).read_seq), (2, 0));
         assert_eq!(row.last_message.as_ref().map(body), Some("two"));
     }
 
@@ -91,9 +86,10 @@ async fn conversations_are_listed_newest_first() -> Result<()> {
     cast.inbox(&alice, CONVERSATIONS * 2 + 1).await?;
     expected.insert(0, oldest);
     let whole = list(&cast, &alice, 500, "").await?;
-    assert_eq!(ids(&whole), expected);
+    assert_eq!(row_ids(&whole), expected);
     assert_eq!(
-        whole.conversations[0].unread, 2,
+        state(&whole.conversations[0]).unread,
+        2,
         "own messages do not count"
     );
     Ok(())
@@ -149,7 +145,7 @@ async fn unread_count_is_exact_at_every_read_position() -> Result<()> {
         );
         let row = list(&cast, &alice, 0, "").await?;
         assert_eq!(row.unread_total as usize, unread_of(read_seq));
-        assert_eq!(row.conversations[0].read_seq, read_seq);
+        assert_eq!(state(&row.conversations[0]).read_seq, read_seq);
     }
     let back = mark_read(&cast, &alice, &group, 3).await?;
     assert_eq!(

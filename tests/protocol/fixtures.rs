@@ -2,33 +2,51 @@
 //! share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_proto::v1;
+use carillon_proto::v1::{self, list_messages_request::Start};
 use carillon_tests::harness::{Cluster, ClusterOptions, shared_cluster};
 use carillon_tests::rpc::{self, Chat};
 use carillon_tests::session::Session;
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::time::Instant;
 
 /// Number of the next test in this executable.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 /// Duration of one long poll of [`Cast::inbox`], in milliseconds.
 const WAIT_MS: u32 = 5_000;
-/// Maximum number of long polls until an inbox has the expected entries.
-const POLLS_MAX: u32 = 200;
+/// Time limit until an inbox has the expected entries.
+const INBOX_LIMIT: Duration = Duration::from_secs(30);
+/// A shard that changes its leader drops live events. Tests share this lock, and a test that moves
+/// leaders holds it alone.
+static LEADERS: RwLock<()> = RwLock::const_new(());
 
 /// The users and groups of one test.
 pub struct Cast {
     /// The cluster that all tests share.
     pub cluster: &'static Cluster,
     number: u64,
+    leaders: Option<RwLockReadGuard<'static, ()>>,
 }
 
 impl Cast {
     pub async fn new() -> Result<Self> {
+        let options = ClusterOptions {
+            extra_config: "\n[search]\n".to_owned(),
+            ..ClusterOptions::default()
+        };
         Ok(Self {
-            cluster: shared_cluster(ClusterOptions::default()).await?,
+            cluster: shared_cluster(options).await?,
             number: NEXT.fetch_add(1, Ordering::Relaxed),
+            leaders: Some(LEADERS.read().await),
         })
+    }
+
+    /// Waits until no other test runs. None starts until the guard is dropped.
+    pub async fn alone(&mut self) -> RwLockWriteGuard<'static, ()> {
+        drop(self.leaders.take());
+        LEADERS.write().await
     }
 
     /// Returns the id of a user or a group of this test.
@@ -70,9 +88,12 @@ impl Cast {
         conversation: &str,
         id: &str,
         body: &str,
-    ) -> Result<v1::SendResponse> {
+    ) -> Result<v1::SendMessageResponse> {
         let request = rpc::send_request(conversation, id, rpc::text(body));
-        let answer = self.chat(1)?.send(rpc::as_user(user, request)).await;
+        let answer = self
+            .chat(1)?
+            .send_message(rpc::as_user(user, request))
+            .await;
         Ok(answer
             .with_context(|| format!("{user} sends {id}"))?
             .into_inner())
@@ -128,6 +149,17 @@ impl Cast {
             .await
     }
 
+    /// Waits until the inbox of a user has an entry of a conversation, and returns that entry.
+    pub async fn delivered(&self, user: &str, of: &str, seq: u64) -> Result<v1::Message> {
+        let find = |entries: &[v1::InboxEntry]| {
+            let mut messages = entries.iter().filter_map(|entry| entry.message.as_ref());
+            let found = messages.find(|one| one.conversation_id == of && one.seq == seq);
+            found.cloned()
+        };
+        let entries = self.inbox_when(user, |entries| find(entries).is_some());
+        find(&entries.await?).context("no message")
+    }
+
     async fn inbox_when(
         &self,
         user: &str,
@@ -135,7 +167,8 @@ impl Cast {
     ) -> Result<Vec<v1::InboxEntry>> {
         let mut entries: Vec<v1::InboxEntry> = Vec::new();
         let mut chat = self.chat(3)?;
-        for _ in 0..POLLS_MAX {
+        let deadline = Instant::now() + INBOX_LIMIT;
+        while Instant::now() < deadline {
             let request = v1::SyncRequest {
                 inbox_cursor: entries.len() as u64,
                 page_size: 500,
@@ -151,37 +184,80 @@ impl Cast {
         anyhow::bail!("the inbox of {user} has only {} entries", entries.len())
     }
 
-    /// Reads a timeline.
+    /// Returns the listed messages of a conversation, oldest first.
     pub async fn history(&self, user: &str, conversation: &str) -> Result<Vec<v1::Message>> {
         let request = v1::ListMessagesRequest {
-            conversation_id: conversation.to_owned(),
             page_size: 500,
-            ..v1::ListMessagesRequest::default()
+            ..starting(conversation, Start::AfterSeq(0))
         };
-        let answer = self
-            .chat(2)?
-            .list_messages(rpc::as_user(user, request))
-            .await?;
-        Ok(answer.into_inner().messages)
+        Ok(self.page(user, request).await?.messages)
     }
 }
 
-/// Returns the text of a message, or an empty text for any other content.
-pub fn body(message: &v1::Message) -> &str {
-    let kind = message
-        .content
-        .as_ref()
-        .and_then(|content| content.kind.as_ref());
-    match kind {
-        Some(v1::content::Kind::Text(text)) => &text.body,
-        _ => "",
+/// Returns a request for the newest messages of a conversation.
+pub fn newest(conversation: &str) -> v1::ListMessagesRequest {
+    v1::ListMessagesRequest {
+        conversation_id: conversation.to_owned(),
+        ..Default::default()
     }
+}
+
+/// Returns a request for the messages of a conversation from a start.
+pub fn starting(conversation: &str, start: Start) -> v1::ListMessagesRequest {
+    v1::ListMessagesRequest {
+        start: Some(start),
+        ..newest(conversation)
+    }
+}
+
+/// Returns a request for exactly these entries of a conversation.
+pub fn exactly(conversation: &str, seqs: &[u64]) -> v1::ListMessagesRequest {
+    let seqs = seqs.to_vec();
+    starting(conversation, Start::Seqs(v1::Seqs { seqs }))
+}
+
+/// Returns a content that mentions one user.
+pub fn mentioning(user: &str) -> v1::Content {
+    v1::Content {
+        mentioned_user_ids: vec![user.to_owned()],
+        ..rpc::text("look")
+    }
+}
+
+/// Returns the positions of messages.
+pub fn seqs<'a>(messages: impl IntoIterator<Item = &'a v1::Message>) -> Vec<u64> {
+    messages.into_iter().map(|message| message.seq).collect()
+}
+
+/// Returns the text of a message, or an empty text if it has no content.
+pub fn body(message: &v1::Message) -> &str {
+    message.content().map_or("", |content| &content.text)
 }
 
 /// Returns the change that a system message reports; `None` for any other message.
 pub fn change(message: &v1::Message) -> Option<&v1::system_message::Change> {
-    match message.content.as_ref()?.kind.as_ref()? {
-        v1::content::Kind::System(system_message) => system_message.change.as_ref(),
-        _ => None,
-    }
+    message.system()?.change.as_ref()
+}
+
+/// Returns why a message has no content; `None` if it is not deleted.
+pub fn deleted_as(message: &v1::Message) -> Option<v1::deletion::Reason> {
+    message.deletion().map(v1::Deletion::reason)
+}
+
+/// Returns the reactions to a message as emoji, count and `own`.
+pub fn reactions(message: &v1::Message) -> Vec<(&str, u32, Option<bool>)> {
+    let all = message.reactions().iter();
+    all.map(|one| (&*one.reaction, one.count, one.own))
+        .collect()
+}
+
+/// Returns the user's state in a row of the conversation list.
+pub fn state(row: &v1::ConversationSummary) -> &v1::ConversationState {
+    row.state.as_ref().expect("every row has a state")
+}
+
+/// Returns the conversation ids of the rows of a list.
+pub fn row_ids(list: &v1::ListConversationsResponse) -> Vec<&str> {
+    let rows = list.conversations.iter();
+    rows.map(|row| row.conversation_id.as_str()).collect()
 }

@@ -5,7 +5,7 @@ use carillon_proto::v1::{self, MemberRole, system_message::Change};
 use carillon_tests::rpc;
 use tonic::{Code, Status};
 
-use crate::fixtures::{Cast, change};
+use crate::fixtures::{Cast, change, seqs};
 
 type Outcome<T> = Result<T, Status>;
 
@@ -81,11 +81,6 @@ fn names(members: &[v1::Member]) -> Vec<&str> {
         .iter()
         .map(|member| member.user_id.as_str())
         .collect()
-}
-
-fn seqs<'a>(messages: impl IntoIterator<Item = &'a v1::Message>) -> Vec<u64> {
-    let messages = messages.into_iter();
-    messages.map(|message| message.seq).collect()
 }
 
 fn owner(members: &[v1::Member]) -> Option<&str> {
@@ -301,7 +296,7 @@ async fn new_member_sees_timeline_from_join() -> Result<()> {
     let group = cast.group("team", &alice, &[&bob]).await?;
     cast.say_many(&alice, &group, 3).await?;
     let outcome = add(&cast, &carol, &group, std::slice::from_ref(&carol)).await?;
-    rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+    rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     let added = add(&cast, &bob, &group, &[carol.clone(), alice.clone()]).await??;
     assert_eq!(added.added_ids, std::slice::from_ref(&carol));
     let nobody = add(&cast, &bob, &group, std::slice::from_ref(&carol)).await??;
@@ -365,10 +360,10 @@ async fn removed_member_gets_system_message_and_nothing_later() -> Result<()> {
         .chat(1)?
         .get_conversation(rpc::as_user(&carol, get))
         .await;
-    rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+    rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     let send = rpc::send_request(&group, "m", rpc::text("x"));
-    let outcome = cast.chat(1)?.send(rpc::as_user(&carol, send)).await;
-    rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+    let outcome = cast.chat(1)?.send_message(rpc::as_user(&carol, send)).await;
+    rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     let list = v1::ListConversationsRequest::default();
     let rows = cast
         .chat(1)?
@@ -430,8 +425,8 @@ async fn rejects_invalid_member_changes() -> Result<()> {
             &stranger,
             &group,
             &many[..1],
-            Code::PermissionDenied,
-            "NOT_A_MEMBER",
+            Code::NotFound,
+            "CONVERSATION_NOT_FOUND",
         ),
         (
             &alice,
@@ -461,7 +456,7 @@ async fn rejects_invalid_member_changes() -> Result<()> {
         rpc::assert_rejected(outcome, code, reason);
     }
     let outcome = remove(&cast, &stranger, &group, &[&alice]).await?;
-    rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+    rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     let list = v1::ListMembersRequest {
         conversation_id: group.clone(),
         page_size: 0,

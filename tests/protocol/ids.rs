@@ -7,7 +7,7 @@ use carillon_proto::v1;
 use carillon_tests::rpc;
 use tonic::Code;
 
-use crate::fixtures::{Cast, body};
+use crate::fixtures::{Cast, body, state};
 
 fn bodies(messages: &[v1::Message]) -> Vec<&str> {
     messages.iter().map(body).collect()
@@ -78,7 +78,10 @@ async fn at_sign_names_direct_conversation_of_caller() -> Result<()> {
         );
     }
     let invalid = rpc::send_request("@a b", "m3", rpc::text("three"));
-    let outcome = cast.chat(1)?.send(rpc::as_user(&alice, invalid)).await;
+    let outcome = cast
+        .chat(1)?
+        .send_message(rpc::as_user(&alice, invalid))
+        .await;
     rpc::assert_rejected(outcome, Code::InvalidArgument, "INVALID_ID");
     Ok(())
 }
@@ -102,7 +105,7 @@ async fn notes_to_oneself_have_one_member_and_are_never_unread() -> Result<()> {
     let [row] = &list.conversations[..] else {
         anyhow::bail!("not one conversation: {list:?}");
     };
-    assert_eq!((&row.conversation_id, row.unread), (&notes, 0));
+    assert_eq!((&row.conversation_id, state(row).unread), (&notes, 0));
     assert_eq!(row.last_message.as_ref().map(body), Some("bread"));
 
     let request = v1::GetConversationRequest {
@@ -123,7 +126,7 @@ async fn notes_to_oneself_have_one_member_and_are_never_unread() -> Result<()> {
     assert_eq!(receipts.into_inner().member_count, 0, "no other members");
 
     let request = rpc::send_request(&notes, "m3", rpc::text("psst"));
-    let outcome = chat.send(rpc::as_user(&bob, request)).await;
-    rpc::assert_rejected(outcome, Code::PermissionDenied, "NOT_A_MEMBER");
+    let outcome = chat.send_message(rpc::as_user(&bob, request)).await;
+    rpc::assert_rejected(outcome, Code::NotFound, "CONVERSATION_NOT_FOUND");
     Ok(())
 }

@@ -1,17 +1,14 @@
-//! `Sync`, with and without long polling, and `SyncStream`.
+//! `Sync`, with and without long polling.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use carillon_proto::v1;
 use carillon_tests::rpc;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::Code;
 
 use crate::fixtures::{Cast, body};
-
-/// Time limit for a page of a stream.
-const PAGE_LIMIT: Duration = Duration::from_secs(10);
 
 fn request(inbox_cursor: u64, page_size: u32, wait_ms: u32) -> v1::SyncRequest {
     v1::SyncRequest {
@@ -138,42 +135,33 @@ async fn long_poll_returns_on_new_entry_or_timeout() -> Result<()> {
 }
 
 #[tokio::test]
-async fn sync_stream_catches_up_and_continues_live() -> Result<()> {
+async fn long_polls_catch_up_and_continue_live() -> Result<()> {
     let cast = Cast::new().await?;
     let (alice, bob, direct) = cast.pair();
     cast.say_many(&bob, &direct, 20).await?;
     cast.inbox(&alice, 20).await?;
-    let mut open = request(5, 4, 0);
-    open.wait_ms = 0;
-    let mut call = rpc::as_user(&alice, open);
-    // No deadline: the stream runs until the client cancels it.
-    call.metadata_mut().remove("grpc-timeout");
-    let mut stream = cast.chat(3)?.sync_stream(call).await?.into_inner();
-    let mut next = 6;
-    while next <= 25 {
-        if next == 21 {
-            for number in 20..25 {
-                cast.say(&bob, &direct, &format!("live-{number}"), "live")
-                    .await?;
+    let mut chat = cast.chat(3)?;
+    let follow = async {
+        let mut cursor = 5;
+        while cursor < 25 {
+            let poll = rpc::as_user(&alice, request(cursor, 4, 8_000));
+            let page = chat.sync(poll).await?.into_inner();
+            assert!(!page.entries.is_empty() && page.entries.len() <= 4);
+            for entry in &page.entries {
+                cursor += 1;
+                assert_eq!(entry.inbox_seq, cursor);
             }
+            assert_eq!(page.inbox_cursor, cursor);
         }
-        let page = timeout(PAGE_LIMIT, stream.message()).await?;
-        let page = page?.context("the stream ended")?;
-        assert!(!page.entries.is_empty() && page.entries.len() <= 4);
-        for entry in &page.entries {
-            assert_eq!(entry.inbox_seq, next);
-            next += 1;
-        }
-        assert_eq!(page.inbox_cursor, next - 1);
-    }
-    let outcome = cast
-        .chat(1)?
-        .sync_stream(rpc::as_user(&alice, request(99, 0, 0)))
-        .await;
-    let outcome = match outcome {
-        Ok(stream) => stream.into_inner().message().await.map(drop),
-        Err(status) => Err(status),
+        anyhow::Ok(())
     };
-    rpc::assert_rejected(outcome, Code::OutOfRange, "CURSOR_BEYOND_HEAD");
+    let send = async {
+        for number in 20..25 {
+            cast.say(&bob, &direct, &format!("live-{number}"), "live")
+                .await?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(follow, send)?;
     Ok(())
 }

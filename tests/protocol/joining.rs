@@ -8,30 +8,6 @@ use tonic::Code;
 use crate::fixtures::{Cast, body, change};
 
 impl Cast {
-    async fn join(&self, user: &str, group: &str) -> Result<Option<v1::Conversation>> {
-        let request = v1::JoinConversationRequest {
-            conversation_id: group.to_owned(),
-            message: "it is me".to_owned(),
-        };
-        let mut chat = self.chat(2)?;
-        let answer = chat.join_conversation(rpc::as_user(user, request)).await?;
-        Ok(answer.into_inner().conversation)
-    }
-
-    async fn channel(&self, name: &str, owner: &str) -> Result<v1::Conversation> {
-        let request = v1::CreateConversationRequest {
-            conversation_id: self.id(name),
-            name: name.to_owned(),
-            request_id: "create".to_owned(),
-            kind: v1::ConversationKind::Channel.into(),
-            ..Default::default()
-        };
-        let mut chat = self.chat(1)?;
-        let created = chat.create_conversation(rpc::as_user(owner, request));
-        let created = created.await?.into_inner().conversation;
-        created.context("no channel")
-    }
-
     /// Returns the texts of a user's feed, and reads it in pages of `page_size`.
     async fn feed(&self, user: &str, page_size: u32, with_inbox: bool) -> Result<Vec<String>> {
         let (mut said, mut page_token) = (Vec::new(), String::new());
@@ -62,7 +38,6 @@ async fn join_requests_can_be_approved_or_rejected() -> Result<()> {
         .join(&bob, &group)
         .await
         .expect_err("the group is invite-only");
-    let closed = closed.downcast::<tonic::Status>()?;
     assert_eq!(rpc::error_summary(&closed).reason, "INVITE_ONLY");
     let request = v1::UpdateConversationRequest {
         conversation_id: group.clone(),
@@ -95,7 +70,10 @@ async fn join_requests_can_be_approved_or_rejected() -> Result<()> {
     assert_eq!(first.requests[0].message, "it is me");
     let outsider = chat.list_join_requests(rpc::as_user(&bob, request(String::new())));
     let outsider = outsider.await.expect_err("bob is not a member");
-    assert_eq!(rpc::error_summary(&outsider).reason, "NOT_A_MEMBER");
+    assert_eq!(
+        rpc::error_summary(&outsider).reason,
+        "CONVERSATION_NOT_FOUND"
+    );
 
     let request = v1::RejectJoinRequestsRequest {
         conversation_id: group.clone(),
@@ -107,7 +85,6 @@ async fn join_requests_can_be_approved_or_rejected() -> Result<()> {
         .join(&carol, &group)
         .await
         .expect_err("the request was rejected today");
-    let rejected = rejected.downcast::<tonic::Status>()?;
     assert_eq!(
         (
             rejected.code(),
@@ -141,10 +118,12 @@ async fn join_requests_can_be_approved_or_rejected() -> Result<()> {
 async fn feed_lists_newest_messages_of_all_channels() -> Result<()> {
     let cast = Cast::new().await?;
     let [alice, bob, reader] = ["alice", "bob", "reader"].map(|name| cast.id(name));
-    let (news, sports) = (
-        cast.channel("news", &alice).await?,
-        cast.channel("sports", &bob).await?,
-    );
+    let news = cast
+        .create("news", &alice, v1::ConversationKind::Channel)
+        .await?;
+    let sports = cast
+        .create("sports", &bob, v1::ConversationKind::Channel)
+        .await?;
     assert!(news.large && news.send_permission() == v1::GroupPermission::Admins);
     let [news, sports] = [news, sports].map(|channel| channel.conversation_id);
     for channel in [&news, &sports] {

@@ -10,12 +10,10 @@ use carillon_tests::session::Session;
 use tokio::time::sleep;
 use tonic::Code;
 
-use crate::fixtures::{Cast, body, change};
+use crate::fixtures::{Cast, body, change, mentioning, state};
 
 /// A little longer than the interval at which nodes store the progress of deliveries.
 const OUTBOX_ADVANCES: Duration = Duration::from_millis(400);
-/// Groups with more members than this are large in these tests.
-const LARGE_GROUP_THRESHOLD: u32 = 2;
 
 /// Returns the next frame of a group on a stream in short form: `head3`, `4 hello`, `5 system
 /// message`.
@@ -34,58 +32,6 @@ async fn next(session: &mut Session, group: &str) -> Result<String> {
         _ => None,
     });
     shown.await
-}
-
-impl Cast {
-    /// Creates a group that is large with three members.
-    async fn large_group(&self, owner: &str, members: &[&str]) -> Result<String> {
-        let group = self.group("crowd", owner, members).await?;
-        let request = v1::UpdateConversationRequest {
-            conversation_id: group.clone(),
-            update: Some(v1::ConversationUpdate {
-                large_group_threshold: Some(LARGE_GROUP_THRESHOLD),
-                ..Default::default()
-            }),
-        };
-        let updated = self
-            .chat(1)?
-            .update_conversation(rpc::as_user(owner, request))
-            .await?;
-        let updated = updated.into_inner().conversation.context("no group")?;
-        assert!(updated.large && updated.large_group_threshold == LARGE_GROUP_THRESHOLD);
-        Ok(group)
-    }
-
-    async fn listed(&self, user: &str, group: &str) -> Result<v1::ConversationSummary> {
-        let request = v1::ListConversationsRequest::default();
-        let list = self
-            .chat(2)?
-            .list_conversations(rpc::as_user(user, request))
-            .await?
-            .into_inner();
-        let mut rows = list.conversations.into_iter();
-        rows.find(|row| row.conversation_id == group)
-            .context("the group is not in the list")
-    }
-
-    async fn change_members(&self, actor: &str, group: &str, user: &str, adds: bool) -> Result<()> {
-        let (conversation_id, member_ids) = (group.to_owned(), vec![user.to_owned()]);
-        let mut chat = self.chat(3)?;
-        if adds {
-            let request = v1::AddMembersRequest {
-                conversation_id,
-                member_ids,
-            };
-            chat.add_members(rpc::as_user(actor, request)).await?;
-        } else {
-            let request = v1::RemoveMembersRequest {
-                conversation_id,
-                member_ids,
-            };
-            chat.remove_members(rpc::as_user(actor, request)).await?;
-        }
-        Ok(())
-    }
 }
 
 #[tokio::test]
@@ -126,22 +72,14 @@ async fn large_group_unread_counts_and_sync_summaries_are_exact() -> Result<()> 
     let group = cast.large_group(&alice, &[&bob, &carol]).await?;
     cast.inbox(&bob, 2).await?;
     cast.say_many(&alice, &group, 3).await?;
-    let content = v1::Content {
-        context: Some(Box::new(v1::Context {
-            mentioned_ids: vec![bob.clone()],
-            ..Default::default()
-        })),
-        ..rpc::text("bob?")
-    };
-    let request = rpc::send_request(&group, "named", content);
-    cast.chat(1)?.send(rpc::as_user(&alice, request)).await?;
-    let row = cast.listed(&bob, &group).await?;
-    let state = row.state.context("no state")?;
-    assert_eq!((row.unread, state.unread, state.mentions), (4, 4, 1));
-    assert_eq!((state.next_mention_seq, state.last_seq), (6, 6));
+    cast.post(&alice, &group, "named", mentioning(&bob)).await?;
+    let row = cast.row(&bob, &group).await?;
+    let bobs = state(&row);
+    assert_eq!((bobs.unread, bobs.mentions), (4, 1));
+    assert_eq!((bobs.next_mention_seq, bobs.last_seq), (6, 6));
     assert_eq!(row.last_message.map(|last| last.seq), Some(6));
     assert_eq!(
-        cast.listed(&alice, &group).await?.unread,
+        state(&cast.row(&alice, &group).await?).unread,
         0,
         "own messages are not unread"
     );
@@ -181,8 +119,8 @@ async fn large_group_removal_and_join_take_effect_at_once() -> Result<()> {
     let (mut bobs, _) = cast.open(1, &bob, "phone").await?;
     let (mut erins, _) = cast.open(1, &erin, "phone").await?;
     assert_eq!(next(&mut bobs, &group).await?, "head2");
-    cast.change_members(&alice, &group, &bob, false).await?;
-    cast.change_members(&alice, &group, &erin, true).await?;
+    cast.remove(&alice, &group, &bob).await?;
+    cast.add(&alice, &group, &erin).await?;
     assert_eq!(next(&mut erins, &group).await?, "head4");
     cast.say(&alice, &group, "m1", "without bob").await?;
     assert_eq!(next(&mut erins, &group).await?, "5 without bob");
@@ -202,8 +140,8 @@ async fn large_group_removal_and_join_take_effect_at_once() -> Result<()> {
         Ok(()),
         "bob got a message of the group after his removal"
     );
-    assert_eq!(cast.listed(&erin, &group).await?.unread, 1);
-    let gone = cast.listed(&bob, &group).await;
+    assert_eq!(state(&cast.row(&erin, &group).await?).unread, 1);
+    let gone = cast.row(&bob, &group).await;
     assert!(gone.is_err(), "the group is still in bob's list");
 
     let request = v1::RemoveMembersRequest {
@@ -231,7 +169,7 @@ async fn messages_return_to_inboxes_when_large_group_shrinks() -> Result<()> {
     let mut chat = cast.chat(1)?;
     loop {
         sleep(OUTBOX_ADVANCES).await;
-        cast.change_members(&alice, &group, &carol, false).await?;
+        cast.remove(&alice, &group, &carol).await?;
         let request = v1::GetConversationRequest {
             conversation_id: group.clone(),
         };
@@ -240,7 +178,7 @@ async fn messages_return_to_inboxes_when_large_group_shrinks() -> Result<()> {
         if !found.large {
             break;
         }
-        cast.change_members(&alice, &group, &carol, true).await?;
+        cast.add(&alice, &group, &carol).await?;
     }
     let small = cast.say(&alice, &group, "m2", "small").await?;
     let inbox = cast.inbox(&bob, 4).await?;
@@ -252,7 +190,7 @@ async fn messages_return_to_inboxes_when_large_group_shrinks() -> Result<()> {
         "all messages except those of the large group"
     );
     assert_eq!(
-        cast.listed(&bob, &group).await?.unread,
+        state(&cast.row(&bob, &group).await?).unread,
         2,
         "messages of the large group count, too"
     );

@@ -1,38 +1,22 @@
 //! Streams that watch users get their presence changes.
 
 use anyhow::Result;
-use carillon_proto::v1::client_frame::Frame as FromClient;
 use carillon_proto::v1::{self, server_frame::Frame};
 use carillon_tests::rpc;
-use carillon_tests::session::Session;
 
 use crate::fixtures::Cast;
-
-async fn watch(session: &Session, user_ids: &[&String]) -> Result<()> {
-    let user_ids = user_ids.iter().map(|id| (*id).clone()).collect();
-    let watch = v1::WatchPresence { user_ids };
-    session.push(FromClient::WatchPresence(watch)).await
-}
-
-/// Returns the next presence of a user.
-async fn told(session: &mut Session, user: &str) -> Result<v1::Presence> {
-    let presence = session.expect("a presence", |frame| match frame {
-        Frame::Presence(presence) if presence.user_id == user => Some(presence.clone()),
-        _ => None,
-    });
-    presence.await
-}
+use crate::frames::{next_presence, watch};
 
 #[tokio::test]
 async fn presence_changes_reach_watching_streams() -> Result<()> {
     let cast = Cast::new().await?;
     let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
     let (mut session, _) = cast.open(1, &alice, "phone").await?;
-    watch(&session, &[&bob, &carol]).await?;
-    assert!(!told(&mut session, &bob).await?.online);
-    assert!(!told(&mut session, &carol).await?.online);
+    watch(&mut session, &[], &[&bob, &carol]).await?;
+    assert!(!next_presence(&mut session, &bob).await?.online);
+    assert!(!next_presence(&mut session, &carol).await?.online);
     let (bobs, _) = cast.open(2, &bob, "phone").await?;
-    let there = told(&mut session, &bob).await?;
+    let there = next_presence(&mut session, &bob).await?;
     assert!(there.online && there.last_seen_ms > 0);
     let update = v1::ProfileUpdate {
         status: Some(v1::UserStatus {
@@ -46,9 +30,12 @@ async fn presence_changes_reach_watching_streams() -> Result<()> {
     };
     let mut chat = cast.chat(3)?;
     chat.update_profile(rpc::as_user(&bob, request)).await?;
-    assert_eq!(told(&mut session, &bob).await?.status, "on a train");
+    assert_eq!(
+        next_presence(&mut session, &bob).await?.status,
+        "on a train"
+    );
     drop(bobs);
-    assert!(!told(&mut session, &bob).await?.online);
+    assert!(!next_presence(&mut session, &bob).await?.online);
     // A user who blocks the watcher appears offline.
     let request = v1::BlockUserRequest {
         user_id: alice.clone(),
@@ -63,7 +50,7 @@ async fn presence_changes_reach_watching_streams() -> Result<()> {
     });
     assert_eq!(next.await?, bob);
     // The new list replaces the old one: bob is no longer watched.
-    watch(&session, &[&alice]).await?;
+    watch(&mut session, &[], &[&alice]).await?;
     let next = session.expect("a presence", |frame| match frame {
         Frame::Presence(presence) => Some((presence.user_id.clone(), presence.online)),
         _ => None,

@@ -2,36 +2,20 @@
 
 use anyhow::{Context as _, Result};
 use carillon_client::{BackendClient, Credentials};
-use carillon_proto::v1::client_frame::Frame as FromClient;
 use carillon_proto::v1::{self, server_frame::Frame};
 use carillon_tests::rpc;
 use carillon_tests::session::Session;
 use tonic::Code;
 
 use crate::fixtures::{Cast, body, change};
-
-/// Maximum number of rooms on one stream.
-const ROOMS_MAX: usize = 10;
+use crate::frames::watch;
 
 impl Cast {
     async fn room(&self, name: &str, owner: &str) -> Result<String> {
-        let id = self.id(name);
-        let request = v1::CreateConversationRequest {
-            conversation_id: id.clone(),
-            request_id: "create".to_owned(),
-            kind: v1::ConversationKind::Room.into(),
-            ..Default::default()
-        };
-        let mut chat = self.chat(2)?;
-        let created = chat.create_conversation(rpc::as_user(owner, request));
-        let room = created
-            .await?
-            .into_inner()
-            .conversation
-            .context("no room")?;
+        let room = self.create(name, owner, v1::ConversationKind::Room).await?;
         assert_eq!(room.kind(), v1::ConversationKind::Room);
         assert!(room.large && room.retention_entries > 0 && room.retention_days > 0);
-        Ok(id)
+        Ok(room.conversation_id)
     }
 
     async fn visitors(&self, user: &str, room: &str) -> Result<u32> {
@@ -56,26 +40,10 @@ impl Cast {
     }
 }
 
-/// Asks to enter a room. Returns the room, or the reason of the rejection.
-async fn ask(session: &mut Session, room: &str) -> Result<Result<v1::Conversation, String>> {
-    let enter = v1::EnterRoom {
-        conversation_id: room.to_owned(),
-    };
-    let request_id = session.request(FromClient::EnterRoom(enter)).await?;
-    let answered = session.expect("an answer", |frame| match frame {
-        Frame::RoomEntered(entered) if entered.request_id == request_id => {
-            Some(Ok(entered.conversation.clone().unwrap_or_default()))
-        }
-        Frame::Error(error) if error.request_id == request_id => Some(Err(error.reason.clone())),
-        _ => None,
-    });
-    answered.await
-}
-
 /// Enters a room, and returns the last `seq` of its timeline.
 async fn enter(session: &mut Session, room: &str) -> Result<u64> {
-    let entered = ask(session, room).await?;
-    anyhow::ensure!(entered.is_ok(), "{entered:?}");
+    let entered = watch(session, &[room], &[]).await?;
+    anyhow::ensure!(entered.conversations.len() == 1, "{entered:?}");
     let head = session.expect("the head of the timeline", |frame| match frame {
         Frame::TimelineHead(head) if head.conversation_id == room => Some(head.last_seq),
         _ => None,
@@ -133,10 +101,7 @@ async fn room_messages_reach_visitors_only() -> Result<()> {
         "the laptop got an earlier message"
     );
     // A user who leaves gets no further messages.
-    let leave = v1::LeaveRoom {
-        conversation_id: room.clone(),
-    };
-    other.push(FromClient::LeaveRoom(leave)).await?;
+    watch(&mut other, &[], &[]).await?;
     cast.until_visitors(&alice, &room, 1).await?;
     drop((phone, laptop));
     cast.until_visitors(&alice, &room, 0).await
@@ -166,10 +131,8 @@ async fn removed_visitor_cannot_return_and_deleted_room_ends_for_all() -> Result
     ));
     let rejected = cast.say(&bob, &room, "m1", "let me in").await;
     assert!(rejected.is_err());
-    assert_eq!(
-        ask(&mut one, &room).await?.err().as_deref(),
-        Some("NOT_A_MEMBER")
-    );
+    let again = watch(&mut one, &[&room], &[]).await?;
+    assert_eq!(again.not_found_ids, [room.as_str()]);
     let request = v1::DeleteConversationRequest {
         conversation_id: room.clone(),
     };
@@ -180,34 +143,11 @@ async fn removed_visitor_cannot_return_and_deleted_room_ends_for_all() -> Result
 }
 
 #[tokio::test]
-async fn rejects_entering_non_rooms_and_too_many_rooms() -> Result<()> {
+async fn visitor_cannot_add_members() -> Result<()> {
     let cast = Cast::new().await?;
-    let [alice, bob] = ["alice", "bob"].map(|name| cast.id(name));
-    let group = cast.group("team", &alice, &[&bob]).await?;
-    let (mut session, _) = cast.open(1, &alice, "phone").await?;
-    let reason = |answer: Result<v1::Conversation, String>| answer.err().unwrap_or_default();
-    assert_eq!(reason(ask(&mut session, &group).await?), "NOT_A_ROOM");
-    assert_eq!(
-        reason(ask(&mut session, "no-room").await?),
-        "CONVERSATION_NOT_FOUND"
-    );
-    for number in 0..=ROOMS_MAX {
-        let room = cast.room(&format!("room{number}"), &bob).await?;
-        let expected = if number < ROOMS_MAX {
-            ""
-        } else {
-            "QUOTA_REACHED"
-        };
-        assert_eq!(reason(ask(&mut session, &room).await?), expected);
-    }
-    // Visitors cannot add members.
+    let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
     let room = cast.room("closed", &bob).await?;
-    let request = v1::AddMembersRequest {
-        conversation_id: room,
-        member_ids: vec![cast.id("carol")],
-    };
-    let mut chat = cast.chat(1)?;
-    let added = chat.add_members(rpc::as_user(&alice, request)).await;
+    let added = cast.add(&alice, &room, &carol).await;
     assert_eq!(added.expect_err("rejected").code(), Code::PermissionDenied);
     Ok(())
 }

@@ -15,14 +15,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Cast {
     async fn say_for(&self, user: &str, to: &str, id: &str, expiry: v1::Expiry) -> Result<u64> {
-        let request = v1::SendRequest {
+        let request = v1::SendMessageRequest {
             conversation_id: to.to_owned(),
             client_message_id: id.to_owned(),
             content: Some(rpc::text(id)),
             expiry: Some(expiry),
             first_attempt_ms: 0,
         };
-        let sent = self.chat(1)?.send(rpc::as_user(user, request)).await?;
+        let sent = self
+            .chat(1)?
+            .send_message(rpc::as_user(user, request))
+            .await?;
         Ok(sent.into_inner().seq)
     }
 
@@ -36,7 +39,7 @@ impl Cast {
         let deadline = Instant::now() + DONE_LIMIT;
         loop {
             let message = self.message(user, of, seq).await?;
-            if message.content.is_none() {
+            if message.deletion().is_some() {
                 return Ok(message);
             }
             ensure!(
@@ -80,9 +83,10 @@ async fn expired_message_is_deleted() -> Result<()> {
     let seq = cast.say_for(&alice, &direct, "m1", second(false)).await?;
     assert!(cast.message(&bob, &direct, seq).await?.expires_at_ms > 0);
     let gone = cast.gone(&bob, &direct, seq).await?;
-    let changes = gone.changes.context("the message has no deletion record")?;
-    assert_eq!(changes.deleted_by_id, "");
-    assert!(changes.deleted_at_ms >= gone.expires_at_ms);
+    let deletion = gone.deletion().context("the message is not deleted")?;
+    assert_eq!(deletion.reason(), v1::deletion::Reason::Expired);
+    assert_eq!((deletion.actor_id.as_str(), gone.revision()), ("", 1));
+    assert!(deletion.deleted_at_ms >= gone.expires_at_ms);
 
     let seq = cast.say_for(&alice, &direct, "m2", second(true)).await?;
     sleep(Duration::from_millis(1_500)).await;
@@ -91,7 +95,8 @@ async fn expired_message_is_deleted() -> Result<()> {
     cast.inbox(&bob, 3).await?;
     let read = rpc::mark_read_request(&direct, seq);
     cast.chat(2)?.mark_read(rpc::as_user(&bob, read)).await?;
-    cast.gone(&alice, &direct, seq).await?;
+    // The start of the time is a change, and so is the expiry.
+    assert_eq!(cast.gone(&alice, &direct, seq).await?.revision(), 3);
     let endless = v1::Expiry {
         after_seconds: 0,
         starts_on_read: false,
@@ -143,7 +148,7 @@ async fn scheduled_message_is_sent_unless_cancelled() -> Result<()> {
         if let [rejected] = &waiting[..]
             && !rejected.failure_reason.is_empty()
         {
-            assert_eq!(rejected.failure_reason, "NOT_A_MEMBER");
+            assert_eq!(rejected.failure_reason, "CONVERSATION_NOT_FOUND");
             return Ok(());
         }
         ensure!(

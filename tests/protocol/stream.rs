@@ -59,6 +59,7 @@ async fn message_reaches_recipient_and_senders_other_devices() -> Result<()> {
     assert_eq!(limits.page_bytes_max, 1 << 20);
     assert_eq!(limits.members_max, 100_000);
     assert_eq!(limits.members_changed_max, 500);
+    assert_eq!((limits.attachments_max, limits.styles_max), (30, 500));
     let request = rpc::within(v1::GetServerInfoRequest {}, rpc::CALL_LIMIT);
     let server = cast.chat(2)?.get_server_info(request).await?.into_inner();
     assert!(!server.version.is_empty());
@@ -74,7 +75,7 @@ async fn message_reaches_recipient_and_senders_other_devices() -> Result<()> {
         assert_eq!((entry.inbox_seq, entry.unread), (1, unread));
         let message = entry.message.context("no message")?;
         assert_eq!(message.conversation_id, direct);
-        assert_eq!((message.seq, message.message_id), (1, sent.message_id));
+        assert_eq!(message.seq, 1);
         assert_eq!(message.sent_at_ms, sent.sent_at_ms);
         assert_eq!(
             (
@@ -94,7 +95,7 @@ async fn message_reaches_recipient_and_senders_other_devices() -> Result<()> {
         (2, false),
         "client message ids are per sender"
     );
-    assert!(reply.message_id > sent.message_id);
+    assert!(reply.sent_at_ms >= sent.sent_at_ms);
     assert_eq!(phone.delivery().await?.unread, 1);
     Ok(())
 }
@@ -110,13 +111,10 @@ async fn retried_send_returns_first_answer() -> Result<()> {
     let (mut laptop, _) = cast.open(2, &alice, "laptop").await?;
     let again = laptop.say(&direct, "m1", "one").await?;
     assert!(again.duplicate);
-    assert_eq!(
-        (again.seq, again.message_id, again.sent_at_ms),
-        (first.seq, first.message_id, first.sent_at_ms)
-    );
+    assert_eq!((again.seq, again.sent_at_ms), (first.seq, first.sent_at_ms));
     let unary = cast.say(&alice, &direct, "m1", "something else").await?;
     assert!(unary.duplicate);
-    assert_eq!((unary.seq, unary.message_id), (first.seq, first.message_id));
+    assert_eq!((unary.seq, unary.sent_at_ms), (first.seq, first.sent_at_ms));
     let elsewhere = cast.say(&alice, &other, "m1", "one").await?;
     assert!(
         !elsewhere.duplicate,
@@ -203,14 +201,7 @@ async fn failed_send_names_its_request_and_keeps_stream_open() -> Result<()> {
     let group = cast.group("team", &bob, &[]).await?;
     let text = rpc::text("x");
     let large = rpc::text("x".repeat(65_536));
-    let system_message = v1::Content {
-        kind: Some(v1::content::Kind::System(v1::SystemMessage::default())),
-        context: None,
-    };
-    let nothing = v1::Content {
-        kind: None,
-        context: None,
-    };
+    let nothing = v1::Content::default();
     let foreign = rpc::direct_id(&bob, &carol);
     let unknown = cast.id("unknown");
     let long = "x".repeat(65);
@@ -227,15 +218,15 @@ async fn failed_send_names_its_request_and_keeps_stream_open() -> Result<()> {
             group.as_str(),
             "m",
             &text,
-            Code::PermissionDenied,
-            "NOT_A_MEMBER",
+            Code::NotFound,
+            "CONVERSATION_NOT_FOUND",
         ),
         (
             foreign.as_str(),
             "m",
             &text,
-            Code::PermissionDenied,
-            "NOT_A_MEMBER",
+            Code::NotFound,
+            "CONVERSATION_NOT_FOUND",
         ),
         (
             "direct:a:b",
@@ -259,13 +250,6 @@ async fn failed_send_names_its_request_and_keeps_stream_open() -> Result<()> {
             &text,
             Code::InvalidArgument,
             "INVALID_ID",
-        ),
-        (
-            direct.as_str(),
-            "m",
-            &system_message,
-            Code::InvalidArgument,
-            "CONTENT_NOT_ALLOWED",
         ),
         (
             direct.as_str(),

@@ -94,7 +94,7 @@ async fn support_conversation_is_assigned_closed_and_rated() -> Result<()> {
         .assign(&ben, &of(&ann), &ben)
         .await
         .expect_err("a customer was assigned as agent");
-    assert_eq!(taken.code(), Code::PermissionDenied);
+    assert_eq!(taken.code(), Code::NotFound);
     cast.say(&agent, &of(&ann), "m1", "have you tried it again?")
         .await?;
     // The customer's message, the assignment, and the answer.

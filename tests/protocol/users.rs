@@ -60,11 +60,6 @@ async fn profile_is_visible_to_other_users() -> Result<()> {
             until_ms: 0,
         }),
         attributes: [("team".to_owned(), "red".to_owned())].into(),
-        quiet_hours: Some(v1::QuietHours {
-            from_minute: 1_320,
-            to_minute: 420,
-            utc_offset_minutes: 60,
-        }),
         ..Default::default()
     };
     update(&cast, &alice, said).await?;
@@ -73,8 +68,6 @@ async fn profile_is_visible_to_other_users() -> Result<()> {
         (seen.name.as_str(), &*seen.attributes["team"]),
         ("Alice", "red")
     );
-    assert_eq!(seen.quiet_hours, None);
-    assert!(profile(&cast, &alice, &alice).await?.quiet_hours.is_some());
 
     let over = v1::ProfileUpdate {
         status: Some(v1::UserStatus {

@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
 use carillon_proto::v1;
-use prost::Message as _;
+use carillon_proto::v1::message::Body;
+use carillon_proto::v1::system_message::Change;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident) => {
@@ -130,10 +132,22 @@ pub struct Fingerprint(pub u64);
 
 impl Fingerprint {
     /// Computes the fingerprint of a content.
-    pub fn of(content: &v1::Content) -> Self {
+    pub fn of(content: &impl prost::Message) -> Self {
         let mut hasher = DefaultHasher::new();
         content.encode_to_vec().hash(&mut hasher);
         Self(hasher.finish())
+    }
+
+    /// Computes the fingerprint of a system message, without the changed message that only the
+    /// copies in inboxes carry.
+    fn of_system(system: &v1::SystemMessage) -> Self {
+        let mut system = system.clone();
+        match &mut system.change {
+            Some(Change::MessageEdited(edited)) => edited.message = None,
+            Some(Change::MessageDeleted(deleted)) => deleted.message = None,
+            _ => {}
+        }
+        Self::of(&system)
     }
 }
 
@@ -144,8 +158,6 @@ pub struct Entry {
     pub conversation: ConversationId,
     /// The position in the timeline.
     pub seq: Seq,
-    /// The global message id.
-    pub message_id: u64,
     /// The sender.
     pub sender: UserId,
     /// The id that the sender has given the message; `None` for a system message.
@@ -156,6 +168,12 @@ pub struct Entry {
     pub content: Fingerprint,
     /// Whether the message is deleted.
     pub deleted: bool,
+    /// Whether pages leave out the entry.
+    pub unlisted: bool,
+    /// The position of the message whose edit or deletion the entry reports.
+    pub changed_seq: Option<Seq>,
+    /// That message. Only the copies in inboxes carry it.
+    pub changed: Option<Box<Entry>>,
 }
 
 impl Entry {
@@ -167,18 +185,22 @@ impl Entry {
         Self {
             conversation: message.conversation_id.as_str().into(),
             seq: Seq(message.seq),
-            message_id: message.message_id,
             sender: message.sender_id.as_str().into(),
             client_message_id,
             sent_at_ms: message.sent_at_ms,
-            content: message
-                .content
-                .as_ref()
-                .map_or(Fingerprint(0), Fingerprint::of),
-            deleted: message
-                .changes
-                .as_ref()
-                .is_some_and(|changes| changes.deleted_at_ms > 0),
+            content: match &message.body {
+                Some(Body::Content(content)) => Fingerprint::of(content),
+                Some(Body::System(system)) => Fingerprint::of_system(system),
+                Some(Body::Deletion(_)) | None => Fingerprint(0),
+            },
+            deleted: message.deletion().is_some(),
+            unlisted: message.unlisted,
+            changed_seq: match message.system().and_then(|system| system.change.as_ref()) {
+                Some(Change::MessageEdited(edited)) => Some(Seq(edited.seq)),
+                Some(Change::MessageDeleted(deleted)) => Some(Seq(deleted.seq)),
+                _ => None,
+            },
+            changed: message.changed_message().map(Self::of).map(Box::new),
         }
     }
 
@@ -198,7 +220,7 @@ impl Entry {
     /// Whether both are copies of one entry, possibly from before and after its deletion.
     pub fn is_same(&self, other: &Entry) -> bool {
         let alike = self.content == other.content || self.deleted || other.deleted;
-        let place = |entry: &Entry| (entry.seq, entry.message_id, entry.sent_at_ms);
+        let place = |entry: &Entry| (entry.seq, entry.sent_at_ms, entry.unlisted);
         alike
             && place(self) == place(other)
             && self.conversation == other.conversation
@@ -228,7 +250,7 @@ pub enum Event {
         client_message_id: ClientMessageId,
         stream: StreamNumber,
         seq: Seq,
-        message_id: u64,
+        sent_at_ms: i64,
         duplicate: bool,
     },
     /// The server has rejected the message permanently.
@@ -242,6 +264,8 @@ pub enum Event {
         started: At,
         conversation: ConversationId,
         entries: Vec<Entry>,
+        /// The page must have exactly the listed entries at these positions.
+        covered: RangeInclusive<Seq>,
         last_seq: Seq,
     },
     /// The device got a `Welcome`.
@@ -321,7 +345,7 @@ pub struct Scan {
     pub via: String,
     /// The conversation.
     pub conversation: ConversationId,
-    /// All entries, in order.
+    /// All entries, also the unlisted ones, in order.
     pub entries: Vec<Entry>,
     /// The last `seq` that the server reported.
     pub last_seq: Seq,
@@ -353,6 +377,8 @@ pub struct Summary {
     pub unread: u32,
     /// The user's read position.
     pub read_seq: Seq,
+    /// The position of the preview.
+    pub preview: Option<Seq>,
 }
 
 /// The state of the healthy cluster after the run.

@@ -5,7 +5,7 @@
 //! * [`access`]: plaintext, or TLS and an API key. * [`load`]: concurrent clients that record.
 //! * [`verify`]: the final scans and the check. * [`sends`]: latencies of acknowledgements.
 //! * [`scenario`]: a test with a cluster, a load and a time limit.
-//! * [`session`]: a `Connect` stream for protocol tests.
+//! * [`session`]: a `Connect` stream for protocol tests. * [`timeline`]: reads every entry.
 //!
 //! The load uses the generated protocol and not the SDK, so that tests check the protocol itself.
 
@@ -19,4 +19,5 @@ pub mod rpc;
 pub mod scenario;
 pub mod sends;
 pub mod session;
+pub mod timeline;
 pub mod verify;

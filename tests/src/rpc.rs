@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use carillon_proto::admin::admin_client::AdminClient;
+use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::{ERROR_DOMAIN, USER_METADATA_KEY, v1};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
@@ -49,15 +50,12 @@ pub fn as_user<T>(user: &str, message: T) -> Request<T> {
 
 /// Returns a text content.
 pub fn text(body: impl Into<String>) -> v1::Content {
-    v1::Content {
-        kind: Some(v1::content::Kind::Text(v1::Text { body: body.into() })),
-        context: None,
-    }
+    v1::Content::plain(body)
 }
 
 /// Returns a request that sends a message.
-pub fn send_request(conversation: &str, id: &str, content: v1::Content) -> v1::SendRequest {
-    v1::SendRequest {
+pub fn send_request(conversation: &str, id: &str, content: v1::Content) -> v1::SendMessageRequest {
+    v1::SendMessageRequest {
         conversation_id: conversation.to_owned(),
         client_message_id: id.to_owned(),
         content: Some(content),
@@ -70,7 +68,26 @@ pub fn mark_read_request(conversation: &str, read_seq: u64) -> v1::MarkReadReque
     v1::MarkReadRequest {
         conversation_id: conversation.to_owned(),
         read_seq,
+        private: false,
     }
+}
+
+/// Returns a request for a page of messages; without a start, for the newest ones.
+pub fn list_request(conversation: &str, start: Option<Start>) -> v1::ListMessagesRequest {
+    v1::ListMessagesRequest {
+        conversation_id: conversation.to_owned(),
+        start,
+        ..Default::default()
+    }
+}
+
+/// Returns a request for exactly these entries, also unlisted and hidden ones.
+pub fn seqs_request(
+    conversation: &str,
+    seqs: impl IntoIterator<Item = u64>,
+) -> v1::ListMessagesRequest {
+    let seqs = seqs.into_iter().collect();
+    list_request(conversation, Some(Start::Seqs(v1::Seqs { seqs })))
 }
 
 /// Returns the id of the direct conversation of two users.

@@ -212,6 +212,35 @@ impl Session {
         .await
     }
 
+    /// Replaces the watched conversations and users, and waits for the `WatchAck`.
+    pub async fn watch(&mut self, conversations: &[&str], users: &[&str]) -> Result<v1::WatchAck> {
+        let owned = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect();
+        let watch = v1::Watch {
+            conversation_ids: owned(conversations),
+            user_ids: owned(users),
+        };
+        let request = self.request(client_frame::Frame::Watch(watch)).await?;
+        let answer = self.expect("a WatchAck", |frame| match frame {
+            server_frame::Frame::WatchAck(ack) if ack.request_id == request => {
+                Some(Ok(ack.clone()))
+            }
+            server_frame::Frame::Error(error) if error.request_id == request => {
+                Some(Err(anyhow::anyhow!("`Watch` failed: {error:?}")))
+            }
+            _ => None,
+        });
+        answer.await?
+    }
+
+    /// Waits for the next `MessagesUpdated`. The first one shows that the node has subscribed.
+    pub async fn updated(&mut self) -> Result<v1::MessagesUpdated> {
+        self.expect("a MessagesUpdated", |frame| match frame {
+            server_frame::Frame::MessagesUpdated(updated) => Some(updated.clone()),
+            _ => None,
+        })
+        .await
+    }
+
     /// Sends a heartbeat, and waits for its answer.
     pub async fn heartbeat(&mut self, nonce: u64) -> Result<v1::HeartbeatAck> {
         self.push(client_frame::Frame::Heartbeat(v1::Heartbeat { nonce }))

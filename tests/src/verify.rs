@@ -17,6 +17,7 @@ use crate::history::{
 use crate::load::{Load, inbox_entry, is_transient};
 use crate::rpc::{self, Chat};
 use crate::sends::Sends;
+use crate::timeline;
 
 /// Time limit from the end of sending until every message has an answer.
 const DRAIN_LIMIT: Duration = Duration::from_secs(20);
@@ -24,7 +25,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(20);
 const DELIVERY_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit for the checksums of all shards.
 const CHECKSUM_LIMIT: Duration = Duration::from_secs(20);
-/// Number of entries in a page.
+/// Number of entries in a page of an inbox.
 const PAGE_LIMIT: u32 = 500;
 /// Number of entries at the end of an inbox that are read through every node.
 const INBOX_END_ENTRIES: u64 = 100;
@@ -176,48 +177,21 @@ async fn scan(
     conversation: &ConversationId,
     reader: &UserId,
 ) -> Result<Scan> {
-    let mut scan = Scan {
-        via: via.to_owned(),
-        conversation: conversation.clone(),
-        entries: Vec::new(),
-        last_seq: Seq(0),
-    };
-    let mut from_seq = 1;
-    loop {
-        let request = v1::ListMessagesRequest {
-            conversation_id: conversation.to_string(),
-            from_seq,
-            to_seq: 0,
-            direction: v1::Direction::Forward.into(),
-            page_size: PAGE_LIMIT,
-            bytes_max: 1 << 20,
-        };
-        let what = format!("could not scan {conversation} via {via}");
-        let call = async || {
+    let list = |request: v1::ListMessagesRequest| {
+        let call = async move || {
             let request = rpc::as_user(reader.as_str(), request.clone());
             chat.clone().list_messages(request).await
         };
-        let page = match retried(&what, call).await {
-            Ok(page) => page,
-            Err(error) => {
-                // No user has sent a message to this direct conversation.
-                let status = error.downcast_ref::<Status>().map(Status::code);
-                if status == Some(tonic::Code::NotFound) {
-                    return Ok(scan);
-                }
-                return Err(error);
-            }
-        };
-        scan.entries.extend(page.messages.iter().map(Entry::of));
-        scan.last_seq = Seq(page.last_seq);
-        if page.next_seq == 0 {
-            return Ok(scan);
-        }
-        if page.next_seq <= from_seq {
-            bail!("{what}: next_seq {} does not advance", page.next_seq);
-        }
-        from_seq = page.next_seq;
-    }
+        retried("`ListMessages` failed", call)
+    };
+    let timeline = timeline::read_with(conversation.as_str(), list).await;
+    let timeline = timeline.with_context(|| format!("could not scan {conversation} via {via}"))?;
+    Ok(Scan {
+        via: via.to_owned(),
+        conversation: conversation.clone(),
+        entries: timeline.entries.iter().map(Entry::of).collect(),
+        last_seq: Seq(timeline.last_seq),
+    })
 }
 
 async fn scan_inbox(chat: &Chat, via: &str, user: &UserId, after: InboxSeq) -> Result<InboxScan> {
@@ -271,11 +245,13 @@ async fn summarise(chat: &Chat, user: &UserId, last: &mut FinalState) -> Result<
         };
         let page = retried(&what, call).await?;
         for row in &page.conversations {
+            let state = row.state.as_ref().context("a row has no state")?;
             last.summaries.push(Summary {
                 user: user.clone(),
                 conversation: row.conversation_id.as_str().into(),
-                unread: row.unread,
-                read_seq: Seq(row.read_seq),
+                unread: state.unread,
+                read_seq: Seq(state.read_seq),
+                preview: row.last_message.as_ref().map(|message| Seq(message.seq)),
             });
         }
         if page.next_page_token.is_empty() {

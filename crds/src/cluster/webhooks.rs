@@ -20,9 +20,10 @@ pub struct Webhooks {
     pub secret: SecretKey,
     /// Events to send. MessageCreated: each entry of a conversation. MessageMissed: messages that
     /// no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
-    /// connect and disconnect. The last two are sent at most once.
+    /// connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
+    /// at most once.
     #[serde(default = "usual")]
-    #[schemars(length(max = 4))]
+    #[schemars(length(max = 5))]
     pub events: Vec<WebhookEvent>,
     /// Timeout of a request. If unset: the node's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,6 +62,7 @@ pub enum WebhookEvent {
     MessageMissed,
     MessageRead,
     PresenceChanged,
+    MessageAnnotated,
 }
 
 fn usual() -> Vec<WebhookEvent> {

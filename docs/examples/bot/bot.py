@@ -23,6 +23,7 @@ from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 
 RETRY_SECONDS = 1.0
+WAIT_SECONDS = 25
 SIDES_MAX = 1_000
 
 
@@ -54,10 +55,11 @@ class Bot:
             self.metadata.append(("authorization", f"Bearer {token}"))
 
     def follow(self) -> None:
-        """Answers new messages until the stream ends."""
-        done = int(self.cursor.read_text()) if self.cursor.exists() else 0
-        request = chat.SyncRequest(inbox_cursor=done)
-        for page in self.stub.SyncStream(request, metadata=self.metadata):
+        """Answers new messages until a call fails."""
+        while True:
+            done = int(self.cursor.read_text()) if self.cursor.exists() else 0
+            request = chat.SyncRequest(inbox_cursor=done, wait_ms=WAIT_SECONDS * 1_000)
+            page = self.stub.Sync(request, metadata=self.metadata, timeout=WAIT_SECONDS + 5)
             for entry in page.entries:
                 if entry.HasField("message") and entry.message.sender_id != self.user:
                     self.read(entry.message)
@@ -67,18 +69,16 @@ class Bot:
             new.replace(self.cursor)
 
     def read(self, message: chat.Message) -> None:
-        answer = answer_to(message.content.text.body)
+        answer = answer_to(message.content.text)
         if answer is None:
             return
-        request = chat.SendRequest(
+        request = chat.SendMessageRequest(
             conversation_id=message.conversation_id,
-            client_message_id=f"to-{message.message_id}",
-            content=chat.Content(
-                text=chat.Text(body=answer), context=chat.Context(reply_to_seq=message.seq)
-            ),
+            client_message_id=f"to-{message.seq}",
+            content=chat.Content(text=answer, reply_to_seq=message.seq),
         )
         try:
-            self.stub.Send(request, metadata=self.metadata, timeout=10)
+            self.stub.SendMessage(request, metadata=self.metadata, timeout=10)
         except grpc.RpcError as error:
             # If not, skip the message: the bot was removed from the group or muted, for example.
             if can_retry(error):
@@ -102,7 +102,7 @@ def main() -> None:
         try:
             bot.follow()
         except grpc.RpcError as error:
-            print(f"stream ended, reconnecting: {error.code().name}: {error.details()}", flush=True)
+            print(f"call failed, will retry: {error.code().name}: {error.details()}", flush=True)
         time.sleep(RETRY_SECONDS)
 
 

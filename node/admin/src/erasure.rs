@@ -213,7 +213,7 @@ impl Erasure {
                 false => gateway.delete_uploads(&named).await?,
             };
             if !self.is_dry {
-                let messages = page.messages.into_iter();
+                let messages = page.messages.into_iter().chain(page.reacted);
                 let erased = stream::iter(messages.map(|message| self.message(message, deadline)));
                 let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                 erased.try_collect::<()>().await?;

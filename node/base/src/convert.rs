@@ -1,56 +1,93 @@
 //! Converts core records to protobuf messages.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::ids::MessageId;
 use carillon_core::records::{
-    ContactRecord, ConversationKind, EditRecord, Expires, MemberRecord, MessageRecord,
+    ContactRecord, ConversationKind, Deletion, EditRecord, Expires, MemberRecord, MessageRecord,
     ScheduledRecord, SupportRecord, UserRecord,
 };
 use carillon_core::reply::ConversationSummary;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, Role};
 use carillon_core::support::SupportState;
+use carillon_core::user_settings::{NotificationLevel, NotificationSetting, UserSettings};
 use carillon_core::users::Account;
-use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
-use carillon_proto::v1::{self, user::Restriction};
+use carillon_core::{ClientMessageId, ConversationId, ReadView, Seq, TimestampMs, UserId, read};
+use carillon_proto::v1::message::Body;
+use carillon_proto::v1::system_message::Change;
+use carillon_proto::v1::{self, deletion, user::Restriction};
 use prost::Message;
-use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 
 use crate::error::Failure;
 
-/// Mirror of `v1::Message` that shares the record's memory. Only used for encoding.
+/// Mirror of an unchanged `v1::Message` of a user that shares the record's memory. Only used for
+/// encoding.
 #[derive(Clone, PartialEq, Message)]
 struct SharedMessage {
     #[prost(bytes = "bytes", tag = "1")]
     conversation_id: Bytes,
     #[prost(uint64, tag = "2")]
     seq: u64,
-    #[prost(uint64, tag = "3")]
-    message_id: u64,
-    #[prost(bytes = "bytes", tag = "4")]
+    #[prost(bytes = "bytes", tag = "3")]
     sender_id: Bytes,
-    #[prost(bytes = "bytes", tag = "5")]
+    #[prost(bytes = "bytes", tag = "4")]
     client_message_id: Bytes,
-    #[prost(int64, tag = "6")]
+    #[prost(int64, tag = "5")]
     sent_at_ms: i64,
-    #[prost(bytes = "bytes", tag = "7")]
+    #[prost(bytes = "bytes", tag = "6")]
     content: Bytes,
-    #[prost(message, optional, boxed, tag = "8")]
-    changes: Option<Box<v1::MessageChanges>>,
-    #[prost(int64, tag = "9")]
+    #[prost(int64, tag = "11")]
     expires_at_ms: i64,
-    #[prost(uint32, tag = "10")]
+    #[prost(uint32, tag = "12")]
     expires_after_read_s: u32,
 }
 
-/// Encodes a `v1::Message` for pushes.
-pub fn encode_message(conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Bytes {
+/// What nodes need to know of a message that they pass to the streams of its recipients. It precedes
+/// the encoded `v1::Message` in deliveries and pushes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Envelope {
+    /// The id of the message, from which its trace derives.
+    pub message_id: MessageId,
+    /// It is a direct message in a watched conversation, so the node reports its delivery.
+    pub is_watched: bool,
+}
+
+impl Envelope {
+    const BYTES: usize = 8 + 1;
+
+    /// Starts a delivery or a push; the encoded message must follow.
+    pub fn encoded(self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(Self::BYTES);
+        out.put_u64_le(self.message_id.0);
+        out.put_u8(self.is_watched.into());
+        out
+    }
+
+    /// Returns the envelope and the encoded message; `None` if the bytes are too short.
+    pub fn open(mut bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let envelope = Self {
+            message_id: MessageId(bytes.try_get_u64_le().ok()?),
+            is_watched: bytes.try_get_u8().ok()? != 0,
+        };
+        Some((envelope, bytes))
+    }
+}
+
+/// Appends the encoding of [`message`], for pushes. Does not decode the content of a new message.
+pub fn encode_message(
+    conversation: &ConversationId,
+    seq: Seq,
+    record: &MessageRecord,
+    out: &mut Vec<u8>,
+) {
+    if !record.countable || record.changes.is_some() {
+        return message(conversation, seq, record.clone()).encode_raw(out);
+    }
     let (expires_at_ms, expires_after_read_s) = expires(record);
     let message = SharedMessage {
         conversation_id: conversation.to_bytes(),
         seq: seq.0,
-        message_id: record.message_id.0,
         sender_id: record.sender.to_bytes(),
         client_message_id: record
             .client_message_id
@@ -59,11 +96,11 @@ pub fn encode_message(conversation: &ConversationId, seq: Seq, record: &MessageR
             .unwrap_or_default(),
         sent_at_ms: record.at.0,
         content: record.content.clone(),
-        changes: changes(record),
         expires_at_ms,
         expires_after_read_s,
     };
-    message.encode_to_vec().into()
+    out.reserve_exact(message.encoded_len());
+    message.encode_raw(out);
 }
 
 /// When a message expires: a time in milliseconds, or a number of seconds after it was read.
@@ -75,29 +112,48 @@ fn expires(record: &MessageRecord) -> (i64, u32) {
     }
 }
 
-/// The id of an encoded `v1::Message`; `None` if the message is damaged.
-pub fn message_id(mut message: &[u8]) -> Option<MessageId> {
-    const TAG: u32 = 3;
-    while !message.is_empty() {
-        let (tag, wire_type) = decode_key(&mut message).ok()?;
-        if tag == TAG {
-            return decode_varint(&mut message).ok().map(MessageId);
-        }
-        skip_field(wire_type, tag, &mut message, DecodeContext::default()).ok()?;
-    }
-    None
-}
-
-/// A message without content, for a user who has hidden it.
-pub fn hidden_message(conversation: &ConversationId, seq: Seq) -> v1::Message {
+/// A message of which the reader learns only the position.
+pub fn removed_message(conversation_id: &str, seq: Seq, reason: deletion::Reason) -> v1::Message {
     v1::Message {
-        conversation_id: conversation.as_str().to_owned(),
+        conversation_id: conversation_id.to_owned(),
         seq: seq.0,
-        changes: Some(Box::new(v1::MessageChanges {
-            hidden: true,
+        body: Some(Body::Deletion(v1::Deletion {
+            reason: reason.into(),
             ..Default::default()
         })),
         ..Default::default()
+    }
+}
+
+/// A message for a user who has hidden it, or may not see it.
+pub fn hidden_message(conversation: &ConversationId, seq: Seq) -> v1::Message {
+    removed_message(conversation.as_str(), seq, deletion::Reason::Hidden)
+}
+
+/// Converts a choice of notifications.
+fn notification_setting(setting: NotificationSetting) -> v1::NotificationSetting {
+    let level = match setting.level {
+        NotificationLevel::All => v1::NotificationLevel::All,
+        NotificationLevel::Mentions => v1::NotificationLevel::Mentions,
+        NotificationLevel::None => v1::NotificationLevel::None,
+    };
+    v1::NotificationSetting {
+        level: level.into(),
+        until_ms: setting.until.unwrap_or_default().0,
+    }
+}
+
+/// Converts a user's settings for the user.
+pub fn user_settings(settings: &UserSettings) -> v1::UserSettings {
+    v1::UserSettings {
+        read_receipts: Some(!settings.hides_receipts),
+        presence: Some(!settings.hides_presence),
+        notifications: settings.notifications.map(notification_setting),
+        quiet_hours: settings.quiet_hours.map(|hours| v1::QuietHours {
+            from_minute: hours.from_minute().into(),
+            to_minute: hours.to_minute().into(),
+        }),
+        time_zone: Some(settings.time_zone.as_str().to_owned()),
     }
 }
 
@@ -120,7 +176,7 @@ pub fn conversation_state(
         marked_unread: row.preferences.marked_unread,
         pinned: row.preferences.pinned,
         archived: row.preferences.archived,
-        muted_until_ms: row.preferences.muted_until.unwrap_or_default().0,
+        notifications: row.preferences.notifications.map(notification_setting),
         draft: draft.as_ref().map(|kept| v1::Draft {
             text: kept.draft.text.as_str().to_owned(),
             reply_to_seq: kept.draft.reply_to.0,
@@ -129,7 +185,7 @@ pub fn conversation_state(
         hidden_through_seq: row.preferences.hidden_through.0,
         hidden: !row.is_listed(),
         large: row.is_large(),
-        last_seq: 0,
+        last_seq: row.last_delivered.0,
     }
 }
 
@@ -160,58 +216,114 @@ pub fn contact(user: &UserId, record: &ContactRecord) -> v1::Contact {
     }
 }
 
-/// Converts a message for a page.
+/// Converts a message, without its reactions and pin.
 pub fn message(conversation: &ConversationId, seq: Seq, record: MessageRecord) -> v1::Message {
-    let changes = changes(&record);
     let (expires_at_ms, expires_after_read_s) = expires(&record);
-    let is_deleted = record.changes().deleted.is_some();
-    let content = match is_deleted {
-        true => None,
-        false => content(conversation, seq, record.content),
+    let changes = record.changes();
+    let body = match &changes.deleted {
+        Some(deleted) => Some(Body::Deletion(deletion(&record, deleted))),
+        None if record.countable => {
+            content(conversation, seq, record.content.clone()).map(Body::Content)
+        }
+        None => content(conversation, seq, record.content.clone()).map(Body::System),
+    };
+    let annotations = v1::Annotations {
+        revision: changes.revision.0,
+        ..Default::default()
     };
     v1::Message {
         conversation_id: conversation.as_str().to_owned(),
         seq: seq.0,
-        message_id: record.message_id.0,
         sender_id: record.sender.as_str().to_owned(),
         client_message_id: record
             .client_message_id
+            .as_ref()
             .map(|id| id.as_str().to_owned())
             .unwrap_or_default(),
         sent_at_ms: record.at.0,
-        content,
-        changes,
+        body,
+        edited_at_ms: changes.edited_at.0,
+        annotations: (annotations.revision > 0).then(|| Box::new(annotations)),
         expires_at_ms,
         expires_after_read_s,
+        unlisted: record.is_unlisted,
     }
 }
 
-fn changes(record: &MessageRecord) -> Option<Box<v1::MessageChanges>> {
-    let changes = record.changes.as_deref()?;
-    let deleted = changes.deleted.as_ref();
-    Some(Box::new(v1::MessageChanges {
-        edits: changes.edits,
-        edited_at_ms: changes.edited_at.0,
-        deleted_by_id: deleted
-            .and_then(|one| one.by.as_ref())
-            .map_or_else(String::new, |user| user.as_str().to_owned()),
-        deleted_at_ms: deleted.map_or(0, |one| one.at.0),
-        reactions: changes
+/// Converts a message with its annotations, for no particular reader.
+///
+/// The annotations are read after `record`. If the message was edited in between, it gets the
+/// revision of `record`, so that its old content never replaces the new one on a device.
+pub fn annotated_message(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    seq: Seq,
+    record: MessageRecord,
+) -> v1::Message {
+    let may_have = record.countable && record.changes().deleted.is_none();
+    let stored = may_have
+        .then(|| read::annotations(view, conversation, seq))
+        .flatten();
+    let record_revision = record.changes().revision;
+    let mut message = message(conversation, seq, record);
+    if let Some(stored) = stored {
+        let reactions = stored
             .reactions
             .iter()
             .map(|(reaction, count)| v1::Reaction {
                 reaction: reaction.as_str().to_owned(),
                 count: *count,
-                own: false,
-            })
-            .collect(),
-        hidden: false,
-        trimmed: false,
-    }))
+                own: None,
+            });
+        let is_current = stored.record_revision == record_revision;
+        message.annotations = Some(Box::new(v1::Annotations {
+            revision: if is_current {
+                stored.revision.0
+            } else {
+                record_revision.0
+            },
+            pinned: stored.pinned,
+            reactions: reactions.collect(),
+        }));
+    }
+    message
 }
 
-fn content(conversation: &ConversationId, seq: Seq, encoded: Bytes) -> Option<v1::Content> {
-    v1::Content::decode(encoded)
+/// Puts the changed message into the system message about its edit or deletion.
+pub fn embed(system_message: &mut v1::Message, changed: v1::Message) {
+    let Some(Body::System(system)) = &mut system_message.body else {
+        return;
+    };
+    match &mut system.change {
+        Some(Change::MessageEdited(edited)) => edited.message = Some(Box::new(changed)),
+        Some(Change::MessageDeleted(deleted)) => deleted.message = Some(Box::new(changed)),
+        _ => {}
+    }
+}
+
+fn deletion(record: &MessageRecord, deleted: &Deletion) -> v1::Deletion {
+    let reason = match (&deleted.by, record.expires) {
+        (Some(by), _) if *by == record.sender => deletion::Reason::Sender,
+        (Some(_), _) => deletion::Reason::Moderator,
+        (None, Some(Expires::At(at))) if at <= deleted.at => deletion::Reason::Expired,
+        (None, _) => deletion::Reason::Erased,
+    };
+    v1::Deletion {
+        reason: reason.into(),
+        actor_id: deleted
+            .by
+            .as_ref()
+            .map_or_else(String::new, |user| user.as_str().to_owned()),
+        deleted_at_ms: deleted.at.0,
+    }
+}
+
+fn content<M: Message + Default>(
+    conversation: &ConversationId,
+    seq: Seq,
+    encoded: Bytes,
+) -> Option<M> {
+    M::decode(encoded)
         .inspect_err(|error| {
             tracing::error!(%conversation, %seq, %error, "cannot decode stored message content");
         })
@@ -383,10 +495,5 @@ pub fn profile(id: &UserId, record: &UserRecord, now: TimestampMs) -> v1::Profil
             .collect(),
         changed_at_ms: record.changed_at.0,
         deleted: false,
-        quiet_hours: record.quiet_hours.map(|hours| v1::QuietHours {
-            from_minute: hours.from_minute().into(),
-            to_minute: hours.to_minute().into(),
-            utc_offset_minutes: hours.utc_offset_minutes().into(),
-        }),
     }
 }

@@ -259,7 +259,8 @@ impl From<CommandError> for Failure {
         };
         match &error {
             CommandError::ConversationNotFound => of(Reason::ConversationNotFound),
-            CommandError::NotAMember => of(Reason::NotAMember),
+            // Outsiders must not learn that the conversation exists.
+            CommandError::NotAMember => CommandError::ConversationNotFound.into(),
             CommandError::ConversationExists => of(Reason::ConversationExists),
             CommandError::InsufficientRole => of(Reason::InsufficientRole),
             CommandError::MembersLimit { max, actual } => {

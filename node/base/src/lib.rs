@@ -32,5 +32,6 @@ pub mod overload;
 pub mod security;
 mod shareable;
 pub mod socket;
+pub mod time_zones;
 pub mod trace;
 pub mod uploads;

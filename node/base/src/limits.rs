@@ -19,14 +19,18 @@ pub const CONTENT_BYTES_MAX: usize = 65_536;
 pub const CUSTOM_TYPE_BYTES_MAX: usize = 64;
 /// Maximum size of names and similar short texts in a content, in bytes.
 pub const LABEL_BYTES_MAX: usize = 256;
-/// Maximum size of the caption of an image or a file, in bytes.
-pub const CAPTION_BYTES_MAX: usize = 4_096;
+/// Maximum size of a fallback and of similar longer texts in a content, in bytes.
+pub const DESCRIPTION_BYTES_MAX: usize = 4_096;
 /// Maximum size of a file's URL, in bytes.
 pub const URL_BYTES_MAX: usize = 2_048;
 /// Maximum size of a file's thumbnail, in bytes.
 pub const THUMBNAIL_BYTES_MAX: usize = 16_384;
 /// Maximum number of mentioned users in a message.
 pub const MENTIONS_MAX: u32 = 100;
+/// Maximum number of attachments of a message.
+pub const ATTACHMENTS_MAX: u32 = 30;
+/// Maximum number of styles of a text.
+pub const STYLES_MAX: u32 = 500;
 /// Maximum number of messages that one message forwards.
 pub const FORWARDS_MAX: u32 = 100;
 /// Maximum number of custom attributes of a message.
@@ -39,8 +43,7 @@ pub const PAGE_ENTRIES_DEFAULT: u32 = 50;
 pub const SYNC_ENTRIES_DEFAULT: u32 = 100;
 /// Maximum size of a page, in bytes. A single larger message still makes a page.
 pub const PAGE_BYTES_MAX: u32 = 1 << 20;
-/// Default size of a page of `ListMessages`, in bytes.
-pub const PAGE_BYTES_DEFAULT: u32 = 256 << 10;
+
 /// Maximum number of members that one call adds, removes or creates a group with.
 pub const MEMBERS_CHANGED_MAX: usize = carillon_core::apply::MEMBERS_CHANGED_MAX as usize;
 /// Maximum time for which a member may be muted, in seconds: ten years.
@@ -72,7 +75,12 @@ pub const DEVICE_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of tags that the application backend gives a user.
 pub const USER_TAGS_MAX: usize = carillon_core::users::USER_TAGS_MAX;
 /// Maximum number of users that a stream watches.
-pub const WATCHED_MAX: usize = 200;
+pub const WATCHED_USERS_MAX: usize = 200;
+/// Maximum number of conversations that a stream watches.
+pub const WATCHED_CONVERSATIONS_MAX: usize = 10;
+/// A conversation that more users watch is crowded. It has no ephemeral events, because some user
+/// is always typing, and its changes are sent once a second.
+pub const UNCROWDED_WATCHERS_MAX: u32 = 100;
 /// Maximum number of users in a presence query.
 pub const PRESENCE_USERS_MAX: usize = 100;
 /// Maximum number of users in any other call.
@@ -83,6 +91,26 @@ pub const BAN_SECONDS_MAX: u32 = MUTE_SECONDS_MAX;
 pub const MEDIA_MAX: usize = 100;
 /// Number of messages that are requested at a time to fill a page.
 pub const RESOLVE_CHUNK: usize = 128;
+
+/// The largest number that a client may store: JavaScript's `Number.MAX_SAFE_INTEGER`. So all numbers
+/// of a response are plain numbers in JSON.
+pub const NUMBER_MAX: u64 = (1 << 53) - 1;
+/// The latest time that a client may store, in milliseconds: the last one that JavaScript's `Date`
+/// takes.
+pub const TIME_MS_MAX: i64 = 8_640_000_000_000_000;
+
+/// Checks a time that responses will have; `None` for 0.
+pub fn time(field: &str, ms: i64) -> Result<Option<TimestampMs>, Failure> {
+    match ms {
+        0 => Ok(None),
+        1..=TIME_MS_MAX => Ok(Some(TimestampMs(ms))),
+        _ => {
+            let message =
+                format!("{field} is {ms}; give milliseconds since 1970, at most {TIME_MS_MAX}");
+            Err(Failure::new(Reason::InvalidRequest, message))
+        }
+    }
+}
 
 /// Parses a text. The error names the limit that it exceeds.
 pub fn text<const MAX: usize>(limit: &'static str, text: String) -> Result<Text<MAX>, Failure> {
@@ -127,5 +155,7 @@ pub fn announced() -> v1::Limits {
         page_bytes_max: PAGE_BYTES_MAX,
         members_max: carillon_core::apply::MEMBERS_MAX,
         members_changed_max: MEMBERS_CHANGED_MAX as u32,
+        attachments_max: ATTACHMENTS_MAX,
+        styles_max: STYLES_MAX,
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use carillon_core::ids::{MessageId, ShardId};
+use carillon_core::ids::{MessageId, Seq, ShardId};
 use opentelemetry::trace::{
     SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
 };
@@ -182,7 +182,7 @@ impl Tracer {
     }
 
     /// Records a successful send: the message is stored. A duplicate adds a span for the retry.
-    pub fn sent(&self, message: MessageId, began: Instant, duplicate: bool) {
+    pub fn sent(&self, message: MessageId, seq: Seq, began: Instant, duplicate: bool) {
         let Some(trace) = self.choice.trace(message) else {
             return;
         };
@@ -199,7 +199,10 @@ impl Tracer {
             parent,
             began,
             status: Status::Unset,
-            attributes: vec![KeyValue::new("carillon.duplicate", duplicate)],
+            attributes: vec![
+                KeyValue::new("carillon.seq", seq.0 as i64),
+                KeyValue::new("carillon.duplicate", duplicate),
+            ],
         });
     }
 
@@ -230,10 +233,18 @@ impl Tracer {
     }
 
     /// Records that a quorum has stored the message in the inboxes of a shard's users.
-    pub fn delivered(&self, shard: ShardId, message: MessageId, proposed: Instant, users: usize) {
+    pub fn delivered(
+        &self,
+        shard: ShardId,
+        message: MessageId,
+        seq: Seq,
+        proposed: Instant,
+        users: usize,
+    ) {
         self.stage("deliver", SpanKind::Internal, message, proposed, || {
             vec![
                 KeyValue::new("carillon.shard", i64::from(shard.0)),
+                KeyValue::new("carillon.seq", seq.0 as i64),
                 KeyValue::new("carillon.users", users as i64),
             ]
         });

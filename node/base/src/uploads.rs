@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use carillon_proto::v1;
-use carillon_proto::v1::content::Kind;
+use carillon_proto::v1::attachment::Kind;
 
 /// The prefix of an upload's URL in messages.
 pub const SCHEME: &str = "media:";
@@ -46,31 +46,45 @@ pub fn sizes(content: &v1::Content) -> BTreeMap<MediaId, u64> {
 
 /// Collects the uploads that a content names, with the sizes that it states.
 fn find(content: &v1::Content, named: &mut BTreeMap<MediaId, u64>) {
-    let mut add = |url: &str, size_bytes: u64| {
-        if let Some(id) = MediaId::parse(url) {
-            let known = named.entry(id).or_default();
-            *known = size_bytes.max(*known);
+    // Attributes may name the files of an attachment that the server cannot read.
+    for value in content.attributes.values() {
+        add(value, 0, named);
+    }
+    for kind in content
+        .attachments
+        .iter()
+        .filter_map(|one| one.kind.as_ref())
+    {
+        let media = match kind {
+            Kind::Image(image) => image.media.as_ref(),
+            Kind::Audio(audio) => audio.media.as_ref(),
+            Kind::Video(video) => video.media.as_ref(),
+            Kind::File(file) => file.media.as_ref(),
+            Kind::Link(link) => link.image.as_ref().and_then(|image| image.media.as_ref()),
+            Kind::Sticker(sticker) => {
+                add(&sticker.url, 0, named);
+                None
+            }
+            Kind::Forwarded(forwarded) => {
+                let contents = forwarded
+                    .messages
+                    .iter()
+                    .filter_map(|one| one.content.as_ref());
+                contents.for_each(|content| find(content, named));
+                None
+            }
+            Kind::Encrypted(_) | Kind::Custom(_) | Kind::Location(_) | Kind::Contact(_) => None,
+        };
+        if let Some(media) = media {
+            add(&media.url, media.size_bytes, named);
         }
-    };
-    // Attributes may name the files of a content that the server cannot read or does not know.
-    let context = content.context.iter();
-    let values = context.flat_map(|context| context.attributes.values());
-    values.for_each(|value| add(value, 0));
-    let media = match &content.kind {
-        Some(Kind::Image(image)) => &image.media,
-        Some(Kind::Audio(audio)) => &audio.media,
-        Some(Kind::Video(video)) => &video.media,
-        Some(Kind::File(file)) => &file.media,
-        Some(Kind::Sticker(sticker)) => return add(&sticker.url, 0),
-        Some(Kind::Forwarded(forwarded)) => {
-            let contents = forwarded.messages.iter();
-            let contents = contents.filter_map(|message| message.content.as_ref());
-            return contents.for_each(|content| find(content, named));
-        }
-        _ => return,
-    };
-    if let Some(media) = media {
-        add(&media.url, media.size_bytes);
+    }
+}
+
+fn add(url: &str, size_bytes: u64, named: &mut BTreeMap<MediaId, u64>) {
+    if let Some(id) = MediaId::parse(url) {
+        let known = named.entry(id).or_default();
+        *known = size_bytes.max(*known);
     }
 }
 
@@ -92,12 +106,17 @@ mod tests {
             size_bytes,
             ..Default::default()
         };
+        with(Kind::File(Box::new(v1::File { media: Some(media) })))
+    }
+
+    fn with(kind: Kind) -> v1::Content {
+        let attachment = v1::Attachment {
+            kind: Some(kind),
+            ..Default::default()
+        };
         v1::Content {
-            kind: Some(Kind::File(Box::new(v1::File {
-                media: Some(media),
-                caption: String::new(),
-            }))),
-            context: None,
+            attachments: vec![attachment],
+            ..Default::default()
         }
     }
 
@@ -116,22 +135,18 @@ mod tests {
             forwarded(file(OTHER, 3)),
             forwarded(file(ONE, 7)),
         ];
-        let content = v1::Content {
-            kind: Some(Kind::Forwarded(v1::Forwarded {
-                title: String::new(),
-                messages,
-            })),
-            context: None,
-        };
+        let content = with(Kind::Forwarded(v1::Forwarded {
+            title: String::new(),
+            messages,
+        }));
         let both = [(ONE.to_owned(), 7), (OTHER.to_owned(), 3)];
         assert_eq!(found(&content), both);
-        let mut secret = v1::Content {
-            kind: Some(Kind::Encrypted(v1::Encrypted::default())),
-            context: Some(Default::default()),
-        };
-        let context = secret.context.as_mut().expect("a context");
+        let mut album = file(ONE, 7);
+        album.attachments.extend(file(OTHER, 3).attachments);
+        assert_eq!(found(&album), both);
+        let mut secret = with(Kind::Encrypted(v1::Encrypted::default()));
         let attribute = ("file".to_owned(), ONE.to_owned());
-        context.attributes.extend([attribute]);
+        secret.attributes.extend([attribute]);
         assert_eq!(found(&secret), [(ONE.to_owned(), 0)]);
     }
 }

@@ -221,10 +221,7 @@ async fn pages(
     let mut all = [Latencies::default(), Latencies::default()];
     for latencies in &mut all {
         for (room, seq) in &places {
-            let range = Range {
-                limit: arguments.page,
-                ..Range::forward_from(*seq)
-            };
+            let range = Range::forward_from(*seq).limit(arguments.page);
             let from = clock.now_ns();
             let page = api.list_messages(room.clone(), range).await?;
             latencies.record(from, clock.now_ns());

@@ -129,18 +129,15 @@ async fn send(channel: Channel, room: &str, n: u64, text: &str) -> anyhow::Resul
     let body = text.to_owned();
     let mut request = request_as(
         READER,
-        v1::SendRequest {
+        v1::SendMessageRequest {
             conversation_id: room.to_owned(),
             client_message_id: format!("fill-{n}"),
-            content: Some(v1::Content {
-                kind: Some(v1::content::Kind::Text(v1::Text { body })),
-                context: None,
-            }),
+            content: Some(v1::Content::plain(body)),
             ..Default::default()
         },
     )?;
     request.set_timeout(CALL_LIMIT);
-    ChatClient::new(channel).send(request).await?;
+    ChatClient::new(channel).send_message(request).await?;
     Ok(())
 }
 
@@ -151,7 +148,6 @@ async fn newest(
 ) -> Result<v1::ListMessagesResponse, tonic::Status> {
     let request = v1::ListMessagesRequest {
         conversation_id: room.to_owned(),
-        direction: v1::Direction::Backward.into(),
         page_size,
         ..v1::ListMessagesRequest::default()
     };

@@ -8,14 +8,17 @@ mod append;
 mod backup;
 mod cold_tier;
 mod failover;
+mod group;
 mod history;
 mod hot;
 mod idle;
 mod merge;
 mod moves;
 mod nodes;
+mod open;
 mod plot;
 mod population;
+mod reactions;
 mod reconnect;
 mod report;
 mod rolling_restart;
@@ -90,7 +93,11 @@ enum BenchCommand {
     Store(store::StoreArguments),
     /// Measure reading the newest page of a conversation
     History(history::HistoryArguments),
-    /// Measure syncing after an absence
+    /// Measure opening a conversation with many reactions
+    Open(open::OpenArguments),
+    /// Measure reactions in groups of several sizes
+    Reactions(reactions::ReactionsArguments),
+    /// Measure the conversation list and syncing after an absence
     Reconnect(reconnect::ReconnectArguments),
     /// Measure the memory of idle connections
     Idle(idle::IdleArguments),
@@ -177,6 +184,14 @@ async fn measure(
         Some(BenchCommand::History(arguments)) => {
             let report = history::run(arguments, targets).await?;
             sink.put("history", &report, history::HistoryReport::show)?;
+        }
+        Some(BenchCommand::Open(arguments)) => {
+            let report = open::run(arguments, targets).await?;
+            sink.put("open", &report, open::OpenReport::show)?;
+        }
+        Some(BenchCommand::Reactions(arguments)) => {
+            let report = reactions::run(arguments, targets).await?;
+            sink.put("reactions", &report, reactions::ReactionsReport::show)?;
         }
         Some(BenchCommand::Reconnect(arguments)) => {
             let report = reconnect::run(arguments, targets).await?;

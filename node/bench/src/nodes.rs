@@ -14,6 +14,11 @@ use serde::Serialize;
 const PROCESS_NAME: &str = "carillon-node";
 /// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
+/// A node is idle if it keeps at most this number of cores busy during [`IDLE_WINDOW`].
+const IDLE_CORES: f64 = 0.08;
+const IDLE_WINDOW: Duration = Duration::from_millis(500);
+/// Timeout until the nodes are idle.
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// A node and its process.
 #[derive(Debug, Clone, Serialize)]
@@ -52,6 +57,29 @@ impl Usage {
     pub fn cores_since(&self, earlier: &Usage) -> f64 {
         let wall = self.at.duration_since(earlier.at).as_secs_f64();
         self.cpu.saturating_sub(earlier.cpu).as_secs_f64() / wall.max(f64::EPSILON)
+    }
+}
+
+/// Waits until the nodes have finished their background work, for at most [`IDLE_LIMIT`]. Returns
+/// the CPU time that they have used together; `None` if they cannot be observed.
+pub async fn idle_cpu(nodes: &[NodeProcess]) -> Option<Duration> {
+    let cpu = || -> Option<Duration> {
+        let all = nodes.iter().map(|node| Some(Usage::of(node.pid)?.cpu));
+        all.sum::<Option<Duration>>().filter(|_| !nodes.is_empty())
+    };
+    let deadline = Instant::now() + IDLE_LIMIT;
+    let mut before = cpu()?;
+    loop {
+        tokio::time::sleep(IDLE_WINDOW).await;
+        let now = cpu()?;
+        if now.saturating_sub(before) <= IDLE_WINDOW.mul_f64(IDLE_CORES * nodes.len() as f64) {
+            return Some(now);
+        }
+        if Instant::now() >= deadline {
+            super::say("the nodes are still busy; their other work is in the results");
+            return Some(now);
+        }
+        before = now;
     }
 }
 

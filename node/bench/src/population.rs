@@ -142,16 +142,15 @@ impl Population {
             return Ok(());
         }
         let body = "welcome".to_owned();
-        let request = v1::SendRequest {
+        let request = v1::SendMessageRequest {
             conversation_id: id.clone(),
             client_message_id: "bench".to_owned(),
-            content: Some(v1::Content {
-                kind: Some(v1::content::Kind::Text(v1::Text { body })),
-                context: None,
-            }),
+            content: Some(v1::Content::plain(body)),
             ..Default::default()
         };
-        let sent = chat.send(request_as(&self.users[0], request)?).await;
+        let sent = chat
+            .send_message(request_as(&self.users[0], request)?)
+            .await;
         sent.with_context(|| format!("cannot send to {id}"))?;
         Ok(())
     }

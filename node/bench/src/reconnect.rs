@@ -101,8 +101,8 @@ pub async fn run(
         }
         let Ok(page) = page else { continue };
         let from = clock.now_ns();
-        match conversations(channel, arguments.page, Some(page.version)).await {
-            Ok(page) if page.unchanged => unchanged.record(from, clock.now_ns()),
+        match conversations(channel, arguments.page, Some(page.change_token)).await {
+            Ok(page) if page.conversations.is_empty() => unchanged.record(from, clock.now_ns()),
             _ => failed += 1,
         }
     }
@@ -163,18 +163,15 @@ async fn send(channel: Channel, room: u32, message: u32) -> anyhow::Result<()> {
     let body = format!("message {message}");
     let mut request = request_as(
         &writer,
-        v1::SendRequest {
+        v1::SendMessageRequest {
             conversation_id: String::from_utf8_lossy(&id).into_owned(),
             client_message_id: format!("missed-{message}"),
-            content: Some(v1::Content {
-                kind: Some(v1::content::Kind::Text(v1::Text { body })),
-                context: None,
-            }),
+            content: Some(v1::Content::plain(body)),
             ..Default::default()
         },
     )?;
     request.set_timeout(CALL_LIMIT);
-    let sent = ChatClient::new(channel).send(request).await;
+    let sent = ChatClient::new(channel).send_message(request).await;
     sent.with_context(|| format!("{writer} cannot send"))?;
     Ok(())
 }
@@ -182,7 +179,7 @@ async fn send(channel: Channel, room: u32, message: u32) -> anyhow::Result<()> {
 async fn conversations(
     channel: &Channel,
     page_size: u32,
-    changed_after: Option<u64>,
+    changed_after: Option<String>,
 ) -> anyhow::Result<v1::ListConversationsResponse> {
     let request = v1::ListConversationsRequest {
         page_size,

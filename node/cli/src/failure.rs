@@ -109,12 +109,9 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
              --endpoint; outside of development mode also set --ca; `carillon admin status` shows \
              the cluster's health"
         }
-        ClientError::NotAMember(_) => {
-            "ask a member to run: carillon group add --as MEMBER GROUP YOU"
-        }
         ClientError::ConversationNotFound(_) => {
-            "check the ID with `carillon conversation list`, or create it with `carillon group \
-             create`"
+            "check the ID with `carillon conversation list`; if you are not a member, ask a member \
+             to run: carillon group add --as MEMBER GROUP YOU"
         }
         ClientError::ConversationExists(_) => "choose another --id, or omit it",
         ClientError::Unauthenticated(_) => {

@@ -3,10 +3,12 @@
 //! Text from users must go through `printable` before it reaches a terminal, because it may contain
 //! control sequences.
 
+mod message;
+
 use carillon_client::ConversationId;
 use carillon_client::proto as v1;
-use v1::content::Kind;
-use v1::system_message::Change;
+
+pub use message::{content, content_text, is_hidden, is_pinned, is_shown, preview_text, words};
 
 /// Replaces all control characters that a terminal would interpret.
 pub fn printable(text: &str) -> String {
@@ -22,301 +24,6 @@ pub fn printable(text: &str) -> String {
             c => c,
         })
         .collect()
-}
-
-/// Formats a message's content as text, on one or more lines.
-pub fn content(message: &v1::Message) -> String {
-    let mut words = content_text(message.content.as_ref());
-    let Some(changes) = message.changes.as_deref() else {
-        return words;
-    };
-    if changes.hidden {
-        return "[hidden]".to_owned();
-    }
-    if changes.trimmed {
-        return "[deleted by retention]".to_owned();
-    }
-    match changes.deleted_by_id.as_str() {
-        "" if changes.deleted_at_ms > 0 => return "[expired]".to_owned(),
-        "" => {}
-        by if by == message.sender_id => return "[deleted]".to_owned(),
-        by => return format!("[deleted by {}]", printable(by)),
-    }
-    if changes.edits > 0 {
-        words.push_str(" (edited)");
-    }
-    for reaction in &changes.reactions {
-        let text = printable(&reaction.reaction);
-        words.push_str(&format!("  {text} {}", reaction.count));
-    }
-    words
-}
-
-/// Whether a message was deleted or has expired.
-pub fn is_deleted(message: &v1::Message) -> bool {
-    let changes = message.changes.as_deref();
-    changes.is_some_and(|changes| changes.deleted_at_ms > 0)
-}
-
-/// Whether the reader has hidden the message.
-pub fn is_hidden(message: &v1::Message) -> bool {
-    let changes = message.changes.as_deref();
-    changes.is_some_and(|changes| changes.hidden)
-}
-
-/// Formats a content as text.
-pub fn content_text(content: Option<&v1::Content>) -> String {
-    let Some(content) = content else {
-        return UNKNOWN.to_owned();
-    };
-    let answers = content.context.as_ref().map(|context| context.reply_to_seq);
-    match answers {
-        None | Some(0) => words(content),
-        Some(seq) => format!("(reply to {seq}) {}", words(content)),
-    }
-}
-
-const UNKNOWN: &str = "[unsupported message; update carillon]";
-
-fn words(content: &v1::Content) -> String {
-    let Some(kind) = &content.kind else {
-        return UNKNOWN.to_owned();
-    };
-    match kind {
-        Kind::Text(text) => printable(&text.body),
-        Kind::Custom(custom) => {
-            let size = custom.data.len();
-            format!("[{}, {size} bytes]", printable(&custom.r#type))
-        }
-        Kind::System(system_message) => format!("* {}", change(system_message)),
-        Kind::Image(image) => media("image", image.media.as_ref(), &image.caption),
-        Kind::Audio(audio) => media("audio", audio.media.as_ref(), ""),
-        Kind::Video(video) => media("video", video.media.as_ref(), &video.caption),
-        Kind::File(file) => media("file", file.media.as_ref(), &file.caption),
-        Kind::Sticker(sticker) => format!("[sticker {}]", printable(&sticker.sticker_id)),
-        Kind::Location(place) => format!(
-            "[{:.5}, {:.5}] {}",
-            place.latitude,
-            place.longitude,
-            printable(&place.name)
-        ),
-        Kind::Contact(contact) => format!("[contact {}]", printable(&contact.user_id)),
-        Kind::Forwarded(forwarded) => {
-            let messages = forwarded.messages.iter().map(|message| {
-                let said = content_text(message.content.as_ref());
-                format!("\n  {}: {said}", printable(&message.sender_id))
-            });
-            let messages: String = messages.collect();
-            format!("[forwarded] {}{messages}", printable(&forwarded.title))
-        }
-        Kind::Encrypted(encrypted) => format!("[encrypted, {}]", printable(&encrypted.scheme)),
-    }
-}
-
-/// Formats a file: its kind, URL and caption.
-fn media(kind: &str, media: Option<&v1::Media>, caption: &str) -> String {
-    let url = media.map(|media| printable(&media.url)).unwrap_or_default();
-    let text = format!("[{kind} {url}] {}", printable(caption));
-    text.trim_end().to_owned()
-}
-
-/// Whether the server wrote the message.
-pub fn is_system_message(message: &v1::Message) -> bool {
-    let kind = message.content.as_ref().and_then(|c| c.kind.as_ref());
-    matches!(kind, Some(Kind::System(_)))
-}
-
-/// Returns the number of the edited message, if this system message reports an edit.
-pub fn edited_seq(system_message: &v1::Message) -> Option<u64> {
-    match system_message.content.as_ref()?.kind.as_ref()? {
-        Kind::System(v1::SystemMessage {
-            change: Some(Change::Edited(edited)),
-            ..
-        }) => Some(edited.seq),
-        _ => None,
-    }
-}
-
-fn change(system_message: &v1::SystemMessage) -> String {
-    match &system_message.change {
-        Some(Change::Created(created)) => {
-            let others = others(&created.member_ids, &created.actor_id);
-            let with = if others.is_empty() {
-                String::new()
-            } else {
-                format!(" with {others}")
-            };
-            format!(
-                "{} created “{}”{with}",
-                printable(&created.actor_id),
-                printable(&created.name)
-            )
-        }
-        Some(Change::MembersAdded(added)) => format!(
-            "{} added {}",
-            printable(&added.actor_id),
-            others(&added.member_ids, "")
-        ),
-        Some(Change::MembersRemoved(removed)) => {
-            let left = removed.member_ids == [removed.actor_id.clone()];
-            let mut text = if left {
-                format!("{} left", printable(&removed.actor_id))
-            } else {
-                format!(
-                    "{} removed {}",
-                    printable(&removed.actor_id),
-                    others(&removed.member_ids, "")
-                )
-            };
-            if !removed.new_owner_id.is_empty() {
-                text.push_str(&format!(
-                    ", {} is now the owner",
-                    printable(&removed.new_owner_id)
-                ));
-            }
-            text
-        }
-        Some(Change::Updated(changed)) => {
-            let actor = printable(&changed.actor_id);
-            let update = changed.update.clone().unwrap_or_default();
-            format!("{actor} {}", updated(&update))
-        }
-        Some(Change::RoleChanged(changed)) => format!(
-            "{} made {} {}",
-            printable(&changed.actor_id),
-            printable(&changed.member_id),
-            match changed.role() {
-                v1::MemberRole::Owner => "the owner",
-                v1::MemberRole::Admin => "an admin",
-                v1::MemberRole::Member | v1::MemberRole::Unspecified => "a member again",
-            }
-        ),
-        Some(Change::Muted(muted)) => {
-            let (actor, member) = (printable(&muted.actor_id), printable(&muted.member_id));
-            match muted.until_ms {
-                0 => format!("{actor} unmuted {member}"),
-                until_ms => format!("{actor} muted {member} until {}", format_time(until_ms)),
-            }
-        }
-        Some(Change::Deleted(ended)) => {
-            format!("{} deleted the group", printable(&ended.actor_id))
-        }
-        Some(Change::MessageDeleted(change)) if change.actor_id.is_empty() => {
-            format!("message {} has expired", change.seq)
-        }
-        Some(Change::MessageDeleted(change)) => {
-            format!("{} deleted a message", printable(&change.actor_id))
-        }
-        Some(Change::JoinRequested(asked)) => {
-            let actor = printable(&asked.actor_id);
-            match asked.message.as_str() {
-                "" => format!("{actor} requests to join"),
-                message => format!("{actor} requests to join: {}", printable(message)),
-            }
-        }
-        Some(Change::Trimmed(change)) => {
-            format!(
-                "the retention rule deleted messages through {}",
-                change.through_seq
-            )
-        }
-        Some(Change::SupportChanged(change)) => {
-            let (actor, agent) = (printable(&change.actor_id), printable(&change.agent_id));
-            match change.state() {
-                v1::SupportState::Open => format!("assigned to {agent}"),
-                v1::SupportState::Closed => format!("{actor} closed the conversation"),
-                _ => format!("{actor} returned the conversation to the queue"),
-            }
-        }
-        Some(Change::Edited(change)) => {
-            format!("{} edited a message", printable(&change.actor_id))
-        }
-        Some(Change::Reacted(change)) => {
-            let (actor, reaction) = (printable(&change.actor_id), printable(&change.reaction));
-            match change.deleted {
-                false => format!("{actor} reacted to message {} with {reaction}", change.seq),
-                true => format!("{actor} withdrew {reaction} from message {}", change.seq),
-            }
-        }
-        Some(Change::Pinned(change)) => {
-            let did = match change.unpinned {
-                true => "unpinned",
-                false => "pinned",
-            };
-            let actor = printable(&change.actor_id);
-            format!("{actor} {did} message {}", change.seq)
-        }
-        Some(Change::ContactRequested(asked)) => {
-            let actor = printable(&asked.actor_id);
-            match asked.message.as_str() {
-                "" => format!("{actor} sent a contact request"),
-                message => format!("{actor} sent a contact request: {}", printable(message)),
-            }
-        }
-        Some(Change::ContactAccepted(accepted)) => {
-            format!(
-                "{} accepted the contact request",
-                printable(&accepted.actor_id)
-            )
-        }
-        None => "the conversation changed".to_owned(),
-    }
-}
-
-/// Describes the changes of a group, without the actor.
-fn updated(update: &v1::ConversationUpdate) -> String {
-    let mut parts = Vec::new();
-    if let Some(name) = &update.name {
-        parts.push(format!("named the group “{}”", printable(name)));
-    }
-    match update.announcement.as_deref() {
-        None => {}
-        Some("") => parts.push("removed the announcement".to_owned()),
-        Some(words) => parts.push(format!("announced: {}", printable(words))),
-    }
-    if update.avatar_url.is_some() {
-        parts.push("changed the picture".to_owned());
-    }
-    if !update.attributes.is_empty() {
-        parts.push("changed attributes".to_owned());
-    }
-    match update.send_permission() {
-        v1::GroupPermission::Unspecified => {}
-        v1::GroupPermission::Everyone => parts.push("allowed everyone to send messages".to_owned()),
-        v1::GroupPermission::Admins => parts.push(
-            "allowed only admins to send \
-                                                   messages"
-                .to_owned(),
-        ),
-    }
-    match update.add_members_permission() {
-        v1::GroupPermission::Unspecified => {}
-        v1::GroupPermission::Everyone => parts.push("allowed everyone to add members".to_owned()),
-        v1::GroupPermission::Admins => parts.push("allowed only admins to add members".to_owned()),
-    }
-    match update.history_visibility() {
-        v1::HistoryVisibility::Unspecified => {}
-        v1::HistoryVisibility::FromJoin => parts.push(
-            "hid earlier messages from new \
-                                                       members"
-                .to_owned(),
-        ),
-        v1::HistoryVisibility::FromStart => parts.push(
-            "made all messages visible to new \
-                                                        members"
-                .to_owned(),
-        ),
-    }
-    match update.join_rule() {
-        v1::JoinRule::Unspecified => {}
-        v1::JoinRule::Invite => parts.push("made the group invite-only".to_owned()),
-        v1::JoinRule::OnRequest => parts.push("allowed users to request to join".to_owned()),
-        v1::JoinRule::Public => parts.push("allowed everyone to join".to_owned()),
-    }
-    if update.retention_days.is_some() || update.retention_entries.is_some() {
-        parts.push("changed the message retention".to_owned());
-    }
-    parts.join(", ")
 }
 
 /// Describes who has a permission.
@@ -346,15 +53,6 @@ pub fn history_visibility(visibility: v1::HistoryVisibility) -> &'static str {
     }
 }
 
-fn others(members: &[String], except: &str) -> String {
-    let names: Vec<String> = members
-        .iter()
-        .filter(|member| *member != except)
-        .map(|member| printable(member))
-        .collect();
-    names.join(", ")
-}
-
 /// Returns the name of a conversation as `user` sees it.
 pub fn title(conversation: &str, name: &str, user: &str) -> String {
     if !name.is_empty() {
@@ -362,6 +60,18 @@ pub fn title(conversation: &str, name: &str, user: &str) -> String {
     }
     let id = ConversationId::from(conversation);
     printable(id.direct_peer(user).unwrap_or(conversation))
+}
+
+/// Returns the name of a row of the list: the group's name, or that of the other user.
+pub fn summary_title(summary: &v1::ConversationSummary, user: &str) -> String {
+    let is_direct = summary.kind() == v1::ConversationKind::Direct;
+    // In a customer's own support conversation, `other_user` is that customer.
+    let other = summary.other_user.as_ref();
+    let name = match other.filter(|other| is_direct || other.user_id != user) {
+        Some(other) if summary.name.is_empty() => &other.name,
+        _ => &summary.name,
+    };
+    title(&summary.conversation_id, name, user)
 }
 
 /// Local time of day: `14:03`.
@@ -441,6 +151,31 @@ pub fn duration(seconds: u64) -> String {
     }
 }
 
+/// Returns the level that a user has chosen; unspecified without a choice, or after its end.
+pub fn notification_level(
+    setting: Option<&v1::NotificationSetting>,
+    now_ms: i64,
+) -> v1::NotificationLevel {
+    let setting = setting.filter(|setting| setting.until_ms == 0 || setting.until_ms > now_ms);
+    setting
+        .map(v1::NotificationSetting::level)
+        .unwrap_or_default()
+}
+
+/// Describes a user's choice of notifications; `None` if the default applies.
+pub fn notifications(setting: Option<&v1::NotificationSetting>, now_ms: i64) -> Option<String> {
+    let level = match notification_level(setting, now_ms) {
+        v1::NotificationLevel::Unspecified => return None,
+        v1::NotificationLevel::All => "all",
+        v1::NotificationLevel::Mentions => "mentions",
+        v1::NotificationLevel::None => "none",
+    };
+    Some(match setting?.until_ms {
+        0 => level.to_owned(),
+        until_ms => format!("{level} until {}", format_time(until_ms)),
+    })
+}
+
 /// Describes a user's settings for a conversation; mostly empty.
 pub fn state(state: &v1::ConversationState, now_ms: i64) -> String {
     let mut words = Vec::new();
@@ -453,7 +188,9 @@ pub fn state(state: &v1::ConversationState, now_ms: i64) -> String {
     say(state.archived, "archived");
     say(state.hidden, "hidden");
     say(state.marked_unread, "marked unread");
-    say(state.muted_until_ms > now_ms, "muted");
+    if let Some(choice) = notifications(state.notifications.as_ref(), now_ms) {
+        words.push(format!("notifications: {choice}"));
+    }
     if state.mentions > 0 {
         words.push(format!(
             "mentions you in message {}",
@@ -507,52 +244,28 @@ mod tests {
         assert_eq!(title("direct:alice,bob", "", "bob"), "alice");
         assert_eq!(title("team", "The Team", "bob"), "The Team");
         assert_eq!(title("team", "", "bob"), "team");
-    }
-
-    #[test]
-    fn system_messages_are_formatted_as_sentences() {
-        let system_message = |change| v1::Message {
-            content: Some(v1::Content {
-                kind: Some(Kind::System(v1::SystemMessage {
-                    change: Some(change),
-                    ..Default::default()
-                })),
-                context: None,
+        let summary = |name: &str| v1::ConversationSummary {
+            conversation_id: "direct:alice,bob".into(),
+            other_user: Some(v1::Profile {
+                user_id: "alice".into(),
+                name: name.into(),
+                ..Default::default()
             }),
             ..Default::default()
         };
-        let created = system_message(Change::Created(v1::ConversationCreated {
-            actor_id: "alice".into(),
-            name: "Team".into(),
-            member_ids: vec!["alice".into(), "bob".into()],
-        }));
-        assert_eq!(content(&created), "* alice created “Team” with bob");
-        let left = system_message(Change::MembersRemoved(v1::MembersRemoved {
-            actor_id: "alice".into(),
-            member_ids: vec!["alice".into()],
-            new_owner_id: "bob".into(),
-        }));
-        assert_eq!(content(&left), "* alice left, bob is now the owner");
-        assert!(is_system_message(&left));
-        let updated = system_message(Change::Updated(Box::new(v1::ConversationUpdated {
-            actor_id: "alice".into(),
-            update: Some(v1::ConversationUpdate {
-                name: Some("Choir".into()),
-                announcement: Some(String::new()),
-                send_permission: v1::GroupPermission::Admins.into(),
-                ..Default::default()
-            }),
-        })));
-        assert_eq!(
-            content(&updated),
-            "* alice named the group “Choir”, removed the announcement, allowed only admins to \
-             send messages"
-        );
-        let muted = system_message(Change::Muted(v1::MemberMuted {
-            actor_id: "alice".into(),
-            member_id: "bob".into(),
-            until_ms: 0,
-        }));
-        assert_eq!(content(&muted), "* alice unmuted bob");
+        assert_eq!(summary_title(&summary("Alice A."), "bob"), "Alice A.");
+        assert_eq!(summary_title(&summary(""), "bob"), "alice");
+    }
+
+    #[test]
+    fn notification_choice_is_not_shown_after_its_end() {
+        let setting = |until_ms| v1::NotificationSetting {
+            level: v1::NotificationLevel::Mentions.into(),
+            until_ms,
+        };
+        let shown = |until_ms| notifications(Some(&setting(until_ms)), 1_000);
+        assert_eq!(shown(0).as_deref(), Some("mentions"));
+        assert!(shown(1_001).is_some_and(|text| text.starts_with("mentions until ")));
+        assert_eq!(shown(1_000), None);
     }
 }

@@ -1,6 +1,9 @@
 //! Tests `carillon dev` and the other commands with a real cluster, including the death of a node.
 //! They need the executable `carillon-node` beside `carillon`, or its path in `CARILLON_NODE_BIN`.
 
+#[path = "cluster/chatting.rs"]
+mod chatting;
+
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -187,9 +190,7 @@ fn require_node_binary() {
 
 fn texts(history: &Value) -> Vec<&str> {
     let messages = history["messages"].as_array().expect("a list");
-    let texts = messages
-        .iter()
-        .map(|m| m["content"]["text"]["body"].as_str());
+    let texts = messages.iter().map(|m| m["content"]["text"].as_str());
     texts.map(|text| text.unwrap_or("(notice)")).collect()
 }
 
@@ -258,14 +259,18 @@ fn commands_work(place: &Place) {
     assert_eq!(sync["entries"][0]["message"]["sender_id"], "alice");
     let list = place.ask(&["conversation", "list", "--as", "carol"]);
     assert_eq!(list["unread_total"], 1);
-    assert_eq!(list["conversations"][0]["unread"], 1);
+    assert_eq!(list["conversations"][0]["state"]["unread"], 1);
     let error = place.rejected(&["history", "--as", "carol", "-c", "welcome"]);
-    assert!(error.contains("not a member"), "{error}");
+    assert!(error.contains("if you are not a member"), "{error}");
     place.ask(&["group", "add", "--as", "bob", "welcome", "carol"]);
     let members = place.ask(&["group", "members", "--as", "carol", "-c", "welcome"]);
     assert_eq!(members["members"].as_array().map(Vec::len), Some(3));
     send_can_reply(place);
     messages_can_be_changed(place);
+    chatting::files_share_a_caption(place);
+    chatting::list_has_names_and_previews(place);
+    chatting::settings_and_private_reads_apply(place);
+    chatting::chat_shows_changes_live_and_after_returning(place);
     group_settings_apply(place);
     import_and_export_work(place);
     node_states_can_be_changed(place);
@@ -281,6 +286,7 @@ fn commands_work(place: &Place) {
         &["conversation", "list", "--as", "bob"],
         &["history", "--as", "bob", "-c", "welcome"],
         &["sync", "--as", "bob"],
+        &["settings", "show", "--as", "bob"],
         &["webhooks", "dead-letters", "list"],
     ] {
         let output = place.carillon(table).output().expect("it runs");
@@ -292,9 +298,9 @@ fn send_can_reply(place: &Place) {
     let send = ["send", "--as", "carol", "--to", "alice", "--reply-to", "1"];
     place.ask(&[&send[..], &["--mention", "alice", "hello"]].concat());
     let history = place.ask(&["history", "--as", "alice", "--with", "carol"]);
-    let context = &history["messages"][1]["content"]["context"];
+    let content = &history["messages"][1]["content"];
     assert_eq!(
-        (&context["reply_to_seq"], &context["mentioned_ids"][0]),
+        (&content["reply_to_seq"], &content["mentioned_user_ids"][0]),
         (&1.into(), &"alice".into())
     );
 }
@@ -302,22 +308,21 @@ fn send_can_reply(place: &Place) {
 fn messages_can_be_changed(place: &Place) {
     let of = ["--as", "alice", "--to", "carol", "1"];
     let edited = place.ask(&[&["edit"][..], &of, &["hi", "here"]].concat());
-    assert_eq!(
-        (&edited["system_message_seq"], &edited["edits"]),
-        (&3.into(), &1.into())
-    );
+    assert_eq!(edited["revision"], 1);
     let edits = place.ask(&[&["edits"][..], &of].concat());
-    assert_eq!(edits["edits"][0]["content"]["text"]["body"], "hi there");
+    assert_eq!(edits["edits"][0]["content"]["text"], "hi there");
     let deleted = place.ask(&[&["delete"][..], &of].concat());
-    assert_eq!(deleted["system_message_seq"], 4);
+    assert_eq!(deleted["revision"], 2);
     let history = place.ask(&["history", "--as", "carol", "--with", "alice"]);
     let first = &history["messages"][0];
     assert_eq!(
-        (
-            &first["changes"]["deleted_by_id"],
-            first["content"].is_null()
-        ),
+        (&first["deletion"]["actor_id"], first["content"].is_null()),
         (&"alice".into(), true)
+    );
+    assert_eq!(
+        texts(&history).len(),
+        2,
+        "changes are unlisted: {history:#}"
     );
     let too_late = place.rejected(&[&["edit"][..], &of, &["hi"]].concat());
     assert!(too_late.contains("deleted"), "{too_late}");
@@ -366,7 +371,7 @@ fn import_and_export_work(place: &Place) {
             "id": number.to_string(), "sender_id": sender,
             "sent_at_ms": 1_600_000_000_000_u64 + number as u64,
             "reply_to": number.checked_sub(1_000).map(|answered| answered.to_string()),
-            "content": {"text": {"body": format!("number {number}")}}}});
+            "content": {"text": format!("number {number}")}}});
         lines.push(said.to_string());
     };
     // Newest first: the import must sort them.
@@ -411,10 +416,7 @@ fn import_and_export_work(place: &Place) {
         last["sent_at_ms"],
         1_600_000_000_000_u64 + MESSAGES as u64 - 1
     );
-    assert_eq!(
-        last["content"]["context"]["reply_to_seq"],
-        MESSAGES + 1 - 1_000
-    );
+    assert_eq!(last["content"]["reply_to_seq"], MESSAGES + 1 - 1_000);
 
     telegram_import_works(place);
     let copy = place.dir.join("copy.jsonl");
@@ -588,7 +590,7 @@ fn chats_survive_a_killed_node(place: &Place, dev: &mut CarillonProcess, ready: 
     let direct = list["conversations"].as_array().expect("a list").iter();
     let mut direct = direct.filter(|c| c["conversation_id"] == "direct:alice,bob");
     assert_eq!(
-        direct.next().map(|c| c["unread"].is_null()),
+        direct.next().map(|c| c["state"]["unread"].is_null()),
         Some(true),
         "{list:#}"
     );

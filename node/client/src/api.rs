@@ -12,6 +12,7 @@ use crate::caller::Caller;
 use crate::error::ClientError;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
+use crate::range::Range;
 use crate::stubs::chat;
 
 /// The maximum wait time of one `sync` call in the protocol.
@@ -23,39 +24,6 @@ const SYNC_WAIT_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct Api {
     pub(crate) caller: Caller,
-}
-
-/// The part of a conversation that [`Api::list_messages`] reads.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Range {
-    /// The first seq, inclusive. 0 means the first entry when reading forward, and the last entry
-    /// when reading backward.
-    pub from_seq: u64,
-    /// The last seq, inclusive. 0 means no limit.
-    pub to_seq: u64,
-    /// Whether to return the newest messages first.
-    pub backward: bool,
-    /// Maximum number of entries. 0 means the server's default of 50.
-    pub limit: u32,
-}
-
-impl Range {
-    /// The newest `limit` entries, newest first.
-    pub fn newest(limit: u32) -> Self {
-        Self {
-            backward: true,
-            limit,
-            ..Self::default()
-        }
-    }
-
-    /// All entries from `seq` on, oldest first.
-    pub fn forward_from(seq: u64) -> Self {
-        Self {
-            from_seq: seq,
-            ..Self::default()
-        }
-    }
 }
 
 impl Api {
@@ -105,7 +73,7 @@ impl Api {
         content: v1::Content,
         expiry: Option<v1::Expiry>,
     ) -> Result<SentMessage, ClientError> {
-        let request = v1::SendRequest {
+        let request = v1::SendMessageRequest {
             conversation_id: conversation.as_str().to_owned(),
             client_message_id: id.as_str().to_owned(),
             content: Some(content),
@@ -113,12 +81,11 @@ impl Api {
             // All attempts of a call are within seconds.
             first_attempt_ms: 0,
         };
-        let answer = chat::send(&self.caller, request).await?;
+        let answer = chat::send_message(&self.caller, request).await?;
         Ok(SentMessage {
             conversation,
             client_message_id: id,
             seq: answer.seq,
-            message_id: answer.message_id,
             sent_at_ms: answer.sent_at_ms,
             duplicate: answer.duplicate,
         })
@@ -370,27 +337,14 @@ impl Api {
         chat::list_receipts(&self.caller, request).await
     }
 
-    /// Returns a page of a conversation's timeline. `next_seq` of the response starts the next
-    /// page.
+    /// Returns a page of a conversation's messages, or of their changes. Pages leave out unlisted
+    /// entries and hidden messages, so their seqs have holes. [`Range::next`] gives the next page.
     pub async fn list_messages(
         &self,
         conversation: impl Into<ConversationId>,
         range: Range,
     ) -> Result<v1::ListMessagesResponse, ClientError> {
-        let direction = if range.backward {
-            v1::Direction::Backward
-        } else {
-            v1::Direction::Forward
-        };
-        let request = v1::ListMessagesRequest {
-            conversation_id: conversation.into().into(),
-            from_seq: range.from_seq,
-            to_seq: range.to_seq,
-            direction: direction.into(),
-            page_size: range.limit,
-            bytes_max: 0,
-        };
-        chat::list_messages(&self.caller, request).await
+        chat::list_messages(&self.caller, range.request(conversation.into().into())).await
     }
 
     /// Returns up to `page_size` inbox entries after `cursor` (0: the server's default of 100). If

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use carillon_proto::v1;
 
-use crate::api::Range;
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::ids::ConversationId;
+use crate::range::Range;
 
 impl Client {
     /// See [`crate::Api::list_messages`].

@@ -27,6 +27,7 @@ use crate::events::Events;
 use crate::ids::{ClientMessageId, ConversationId, random_hex};
 use crate::pending::{OutgoingMessage, SentMessage};
 use crate::session::{Command, Parts, Session, ends_session};
+use crate::watch::{Change, WATCHED_USERS_MAX};
 
 /// The name and version of this library.
 const LIBRARY: &str = concat!("carillon-rust/", env!("CARGO_PKG_VERSION"));
@@ -470,8 +471,8 @@ impl Client {
         })
     }
 
-    /// Sends an ephemeral event to the other members of a conversation, for example that the user
-    /// is typing. It is lost if they or this session are not connected now.
+    /// Sends an ephemeral event to the other users who watch a conversation, for example that the
+    /// user is typing. It is lost if this session is not connected now.
     pub async fn send_ephemeral_event(
         &self,
         conversation: impl Into<ConversationId>,
@@ -486,41 +487,69 @@ impl Client {
         let _ = self.0.commands.send(Command::EphemeralEvent(event)).await;
     }
 
-    /// Enters a room. Its messages arrive as [`Event::TimelineMessage`], also after reconnects,
-    /// until [`Client::leave_room`]. After the first [`Event::TimelineHead`] of the room, read
-    /// earlier messages with [`Api::list_messages`].
+    /// Watches up to 10 conversations, instead of the earlier ones and of all entered rooms.
+    /// [`crate::Event::MessagesUpdated`] and [`crate::Event::Ephemeral`] report what happens there,
+    /// also after reconnects. Watching a room enters it. Each new conversation starts with a
+    /// `MessagesUpdated` that has no messages. The response lists those that were not found.
+    ///
+    /// # Errors
+    /// After a rejection the session watches the earlier conversations. Transient errors are
+    /// retried until the send timeout; after [`ClientError::Timeout`] either list may apply.
+    pub async fn watch(&self, conversations: &[&str]) -> Result<v1::WatchAck, ClientError> {
+        let ids = conversations.iter().map(|id| self.full_id(id)).collect();
+        self.change_watch(Change::Conversations(ids)).await
+    }
+
+    /// Enters a room, which adds it to the watched conversations. Its messages arrive as
+    /// [`crate::Event::TimelineMessage`], also after reconnects, until [`Client::leave_room`]. After
+    /// the first [`crate::Event::TimelineHead`] of the room, read earlier messages with
+    /// [`Api::list_messages`].
     pub async fn enter_room(
         &self,
         room: impl Into<ConversationId>,
     ) -> Result<v1::Conversation, ClientError> {
-        let (waits, answer) = oneshot::channel();
-        let enter = Command::EnterRoom(room.into().into(), waits);
-        if self.0.commands.send(enter).await.is_err() {
+        let id = self.full_id(room.into().as_str());
+        let ack = self.change_watch(Change::Enter(id.clone())).await?;
+        let mut watched = ack.conversations.into_iter();
+        let room = watched.find(|room| room.conversation_id == id);
+        room.ok_or_else(|| ClientError::not_found(&id))
+    }
+
+    /// Leaves a room, and stops watching it. No further messages of it arrive.
+    pub async fn leave_room(&self, room: impl Into<ConversationId>) {
+        let leave = Change::Leave(self.full_id(room.into().as_str()));
+        // If the session has ended, it is in no room.
+        let _ = self.0.commands.send(Command::Watch(leave, None)).await;
+    }
+
+    /// Watches up to 200 users, instead of those of earlier calls. [`crate::Event::Presence`]
+    /// reports the current presence of each user, and each change. Further users are ignored. The
+    /// call has no effect if an id is invalid.
+    pub async fn watch_presence(&self, users: &[&str]) {
+        let users = users.iter().take(WATCHED_USERS_MAX);
+        let users = Change::Users(users.map(|user| (*user).to_owned()).collect());
+        // If the session has ended, it watches no users.
+        let _ = self.0.commands.send(Command::Watch(users, None)).await;
+    }
+
+    fn full_id(&self, conversation: &str) -> String {
+        ConversationId::named(self.user(), conversation).into()
+    }
+
+    async fn change_watch(&self, change: Change) -> Result<v1::WatchAck, ClientError> {
+        let (reply, answer) = oneshot::channel();
+        let command = Command::Watch(change, Some(reply));
+        if self.0.commands.send(command).await.is_err() {
             return Err(end_of(&self.0.ended));
         }
         match tokio::time::timeout(self.0.send_timeout, answer).await {
-            Ok(Ok(entered)) => entered,
+            Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(end_of(&self.0.ended)),
             Err(_) => Err(ClientError::Timeout {
-                what: "enter_room",
+                what: "watch",
                 after: self.0.send_timeout,
             }),
         }
-    }
-
-    /// Leaves a room. No further messages of it arrive.
-    pub async fn leave_room(&self, room: impl Into<ConversationId>) {
-        // If the session has ended, it is in no room.
-        let leave = Command::LeaveRoom(room.into().into());
-        let _ = self.0.commands.send(leave).await;
-    }
-
-    /// Watches up to 200 users, instead of those of earlier calls. [`Event::Presence`] reports the
-    /// current presence of each user, and each change. Further users are ignored.
-    pub async fn watch_presence(&self, users: &[&str]) {
-        let users = users.iter().map(|user| (*user).to_owned()).collect();
-        // If the session has ended, it watches no users.
-        let _ = self.0.commands.send(Command::Watch(users)).await;
     }
 
     /// Ends the session: reports the cursor to the server and closes the stream. Unacknowledged

@@ -176,7 +176,10 @@ impl Connection {
     /// Queues a frame with this request id, which the response will have. Returns false if the queue
     /// is full or the stream has ended.
     pub(crate) fn request(&mut self, request_id: u64, frame: ClientFrame) -> bool {
-        let answered = matches!(frame, ClientFrame::Send(_) | ClientFrame::Heartbeat(_));
+        let answered = matches!(
+            frame,
+            ClientFrame::Send(_) | ClientFrame::Watch(_) | ClientFrame::Heartbeat(_)
+        );
         let frame = client_frame(request_id, frame);
         if self.outbound.try_send(frame).is_err() {
             return false;

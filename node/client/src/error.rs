@@ -20,7 +20,7 @@ use crate::backoff::BACKOFF_MAX;
 pub struct ApiError {
     /// The gRPC status code.
     pub code: Code,
-    /// The `ErrorInfo` reason, for example `NOT_A_MEMBER`. Empty if there is none.
+    /// The `ErrorInfo` reason, for example `NOT_SENDER`. Empty if there is none.
     pub reason: String,
     /// The human-readable message.
     pub message: String,
@@ -41,10 +41,7 @@ impl ApiError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// The user is not a member of the conversation.
-    #[error("not a member of the conversation: {0}")]
-    NotAMember(Box<ApiError>),
-    /// The conversation does not exist.
+    /// The conversation does not exist, or the user may not see it.
     #[error("no such conversation: {0}")]
     ConversationNotFound(Box<ApiError>),
     /// A conversation with this id already exists.
@@ -145,8 +142,7 @@ impl ClientError {
     /// Returns the server's error, if the server rejected the request.
     pub fn api_error(&self) -> Option<&ApiError> {
         match self {
-            Self::NotAMember(api_error)
-            | Self::ConversationNotFound(api_error)
+            Self::ConversationNotFound(api_error)
             | Self::ConversationExists(api_error)
             | Self::LimitExceeded { api_error, .. }
             | Self::InvalidArgument(api_error)
@@ -161,7 +157,7 @@ impl ClientError {
         }
     }
 
-    /// Returns the `ErrorInfo` reason, for example `NOT_A_MEMBER`.
+    /// Returns the `ErrorInfo` reason, for example `NOT_SENDER`.
     pub fn reason(&self) -> Option<&str> {
         self.api_error()
             .map(|api_error| api_error.reason.as_str())
@@ -180,7 +176,6 @@ impl ClientError {
     pub(crate) fn from_api_error(api_error: ApiError) -> Self {
         let api_error = Box::new(api_error);
         match Reason::parse(api_error.code, &api_error.reason) {
-            Some(Reason::NotAMember) => return Self::NotAMember(api_error),
             Some(Reason::ConversationNotFound) => return Self::ConversationNotFound(api_error),
             Some(Reason::ConversationExists) => return Self::ConversationExists(api_error),
             Some(Reason::CursorBeyondHead) => return Self::CursorBeyondHead(api_error),
@@ -204,6 +199,17 @@ impl ClientError {
             Code::FailedPrecondition => Self::FailedPrecondition(api_error),
             _ => Self::Rejected(api_error),
         }
+    }
+
+    /// Returns the error for a conversation that a `WatchAck` lists as not found.
+    pub(crate) fn not_found(conversation: &str) -> Self {
+        Self::from_api_error(ApiError {
+            code: Code::NotFound,
+            reason: Reason::ConversationNotFound.name().to_owned(),
+            message: format!("{conversation} does not exist, or the user may not see it"),
+            metadata: BTreeMap::new(),
+            retry_delay: None,
+        })
     }
 
     /// Converts a status that is not worth a retry.
@@ -273,9 +279,13 @@ mod tests {
 
     #[test]
     fn error_reasons_become_variants() {
-        let error = ClientError::from_status(&status(Code::PermissionDenied, "NOT_A_MEMBER", &[]));
-        assert!(matches!(error, ClientError::NotAMember(_)), "{error:?}");
-        assert_eq!(error.reason(), Some("NOT_A_MEMBER"));
+        let error =
+            ClientError::from_status(&status(Code::NotFound, "CONVERSATION_NOT_FOUND", &[]));
+        assert!(
+            matches!(error, ClientError::ConversationNotFound(_)),
+            "{error:?}"
+        );
+        assert_eq!(error.reason(), Some("CONVERSATION_NOT_FOUND"));
 
         let error = ClientError::from_status(&status(
             Code::ResourceExhausted,

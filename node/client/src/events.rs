@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use carillon_proto::v1::{
-    EphemeralEvent, InboxEntry, Message, Presence, RoomMessagesSkipped, TimelineHead,
+    EphemeralEvent, InboxEntry, Message, MessagesUpdated, Presence, RoomMessagesSkipped,
+    TimelineHead,
 };
 use futures_util::Stream;
 use tokio::sync::mpsc;
@@ -17,7 +18,8 @@ use crate::error::ClientError;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Event {
-    /// A new message, or a message that the user has deleted for themselves (`changes.hidden`).
+    /// A new message, or a message that the user has hidden, which has a `deletion`. Do not show
+    /// `unlisted` messages: [`Message::changed_message`] returns the edited or deleted message.
     /// This event, [`Event::ConversationState`] and [`Event::Contact`] arrive once each, in the
     /// order of `inbox_seq` and without gaps.
     Message(InboxEntry),
@@ -31,9 +33,15 @@ pub enum Event {
     /// earlier ones with [`crate::Api::list_messages`]. Arrives once for each group and session.
     TimelineHead(TimelineHead),
     /// The next timeline entry of a large group. The entries arrive once each, in the order of
-    /// `seq` and without gaps, and do not move the cursor. An entry that concerns the user also
-    /// arrives as [`Event::Message`]. The entries of rooms can have gaps.
+    /// `seq`, and do not move the cursor. After a reconnect, or if the application is slow, unlisted
+    /// entries and hidden messages can be missing: [`Event::MessagesUpdated`] reports edits and
+    /// deletions reliably. An entry that concerns the user also arrives as [`Event::Message`]. Any
+    /// entry of a room can be missing.
     TimelineMessage(Message),
+    /// Edits, deletions, reactions and pins in a watched conversation ([`crate::Client::watch`]).
+    /// If `after_revision` is beyond the revision that the application has, list the changes with
+    /// [`crate::Range::changed_after`].
+    MessagesUpdated(MessagesUpdated),
     /// A number of messages of a room is missing before its next [`Event::TimelineMessage`],
     /// because the application was too slow.
     RoomMessagesSkipped(RoomMessagesSkipped),
@@ -46,8 +54,8 @@ pub enum Event {
     },
     /// The current presence of a watched user, or a change of it.
     Presence(Presence),
-    /// An ephemeral event of another user, for example typing or a read receipt. Some of them may
-    /// be lost.
+    /// An ephemeral event of another user in a watched conversation, for example typing or a read
+    /// receipt. Some of them may be lost.
     Ephemeral(EphemeralEvent),
     /// The session is connected to a node.
     Connected {
@@ -66,8 +74,8 @@ pub enum Event {
         reconnecting: bool,
     },
     /// The device was offline for so long that inbox entries have expired. The following events
-    /// continue after them. [`crate::Api::list_conversations_with`] returns the conversations that
-    /// changed after `after`, and [`crate::Api::list_messages`] returns their messages.
+    /// continue after them. [`crate::Api::list_conversations_with`] returns the changed
+    /// conversations, and [`crate::Api::list_messages`] returns their messages.
     InboxExpired {
         /// The last entry that was delivered before the expired ones.
         after: u64,

@@ -1,18 +1,18 @@
 //! The timelines of large groups, whose messages are in no inbox. Each entry is delivered once and
 //! in order, starting at the end of the timeline at the first `TimelineHead`. Entries that a stream
-//! skipped are read with a call.
+//! skipped are read as pages, which leave out unlisted entries and hidden messages.
 //!
 //! The session's task owns the state. Invariant: for each group, all entries through `delivered`
-//! were delivered or are ready.
+//! were delivered, are ready, or were left out of a page.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use carillon_proto::v1;
 
-use crate::api::Range;
 use crate::error::ClientError;
 use crate::events::Event;
 use crate::ids::ConversationId;
+use crate::range::Range;
 
 /// Maximum number of entries that wait for the event queue. Further ones are read later.
 const READY_MAX: usize = 256;
@@ -22,6 +22,23 @@ struct Group {
     delivered: u64,
     /// The last entry that is known to exist.
     exists: u64,
+}
+
+/// Entries of a large group that are missing.
+#[derive(Debug)]
+pub(crate) struct Gap {
+    pub(crate) group: String,
+    after: u64,
+    through: u64,
+    /// The free capacity for messages.
+    limit: u32,
+}
+
+impl Gap {
+    /// Returns the first page of the missing entries.
+    pub(crate) fn range(&self) -> Range {
+        Range::after(self.after).limit(self.limit)
+    }
 }
 
 /// The positions of a session in the timelines of large groups. Each entry is delivered once, in
@@ -82,30 +99,29 @@ impl Groups {
         self.ready.pop_front()
     }
 
-    /// Returns a group and a range of missing entries to read, limited to the free capacity.
-    pub(crate) fn missing(&self) -> Option<(String, Range)> {
+    /// Returns missing entries to read, if there is capacity for them.
+    pub(crate) fn missing(&self) -> Option<Gap> {
         let room = READY_MAX
             .checked_sub(self.ready.len())
             .filter(|room| *room > 0)?;
         let mut groups = self.groups.iter();
         let (id, group) = groups.find(|(_, group)| group.delivered < group.exists)?;
-        let range = Range {
-            from_seq: group.delivered + 1,
-            to_seq: group.exists,
-            backward: false,
+        Some(Gap {
+            group: id.clone(),
+            after: group.delivered,
+            through: group.exists,
             limit: u32::try_from(room).unwrap_or(u32::MAX),
-        };
-        Some((id.clone(), range))
+        })
     }
 
     /// Processes the result of reading missing entries. Returns false if the read must be repeated
     /// later.
     pub(crate) fn read(
         &mut self,
-        id: &str,
-        range: Range,
+        gap: &Gap,
         page: Result<v1::ListMessagesResponse, ClientError>,
     ) -> bool {
+        let id = gap.group.as_str();
         let Some(group) = self.groups.get_mut(id) else {
             return true;
         };
@@ -117,14 +133,15 @@ impl Groups {
                         self.ready.push_back(Event::TimelineMessage(message));
                     }
                 }
-                if page.next_seq == 0 {
-                    // If an entry does not exist on the page, the user may not see it.
-                    group.delivered = group.delivered.max(range.to_seq);
+                group.delivered = group.delivered.max(page.covered_to);
+                if page.next_page_token.is_empty() {
+                    // The user may not see the entries that the last page does not cover.
+                    group.delivered = group.delivered.max(gap.through);
                 }
-                true
+                group.delivered > gap.after
             }
             // The user is no longer a member. An inbox entry reports this.
-            Err(ClientError::NotAMember(_) | ClientError::ConversationNotFound(_)) => {
+            Err(ClientError::ConversationNotFound(_)) => {
                 self.groups.remove(id);
                 true
             }
@@ -155,6 +172,16 @@ mod tests {
         }
     }
 
+    /// Returns a page that is not the last one.
+    fn page(seqs: &[u64], covered_to: u64) -> v1::ListMessagesResponse {
+        v1::ListMessagesResponse {
+            messages: seqs.iter().copied().map(message).collect(),
+            next_page_token: "more".to_owned(),
+            covered_to,
+            ..Default::default()
+        }
+    }
+
     fn delivered(groups: &mut Groups) -> Vec<u64> {
         let events = std::iter::from_fn(|| groups.next());
         let seqs = events.filter_map(|event| match event {
@@ -177,21 +204,32 @@ mod tests {
         groups.head(head(7));
         groups.add(message(8));
         assert!(delivered(&mut groups).is_empty());
-        let (id, range) = groups.missing().expect("some are");
-        assert_eq!((range.from_seq, range.to_seq), (6, 8));
-        let page = v1::ListMessagesResponse {
-            messages: vec![message(6), message(7)],
-            last_seq: 8,
-            next_seq: 8,
-        };
-        assert!(groups.read(&id, range, Ok(page)));
+        let gap = groups.missing().expect("some are");
+        assert_eq!((gap.after, gap.through), (5, 8));
+        assert!(groups.read(&gap, Ok(page(&[6, 7], 7))));
         assert_eq!(delivered(&mut groups), [6, 7]);
-        let (id, range) = groups.missing().expect("the last one is");
+        let gap = groups.missing().expect("the last one is");
         let hidden = v1::ListMessagesResponse::default();
-        assert!(groups.read(&id, range, Ok(hidden)));
+        assert!(groups.read(&gap, Ok(hidden)));
         assert!(groups.missing().is_none());
         groups.add(message(9));
         assert_eq!(delivered(&mut groups), [9]);
+    }
+
+    #[test]
+    fn gap_repair_continues_after_covered_part_when_page_has_holes() {
+        let mut groups = Groups::default();
+        groups.head(head(0));
+        groups.head(head(900));
+        for (seqs, covered_to) in [(&[3, 40][..], 70), (&[], 500), (&[501], 900)] {
+            let gap = groups.missing().expect("some are");
+            assert!(groups.read(&gap, Ok(page(seqs, covered_to))));
+            assert_eq!(delivered(&mut groups), seqs);
+            let rest = groups.missing().map(|gap| gap.after);
+            assert_eq!(rest, (covered_to < 900).then_some(covered_to));
+        }
+        groups.add(message(901));
+        assert_eq!(delivered(&mut groups), [901]);
     }
 
     #[test]
@@ -217,7 +255,7 @@ mod tests {
         (1..=all).for_each(|seq| groups.add(message(seq)));
         assert!(groups.missing().is_none(), "the queue is still full");
         assert_eq!(delivered(&mut groups).len(), READY_MAX);
-        let (_, range) = groups.missing().expect("the rest");
-        assert_eq!((range.from_seq, range.to_seq), (READY_MAX as u64 + 1, all));
+        let gap = groups.missing().expect("the rest");
+        assert_eq!((gap.after, gap.through), (READY_MAX as u64, all));
     }
 }

@@ -149,39 +149,48 @@ pub(crate) fn random_hex() -> String {
 
 /// Creates the content of a text message.
 pub fn text(body: impl Into<String>) -> v1::Content {
-    v1::Content {
-        kind: Some(v1::content::Kind::Text(v1::Text { body: body.into() })),
-        context: None,
-    }
+    v1::Content::plain(body)
 }
 
 /// Marks the content as a reply to the message `seq` of the same conversation.
-pub fn reply(content: v1::Content, seq: u64) -> v1::Content {
-    with_context(content, |context| context.reply_to_seq = seq)
-}
-
-/// Mentions these users in the content.
-pub fn mentioning(content: v1::Content, users: &[&str]) -> v1::Content {
-    with_context(content, |context| {
-        let users = users.iter().map(|user| (*user).to_owned());
-        context.mentioned_ids.extend(users);
-    })
-}
-
-fn with_context(mut content: v1::Content, change: impl FnOnce(&mut v1::Context)) -> v1::Content {
-    change(content.context.get_or_insert_default());
+pub fn reply(mut content: v1::Content, seq: u64) -> v1::Content {
+    content.reply_to_seq = seq;
     content
 }
 
-/// Creates a message of an application-defined kind, for example `acme.poll`.
-pub fn custom(kind: impl Into<String>, data: impl Into<bytes::Bytes>) -> v1::Content {
-    v1::Content {
-        kind: Some(v1::content::Kind::Custom(v1::Custom {
-            r#type: kind.into(),
-            data: data.into(),
-        })),
-        context: None,
-    }
+/// Mentions these users in the content.
+pub fn mentioning(mut content: v1::Content, users: &[&str]) -> v1::Content {
+    let users = users.iter().map(|user| (*user).to_owned());
+    content.mentioned_user_ids.extend(users);
+    content
+}
+
+/// Adds an attachment to the content, whose text becomes the caption. Applications that do not know
+/// the kind show `fallback`, which may be empty for pictures, files, audio and video.
+pub fn attaching(
+    mut content: v1::Content,
+    kind: v1::attachment::Kind,
+    fallback: impl Into<String>,
+) -> v1::Content {
+    content.attachments.push(v1::Attachment {
+        fallback: fallback.into(),
+        kind: Some(kind),
+    });
+    content
+}
+
+/// Creates a message of an application-defined kind, for example `acme.poll`. Applications that do
+/// not know the kind show `fallback`, which must not be empty.
+pub fn custom(
+    kind: impl Into<String>,
+    data: impl Into<bytes::Bytes>,
+    fallback: impl Into<String>,
+) -> v1::Content {
+    let custom = v1::attachment::Kind::Custom(v1::Custom {
+        r#type: kind.into(),
+        data: data.into(),
+    });
+    attaching(v1::Content::default(), custom, fallback)
 }
 
 #[cfg(test)]

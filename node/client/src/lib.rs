@@ -28,7 +28,7 @@
 //!     match event {
 //!         Event::Message(entry) => {
 //!             let message = entry.message.unwrap_or_default();
-//!             println!("{}: {:?}", message.sender_id, message.content);
+//!             println!("{}: {:?}", message.sender_id, message.content());
 //!             client.mark_read(message.conversation_id, message.seq).await?;
 //!         }
 //!         Event::Disconnected { error, .. } => println!("reconnecting: {error}"),
@@ -46,8 +46,9 @@
 //!   [`Client::start_send`] for many sends in flight.
 //! * Every inbox entry after the cursor is delivered once, in order. If the process dies after
 //!   receiving a message and before requesting the next event, the message is delivered again.
-//! * Messages of large groups are in no inbox. Every timeline entry after the first
+//! * Messages of large groups are in no inbox. Every message after the first
 //!   [`Event::TimelineHead`] is delivered once, in order.
+//! * The session keeps watching conversations and users across reconnects ([`Client::watch`]).
 //! * All queues are bounded, and sends have back-pressure. A slow reader of events uses no
 //!   additional memory and loses no entries.
 
@@ -69,12 +70,13 @@ mod ids;
 mod inbox;
 mod media;
 mod pending;
-mod rooms;
+mod range;
 mod session;
 mod stubs;
+mod watch;
 
 pub use admin::{AdminClient, Progress};
-pub use api::{Api, Range};
+pub use api::Api;
 pub use backend::BackendClient;
 pub use client::{Client, ClientBuilder, EVENT_QUEUE_MAX, PendingSend};
 pub use connection::SENDS_IN_FLIGHT_MAX;
@@ -83,8 +85,9 @@ pub use cursor::{CursorStore, FileCursor, MemoryCursor};
 pub use endpoints::ENDPOINTS_MAX;
 pub use error::{ApiError, ClientError};
 pub use events::{Event, Events};
-pub use ids::{ClientMessageId, ConversationId, custom, mentioning, reply, text};
+pub use ids::{ClientMessageId, ConversationId, attaching, custom, mentioning, reply, text};
 pub use pending::SentMessage;
+pub use range::Range;
 
 /// The generated types of the protocol.
 pub use carillon_proto::{admin as admin_proto, v1 as proto};

@@ -29,8 +29,6 @@ pub struct SentMessage {
     pub client_message_id: ClientMessageId,
     /// The message's position in the conversation.
     pub seq: u64,
-    /// The message's id, which is unique in the cluster.
-    pub message_id: u64,
     /// The time at which the leader accepted the message, in milliseconds since the Unix epoch.
     pub sent_at_ms: i64,
     /// Whether an earlier attempt had already stored the message.
@@ -108,7 +106,7 @@ impl PendingSends {
         now: Instant,
         in_flight_max: usize,
         clock_offset_ms: i64,
-    ) -> Vec<(u64, v1::SendRequest)> {
+    ) -> Vec<(u64, v1::SendMessageRequest)> {
         if self.unsent.is_empty() {
             return Vec::new();
         }
@@ -165,7 +163,6 @@ impl PendingSends {
                     conversation: message.conversation,
                     client_message_id: message.client_message_id,
                     seq: sent.seq,
-                    message_id: sent.message_id,
                     sent_at_ms: sent.sent_at_ms,
                     duplicate: sent.duplicate,
                 }),
@@ -245,8 +242,8 @@ impl PendingSends {
     }
 }
 
-fn send_request(message: &OutgoingMessage, clock_offset_ms: i64) -> v1::SendRequest {
-    v1::SendRequest {
+fn send_request(message: &OutgoingMessage, clock_offset_ms: i64) -> v1::SendMessageRequest {
+    v1::SendMessageRequest {
         conversation_id: message.conversation.as_str().to_owned(),
         client_message_id: message.client_message_id.as_str().to_owned(),
         content: Some(message.content.clone()),
@@ -373,14 +370,14 @@ mod tests {
         rig.pending.rejected(
             v1::RequestError {
                 request_id: 1,
-                code: Code::PermissionDenied as i32,
-                reason: "NOT_A_MEMBER".to_owned(),
+                code: Code::NotFound as i32,
+                reason: "CONVERSATION_NOT_FOUND".to_owned(),
                 ..Default::default()
             },
             rig.now,
         );
         let error = answer.try_recv().expect("answered").expect_err("rejected");
-        assert!(matches!(error, ClientError::NotAMember(_)));
+        assert!(matches!(error, ClientError::ConversationNotFound(_)));
         assert!(rig.pending.entries.is_empty());
     }
 

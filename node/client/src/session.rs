@@ -19,17 +19,17 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::api::{Api, Range};
+use crate::api::Api;
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Identity, open};
 use crate::cursor::Cursor;
 use crate::endpoints::Endpoints;
 use crate::error::ClientError;
 use crate::events::Event;
-use crate::groups::Groups;
+use crate::groups::{Gap, Groups};
 use crate::inbox::Inbox;
 use crate::pending::{OutgoingMessage, PendingSends};
-use crate::rooms::{EnterReply, Rooms};
+use crate::watch::{Change, Watch, WatchReply};
 
 /// Interval at which the session reports a changed cursor to the server.
 const CURSOR_ACK_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,9 +49,7 @@ const SESSION_EVENTS_MAX: usize = 8;
 pub(crate) enum Command {
     Send(OutgoingMessage),
     EphemeralEvent(v1::EphemeralEvent),
-    EnterRoom(String, EnterReply),
-    LeaveRoom(String),
-    Watch(Vec<String>),
+    Watch(Change, Option<WatchReply>),
     Close(oneshot::Sender<()>),
 }
 
@@ -76,8 +74,12 @@ enum Link {
 }
 
 /// The result of reading timeline entries of a large group.
-type GroupPage = (String, Range, Result<v1::ListMessagesResponse, ClientError>);
+type GroupPage = (Gap, Result<v1::ListMessagesResponse, ClientError>);
 
+#[expect(
+    clippy::large_enum_variant,
+    reason = "frames are the common case, and are never stored"
+)]
 enum LinkEvent {
     Opened(Result<Box<Connection>, ClientError>),
     Frame(ServerFrame),
@@ -118,9 +120,7 @@ pub(crate) struct Session {
     sync_not_before: Option<Instant>,
     sync_backoff: Backoff,
     groups: Groups,
-    rooms: Rooms,
-    /// The users whose presence the application watches.
-    watched: Vec<String>,
+    watch: Watch,
     group_read: Option<BoxFuture<'static, GroupPage>>,
     group_read_not_before: Option<Instant>,
     group_backoff: Backoff,
@@ -151,8 +151,7 @@ impl Session {
             sync_not_before: None,
             sync_backoff: Backoff::default(),
             groups: Groups::default(),
-            rooms: Rooms::default(),
-            watched: Vec::new(),
+            watch: Watch::default(),
             group_read: None,
             group_read_not_before: None,
             group_backoff: Backoff::default(),
@@ -187,27 +186,16 @@ impl Session {
                         self.send_frame(ClientFrame::EphemeralEvent(event));
                         Ok(())
                     }
-                    Some(Command::EnterRoom(id, waits)) => {
-                        let (request_id, enter) = self.rooms.enter(id, waits);
-                        self.enter_room(request_id, enter);
-                        Ok(())
-                    }
-                    Some(Command::LeaveRoom(id)) => {
-                        self.rooms.leave(&id);
-                        self.send_frame(ClientFrame::LeaveRoom(v1::LeaveRoom { conversation_id: id }));
-                        Ok(())
-                    }
-                    Some(Command::Watch(user_ids)) => {
-                        self.watched = user_ids;
-                        self.send_watched_users();
+                    Some(Command::Watch(change, reply)) => {
+                        self.watch.change(change, reply);
                         Ok(())
                     }
                     Some(Command::Close(done)) => break End::Closed(Some(done)),
                     None => break End::Closed(None),
                 },
                 (from, page) = wait_for(&mut self.sync) => self.synced(from, page),
-                (group, range, page) = wait_for(&mut self.group_read) => {
-                    self.group_was_read(&group, range, page);
+                (gap, page) = wait_for(&mut self.group_read) => {
+                    self.group_was_read(&gap, page);
                     Ok(())
                 }
                 () = wait_for_capacity(&self.parts.events), if waits_for_capacity => Ok(()),
@@ -227,17 +215,6 @@ impl Session {
         }
     }
 
-    fn enter_room(&mut self, request_id: u64, enter: v1::EnterRoom) {
-        if let Link::Up(connection) = &mut self.link {
-            connection.request(request_id, ClientFrame::EnterRoom(enter));
-        }
-    }
-
-    fn send_watched_users(&mut self) {
-        let user_ids = self.watched.clone();
-        self.send_frame(ClientFrame::WatchPresence(v1::WatchPresence { user_ids }));
-    }
-
     /// Does everything that needs no waiting: sends frames, delivers events, and starts a `Sync` if
     /// entries are missing.
     fn advance(&mut self) -> Result<(), ClientError> {
@@ -253,6 +230,12 @@ impl Session {
                     let error = connection.lost_error("the stream's send queue is full");
                     return self.lost(error, None);
                 }
+            }
+            if let Some((request_id, watch)) = self.watch.next_frame(now)
+                && !connection.request(request_id, ClientFrame::Watch(watch))
+            {
+                let error = connection.lost_error("the stream's send queue is full");
+                return self.lost(error, None);
             }
         }
         self.deliver_events(now);
@@ -270,7 +253,7 @@ impl Session {
             if self.session_events.is_empty()
                 && !self.inbox.has_next()
                 && !self.groups.has_next()
-                && !self.rooms.has_next()
+                && !self.watch.events.has_next()
             {
                 return;
             }
@@ -292,7 +275,7 @@ impl Session {
                     (None, None) => Event::Message(entry),
                 });
                 self.ack_due.get_or_insert(now + CURSOR_ACK_INTERVAL);
-            } else if let Some(event) = self.groups.next().or_else(|| self.rooms.next()) {
+            } else if let Some(event) = self.groups.next().or_else(|| self.watch.events.next()) {
                 permit.send(event);
             }
         }
@@ -305,24 +288,19 @@ impl Session {
             return;
         }
         self.group_read_not_before = None;
-        let Some((group, range)) = self.groups.missing() else {
+        let Some(gap) = self.groups.missing() else {
             return;
         };
         let api = self.parts.api.clone();
         self.group_read = Some(Box::pin(async move {
-            let page = api.list_messages(group.as_str(), range).await;
-            (group, range, page)
+            let page = api.list_messages(&gap.group, gap.range()).await;
+            (gap, page)
         }));
     }
 
-    fn group_was_read(
-        &mut self,
-        group: &str,
-        range: Range,
-        page: Result<v1::ListMessagesResponse, ClientError>,
-    ) {
+    fn group_was_read(&mut self, gap: &Gap, page: Result<v1::ListMessagesResponse, ClientError>) {
         self.group_read = None;
-        if self.groups.read(group, range, page) {
+        if self.groups.read(gap, page) {
             self.group_backoff.reset();
         } else {
             self.group_read_not_before = Some(Instant::now() + self.group_backoff.next_wait());
@@ -359,7 +337,7 @@ impl Session {
             || self.inbox.has_next()
             || self.inbox.needs_sync()
             || self.groups.has_next()
-            || self.rooms.has_next();
+            || self.watch.events.has_next();
         waiting && self.parts.events.capacity() == 0 && !self.parts.events.is_closed()
     }
 
@@ -407,8 +385,8 @@ impl Session {
     fn frame(&mut self, frame: ServerFrame) -> Result<(), ClientError> {
         match frame {
             ServerFrame::SendAck(sent) => self.pending.acknowledged(&sent),
-            ServerFrame::Error(error) if self.rooms.is_room_request(error.request_id) => {
-                self.rooms.rejected(error);
+            ServerFrame::Error(error) if Watch::is_request(error.request_id) => {
+                self.watch.rejected(error, Instant::now());
             }
             ServerFrame::Error(error) => self.pending.rejected(error, Instant::now()),
             ServerFrame::InboxEntry(entry) => self.inbox.delivered(entry),
@@ -417,24 +395,27 @@ impl Session {
                 self.push_event(Event::Ephemeral(event));
             }
             ServerFrame::EphemeralEvent(_) => {}
-            ServerFrame::RoomEntered(entered) => self.rooms.entered(entered),
+            ServerFrame::WatchAck(ack) => self.watch.acknowledged(ack),
+            ServerFrame::MessagesUpdated(update) => self.watch.events.update_messages(update),
             ServerFrame::RoomMessagesSkipped(skipped) => {
                 let id = skipped.conversation_id.clone();
-                self.rooms.push(id, Event::RoomMessagesSkipped(skipped));
+                self.watch
+                    .events
+                    .push(id, Event::RoomMessagesSkipped(skipped));
             }
-            ServerFrame::TimelineHead(head) if self.rooms.contains(&head.conversation_id) => {
+            ServerFrame::TimelineHead(head) if self.watch.events.is_room(&head.conversation_id) => {
                 let id = head.conversation_id.clone();
-                self.rooms.push(id, Event::TimelineHead(head));
+                self.watch.events.push(id, Event::TimelineHead(head));
             }
             ServerFrame::TimelineMessage(message)
-                if self.rooms.contains(&message.conversation_id) =>
+                if self.watch.events.is_room(&message.conversation_id) =>
             {
                 let id = message.conversation_id.clone();
-                self.rooms.push(id, Event::TimelineMessage(message));
+                self.watch.events.push(id, Event::TimelineMessage(message));
             }
             ServerFrame::TimelineHead(head) => self.groups.head(head),
             ServerFrame::TimelineMessage(message) => self.groups.add(message),
-            ServerFrame::Presence(presence) => self.rooms.update_presence(presence),
+            ServerFrame::Presence(presence) => self.watch.events.update_presence(presence),
             ServerFrame::HeartbeatAck(ack) => self.inbox.exists(ack.inbox_head),
             ServerFrame::Resync(resync) => self.inbox.exists(resync.to_inbox_seq),
             ServerFrame::Welcome(_) => {
@@ -497,12 +478,7 @@ impl Session {
                 .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
         }
         self.link = Link::Up(connection);
-        for (request_id, enter) in self.rooms.enter_again() {
-            self.enter_room(request_id, enter);
-        }
-        if !self.watched.is_empty() {
-            self.send_watched_users();
-        }
+        self.watch.connected();
     }
 
     fn open_failed(&mut self, error: ClientError) -> Result<(), ClientError> {
@@ -551,6 +527,9 @@ impl Session {
     /// Does what is due at `now`.
     fn due(&mut self, now: Instant) -> Result<(), ClientError> {
         self.pending.expire(now);
+        // A time in the past would make the timer fire again and again.
+        self.sync_not_before.take_if(|at| *at <= now);
+        self.group_read_not_before.take_if(|at| *at <= now);
         match &mut self.link {
             Link::Waiting(until) if *until <= now => self.reopen(),
             Link::Up(connection) => {
@@ -610,8 +589,10 @@ impl Session {
             Link::Opening(_) => None,
             Link::Up(connection) => Some(connection.next_wake()),
         };
+        let is_up = matches!(self.link, Link::Up(_));
         let next = [
             link,
+            self.watch.next_wake().filter(|_| is_up),
             self.pending.next_wake(),
             self.ack_due,
             self.sync_not_before,
@@ -636,7 +617,7 @@ impl Session {
         // Stores the reason before failing the sends, so that their callers can read it.
         let _ = self.parts.ended.set(error.clone());
         self.pending.fail_all(&error);
-        self.rooms.fail_all(&error);
+        self.watch.fail_all(&error);
         if closing {
             self.ack_cursor(Instant::now());
         }
@@ -650,8 +631,8 @@ impl Session {
                     drop(message.permit);
                     let _ = message.reply.send(Err(error.clone()));
                 }
-                Command::EnterRoom(_, waits) => drop(waits.send(Err(error.clone()))),
-                Command::EphemeralEvent(_) | Command::LeaveRoom(_) | Command::Watch(_) => {}
+                Command::Watch(_, Some(reply)) => drop(reply.send(Err(error.clone()))),
+                Command::EphemeralEvent(_) | Command::Watch(_, None) => {}
                 Command::Close(done) => drop(done),
             }
         }

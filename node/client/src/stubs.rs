@@ -33,7 +33,6 @@ macro_rules! stubs {
     };
 }
 
-#[expect(dead_code, reason = "sessions use `Connect`, not `SyncStream`")]
 pub(crate) mod chat {
     use super::{ANSWER_BYTES_MAX, BoxFuture, Caller, ChatClient as Stub, ClientError};
     carillon_proto::chat_methods!(stubs);

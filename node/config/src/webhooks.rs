@@ -62,6 +62,8 @@ pub enum WebhookEventKind {
     MessageRead,
     /// Devices that connect and disconnect.
     PresenceChanged,
+    /// Reactions and pins.
+    MessageAnnotated,
 }
 
 impl WebhookEventKind {

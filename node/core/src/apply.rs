@@ -25,6 +25,7 @@ mod offloading;
 mod open_group;
 mod readers;
 mod retention;
+mod revisions;
 mod schedule;
 mod sending;
 mod shards;
@@ -38,6 +39,7 @@ mod webhooks;
 
 use bytes::BytesMut;
 
+use crate::annotations::Revision;
 use crate::batch_context::BatchContext;
 use crate::command::{Command, TypedCommand, with_command};
 use crate::conversation_state::ConversationState;
@@ -213,6 +215,15 @@ pub enum SideEffect {
         system_message: Box<MessageRecord>,
         /// The message.
         message: MessageRecord,
+    },
+    /// Messages have changed without a timeline entry. Watchers can be notified.
+    Revised {
+        /// The conversation.
+        conversation: ConversationId,
+        /// The revision of the last change.
+        revision: Revision,
+        /// The user whose reaction has changed, if that is the change.
+        reactor: Option<UserId>,
     },
     /// An entry was delivered to inboxes and can be pushed to devices.
     Delivered {

@@ -35,15 +35,17 @@ pub use self::shards::{
     Noop, Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer, Split,
 };
 pub use self::users::{
-    AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, DeleteDevice,
-    NotifyHidden, UpdateContact, UpdateConversationState, UpdateDevice,
+    AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
+    DeleteDevice, MarkRead, NotifyHidden, UpdateContact, UpdateConversationState, UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::ids::{Slot, SlotRange};
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
-    GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden, RelationChanged, Reply,
+    GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden, ReadMarked,
+    RelationChanged, Reply,
 };
+use crate::user_settings::UserSettings;
 use crate::version::ClusterVersion;
 
 /// A command with its own type of reply.
@@ -209,9 +211,11 @@ commands! {
         35 PrepareMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE;
         36 RollbackMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE;
         37 CommitMerge() -> (), IS_EXCLUSIVE;
+        38 MarkRead(user) -> ReadMarked;
+        39 ChangeUserSettings(user) -> UserSettings;
     }
     since ClusterVersion::MAX.next() => {
-        38 NextVersion() -> ();
+        40 NextVersion() -> ();
     }
 }
 

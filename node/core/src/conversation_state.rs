@@ -5,8 +5,9 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::{Seq, TimestampMs};
+use crate::ids::Seq;
 use crate::records::{ConversationRow, Draft, DraftRecord};
+use crate::user_settings::NotificationSetting;
 
 /// A new read position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
@@ -38,8 +39,8 @@ pub struct ConversationStateChange {
     pub archived: Option<bool>,
     /// Whether the conversation is marked as unread.
     pub marked_unread: Option<bool>,
-    /// The time until which notifications are muted; 0: not muted.
-    pub muted_until: Option<TimestampMs>,
+    /// The choice of notifications; an inner none removes it.
+    pub notifications: Option<Option<NotificationSetting>>,
     /// The new draft; an empty one deletes it.
     pub draft: Option<Draft>,
     /// The history to hide.

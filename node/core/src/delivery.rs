@@ -4,7 +4,7 @@ use bytes::Bytes;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
 use crate::ids::{MessageId, Seq, UserId};
-use crate::records::MessageRecord;
+use crate::records::{LastMessage, MessageRecord};
 use crate::settings::GroupSize;
 use crate::system_message;
 
@@ -34,10 +34,9 @@ impl Mentions {
     }
 }
 
-/// Field numbers in the protobuf messages `Content` and its `Context`.
-const CONTENT_CONTEXT: u64 = 15;
-const CONTEXT_MENTIONED_IDS: u64 = 2;
-const CONTEXT_MENTIONS_EVERYONE: u64 = 3;
+/// Field numbers in the protobuf message `Content`.
+const MENTIONED_USER_IDS: u64 = 5;
+const MENTIONS_ALL: u64 = 6;
 
 /// A protobuf field: its number, and its bytes or its value.
 enum Field<'a> {
@@ -74,21 +73,13 @@ impl Mentions {
 
     fn find(content: &[u8]) -> Result<Mentions, DecodeError> {
         let mut reader = Reader::borrowed("content", content);
-        let context = loop {
-            match next_field(&mut reader)? {
-                None => return Ok(Mentions::Nobody),
-                Some(Field::Bytes(CONTENT_CONTEXT, context)) => break context,
-                Some(_) => {}
-            }
-        };
-        let mut reader = Reader::borrowed("context", context);
         let mut users = Vec::new();
         while let Some(field) = next_field(&mut reader)? {
             match field {
-                Field::Bytes(CONTEXT_MENTIONED_IDS, id) => {
+                Field::Bytes(MENTIONED_USER_IDS, id) => {
                     users.extend(UserId::from_stored(Bytes::copy_from_slice(id)));
                 }
-                Field::Number(CONTEXT_MENTIONS_EVERYONE, 1..) => return Ok(Mentions::Everyone),
+                Field::Number(MENTIONS_ALL, 1..) => return Ok(Mentions::Everyone),
                 _ => {}
             }
         }
@@ -118,9 +109,8 @@ pub struct DeliveryInfo {
     pub deletes: Option<Seq>,
     /// The recipient's messages through this one count as read.
     pub reads: Option<Seq>,
-    /// The entry only reports a change of an earlier message. Conversation lists do not show it as
-    /// the latest one.
-    pub is_quiet: bool,
+    /// As in [`MessageRecord`].
+    pub last_message: Option<LastMessage>,
     /// The group's size class from this entry on; none: unchanged.
     pub size: Option<GroupSize>,
     /// The contact request or acceptance that the entry reports.
@@ -133,7 +123,7 @@ impl DeliveryInfo {
         mentions: Mentions::Nobody,
         deletes: None,
         reads: None,
-        is_quiet: false,
+        last_message: None,
         size: None,
         contact_link: None,
     };
@@ -172,7 +162,7 @@ impl DeliveryInfo {
             mentions,
             deletes: record.deletes,
             reads: record.reads,
-            is_quiet: record.is_quiet(),
+            last_message: record.last_message,
             size,
             contact_link: is_mutual.map(|is_mutual| ContactLink {
                 version: record.message_id,

@@ -13,14 +13,14 @@ mod users;
 use std::fmt;
 use std::ops::Deref;
 
-pub use self::conversations::ConversationKeys;
+pub use self::conversations::{ConversationKeys, EntryClass};
 pub use self::dead_letters::{dead_letter, dead_letters_of_slot, parse_dead_letter};
 pub(crate) use self::parsers::conversation;
 pub use self::parsers::{
     parse_awaiting_reader, parse_block, parse_contact, parse_device, parse_draft, parse_head,
     parse_inbox, parse_join_request, parse_large, parse_member, parse_message,
-    parse_message_position, parse_outbox, parse_pin, parse_queued, parse_row, parse_scheduled,
-    parse_timeline_only, parse_timer, parse_user, parse_webhook,
+    parse_message_position, parse_outbox, parse_pin, parse_queued, parse_revision, parse_row,
+    parse_scheduled, parse_timeline_only, parse_timer, parse_user, parse_webhook,
 };
 pub use self::slots::{
     heads_of_slot, offloaded_of_slot, outbox_of_slot, timers_of_slot, users_of_slot,
@@ -98,7 +98,7 @@ pub const JOIN_REQUEST: u8 = 29;
 pub const AWAITING_READER: u8 = 30;
 /// `user ‖ 0 ‖ client_message_id`: [`crate::records::ScheduledRecord`].
 pub const SCHEDULED: u8 = 31;
-/// `time (u64, milliseconds) ‖ kind of timer (u8) ‖ its id`, without a value:
+/// `time (u64, milliseconds) ‖ kind of timer (u8) ‖ its id`, mostly without a value:
 /// [`crate::timers::Timer`].
 pub const TIMER: u8 = 32;
 
@@ -120,6 +120,15 @@ pub const DEAD_LETTER: u8 = 37;
 /// `conversation ‖ 0 ‖ last seq`: a range of messages in the cold tier,
 /// [`crate::records::OffloadedRangeRecord`].
 pub const OFFLOADED: u8 = 38;
+/// `conversation ‖ 0 ‖ seq`: [`crate::records::MessageAnnotations`].
+pub const ANNOTATIONS: u8 = 39;
+/// `conversation ‖ 0 ‖ revision`: [`crate::records::RevisionRecord`].
+pub const REVISION: u8 = 40;
+/// `conversation ‖ 0 ‖ class (u8) ‖ block`: the entries of an [`EntryClass`],
+/// [`crate::records::SeqBlock`].
+pub const ENTRY_CLASS: u8 = 41;
+/// The settings of a user: [`crate::user_settings::UserSettings`].
+pub const USER_SETTINGS: u8 = 42;
 
 /// The maximum length of a key, in bytes: that of a reaction.
 pub const KEY_BYTES_MAX: usize =

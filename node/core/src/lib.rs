@@ -20,9 +20,10 @@
 //! - [`contacts`]: contact requests, contacts, blocks, nicknames and tags.
 //! - [`devices`]: device events, and how many devices of a user may be connected.
 //! - [`users`]: profiles and accounts.
+//! - [`user_settings`]: privacy, notifications and quiet hours.
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
-//! - [`annotations`]: reactions and pins.
+//! - [`annotations`]: reactions, pins and revisions.
 //! - [`delivery`]: mentions and other properties of entries that matter for their delivery.
 //! - [`system_message`]: the contents of system messages.
 //! - [`settings`]: a group's profile and rules, and changes to them.
@@ -70,6 +71,7 @@ pub mod support;
 pub mod system_message;
 pub mod text;
 pub mod timers;
+pub mod user_settings;
 pub mod users;
 pub mod version;
 pub mod view;

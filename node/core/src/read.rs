@@ -15,6 +15,7 @@ mod devices;
 mod feed;
 mod large;
 pub(crate) mod offloaded;
+mod pages;
 mod sent;
 mod support;
 mod timers;
@@ -24,11 +25,13 @@ mod webhooks;
 
 use std::ops::ControlFlow;
 
-pub use self::annotations::{HiddenMessages, has_reacted, pins, reactions_page, receipt};
+pub use self::annotations::{
+    HiddenMessages, annotations, has_reacted, pins, reactions_page, receipt,
+};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
-    RowCursor, RowFilter, RowsPage, RowsQuery, next_mention, page_of, row_ids, row_state,
-    rows_page, unchanged_page,
+    RowCursor, RowFilter, RowsPage, RowsQuery, delivered_through, next_mention, page_of, row_ids,
+    row_state, rows_page,
 };
 pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
@@ -40,11 +43,14 @@ pub use self::offloaded::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
     next_offloaded_range, offloaded_range_at, offloaded_to, trimmed_through,
 };
+pub use self::pages::{
+    Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
+};
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::support::{SupportPage, support, support_page};
 pub use self::timers::{DueTimers, due_timers, join_requests, scheduled};
 pub use self::user_rows::UserRows;
-pub use self::users::{each_user, user};
+pub use self::users::{each_user, user, user_settings};
 pub use self::webhooks::{
     MissedMessage, MissedMessagesPage, missed, pending_webhook_entries, pending_webhook_timelines,
 };
@@ -103,7 +109,7 @@ pub struct MessagesPage {
     pub next_seq: Seq,
 }
 
-/// Reads a page of a conversation's timeline. Empty for an unknown conversation.
+/// Reads consecutive entries of a timeline, including unlisted ones. Empty for an unknown conversation.
 pub fn messages_page(
     view: &impl ReadView,
     conversation: &ConversationId,

@@ -5,6 +5,7 @@
 //! of a newer cluster version ([`crate::version`]) may write it. So every node of the cluster can
 //! read all records.
 
+mod annotations;
 mod contacts;
 mod conversation;
 mod devices;
@@ -18,11 +19,12 @@ mod webhooks;
 pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 
+pub use self::annotations::{AnnotationRecord, MessageAnnotations, RevisionRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
-    AnnotationRecord, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
-    EDITS_MAX, EditRecord, Expires, MemberRecord, MembershipPeriod, MessageChanges, MessageRecord,
-    OutboxRecord, ReaderRecord,
+    ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
+    EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
+    MessageRecord, OutboxRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
 pub use self::inbox::{
@@ -36,6 +38,7 @@ pub use self::timers::{JoinRecord, ScheduledRecord};
 pub use self::users::UserRecord;
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
+use crate::user_settings::UserSettings;
 
 macro_rules! records {
     ($($record:ident: $name:literal,)*) => {
@@ -62,16 +65,19 @@ records! {
     InboxRecord: "inbox entry",
     JoinRecord: "join request",
     MemberRecord: "member",
+    MessageAnnotations: "annotations",
     MessageRecord: "message",
     OffloadedRangeRecord: "offloaded range",
     OutboxRecord: "outbox marker",
     ReaderRecord: "reader",
     Relation: "relation",
+    RevisionRecord: "revision",
     ScheduledRecord: "scheduled message",
     SeqBlock: "message block",
     ShardClock: "shard clock",
     SupportRecord: "support",
     UserRecord: "user",
+    UserSettings: "user settings",
     WebhookRecord: "webhook marker",
 }
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};
 
+use crate::annotations::Revision;
 use crate::contacts::ContactStatus;
 use crate::conversation_state::ConversationState;
 use crate::error::CommandError;
@@ -12,6 +13,7 @@ use crate::records::{
     SupportRecord, UserRecord,
 };
 use crate::settings::{GroupRules, Profile};
+use crate::user_settings::UserSettings;
 
 /// A summary of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -99,10 +101,19 @@ pub struct GroupChanged {
 /// The message has the requested content and annotations.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct MessageChanged {
-    /// The system message about the change; none if nothing had to change.
-    pub system_message_seq: Option<Seq>,
-    /// How often the message was edited.
-    pub edits: u32,
+    /// The last change of the message.
+    pub revision: Revision,
+    /// False if nothing had to change.
+    pub is_changed: bool,
+}
+
+/// The user's own read position has moved.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ReadMarked {
+    /// The user's state of the conversation.
+    pub state: Box<ConversationState>,
+    /// The user's settings allow no receipt.
+    pub hides_receipts: bool,
 }
 
 /// The messages are hidden from the user.
@@ -179,6 +190,12 @@ pub enum Reply {
     /// committed or rolled back, so clients never get this reply.
     #[codec(tag = 17)]
     MergePending,
+    /// See [`ReadMarked`].
+    #[codec(tag = 18)]
+    ReadMarked(ReadMarked),
+    /// The user's settings after the change.
+    #[codec(tag = 19)]
+    UserSettings(UserSettings),
 }
 
 impl Record for Reply {
@@ -222,6 +239,8 @@ conversions! {
     Scheduled(Option<Box<ScheduledRecord>>),
     MessagesHidden(MessagesHidden),
     MessageChanged(MessageChanged),
+    ReadMarked(ReadMarked),
+    UserSettings(UserSettings),
 }
 
 impl From<()> for Reply {

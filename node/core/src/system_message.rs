@@ -1,4 +1,4 @@
-//! The system messages that the core writes into timelines, as encoded protobuf `Content`
+//! The system messages that the core writes into timelines, as encoded protobuf `SystemMessage`
 //! (`carillon.v1`, chat.proto). The core writes them because only `apply` knows which members were
 //! really added or removed.
 //!
@@ -7,17 +7,14 @@
 //! empty.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use carillon_codec::{Reader, put_bytes, put_varint, varint_length};
+use carillon_codec::{Reader, put_bytes, put_varint};
 
-use crate::annotations::Annotation;
 use crate::contacts::RequestMessage;
 use crate::ids::{ConversationName, Seq, TimestampMs, UserId};
 use crate::settings::{GroupSize, Role, SettingsChange};
 use crate::support::SupportState;
 use crate::text::Text;
 
-/// `Content.system`.
-const CONTENT_SYSTEM_MESSAGE: u8 = 3;
 /// `SystemMessage.created` and the other kinds.
 const CREATED: u8 = 1;
 const MEMBERS_ADDED: u8 = 2;
@@ -28,8 +25,7 @@ const MUTED: u8 = 6;
 const DELETED: u8 = 7;
 const MESSAGE_DELETED: u8 = 8;
 const EDITED: u8 = 9;
-const REACTED: u8 = 10;
-const PINNED: u8 = 11;
+
 /// `SystemMessage.size`, which follows the kind.
 const SIZE: u8 = 12;
 const CONTACT_REQUESTED: u8 = 13;
@@ -71,13 +67,10 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Parses a system message; none for other content.
+    /// Parses a system message; none if it is malformed.
     fn of(content: &'a [u8]) -> Option<Parts<'a>> {
         let mut reader = Reader::borrowed("system message", content);
-        if reader.varint().ok()? != length_delimited(CONTENT_SYSTEM_MESSAGE) {
-            return None;
-        }
-        reader.varint().ok()?;
+
         let change = u8::try_from(reader.varint().ok()? >> 3).ok()?;
         let length = reader.count().ok()?;
         let body = reader.take(length).ok()?;
@@ -89,10 +82,14 @@ impl<'a> Parts<'a> {
     }
 }
 
-/// Whether the content is a system message about an earlier message.
-pub fn is_about_message(content: &[u8]) -> bool {
-    let about = [MESSAGE_DELETED, EDITED, REACTED, PINNED, TRIMMED];
-    Parts::of(content).is_some_and(|system_message| about.contains(&system_message.change))
+/// Whether pages leave out the system message: it is about earlier messages, or about the members
+/// of a large group, who come and go all the time.
+pub fn is_unlisted(content: &[u8], size: GroupSize) -> bool {
+    match Parts::of(content).map(|system_message| system_message.change) {
+        Some(MESSAGE_DELETED | EDITED | TRIMMED) => true,
+        Some(MEMBERS_ADDED | MEMBERS_REMOVED | JOIN_REQUESTED) => size == GroupSize::Large,
+        _ => false,
+    }
 }
 
 /// Whether the content is a system message about trimmed entries.
@@ -160,7 +157,7 @@ fn named(body: &[u8]) -> Vec<UserId> {
     users
 }
 
-/// `Content { system: SystemMessage { <change>: <body> } }`.
+/// `SystemMessage { <change>: <body> }`.
 fn content(change: u8, body: &[u8]) -> Bytes {
     sized_content(change, body, None)
 }
@@ -176,15 +173,7 @@ pub fn with_size(content: &Bytes, size: Option<GroupSize>) -> Bytes {
 }
 
 fn sized_content(change: u8, body: &[u8], size: Option<GroupSize>) -> Bytes {
-    let size_length = if size.is_some() { 2 } else { 0 };
-    let tag_length = varint_length(length_delimited(change));
-    let system_message_length =
-        tag_length + varint_length(body.len() as u64) + body.len() + size_length;
-    let mut out = BytesMut::with_capacity(
-        1 + varint_length(system_message_length as u64) + system_message_length,
-    );
-    put_varint(&mut out, length_delimited(CONTENT_SYSTEM_MESSAGE));
-    put_varint(&mut out, system_message_length as u64);
+    let mut out = BytesMut::new();
     put_field(&mut out, change, body);
     put_number(&mut out, SIZE, size.map_or(0, |size| size as u64));
     out.freeze()
@@ -359,21 +348,6 @@ pub fn edited(actor: &UserId, seq: Seq) -> Bytes {
     content(EDITED, &message(Some(actor), seq))
 }
 
-/// `MessageReacted { actor_id, seq, reaction, deleted }`, or `MessagePinned { actor_id, seq,
-/// unpinned }`.
-pub fn annotated(actor: &UserId, seq: Seq, annotation: &Annotation, is_set: bool) -> Bytes {
-    let mut body = message(Some(actor), seq);
-    let (change, removed) = match annotation {
-        Annotation::Reaction(reaction) => {
-            put_string(&mut body, 3, reaction.as_str().as_bytes());
-            (REACTED, 4)
-        }
-        Annotation::Pin => (PINNED, 3),
-    };
-    put_number(&mut body, removed, u64::from(!is_set));
-    content(change, &body)
-}
-
 fn message(actor: Option<&UserId>, seq: Seq) -> BytesMut {
     let mut body = BytesMut::new();
     put_string(&mut body, 1, actor.map_or(b"", |actor| actor.as_bytes()));
@@ -384,7 +358,6 @@ fn message(actor: Option<&UserId>, seq: Seq) -> BytesMut {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::annotations::Reaction;
     use crate::settings::GroupPermission;
 
     fn user(id: &str) -> UserId {
@@ -400,25 +373,25 @@ mod tests {
         let wire = created(&al, &name, [&al, &bo].into_iter());
         assert_eq!(
             wire[..],
-            *b"\x1a\x14\x0a\x12\x0a\x02al\x12\x04Team\x1a\x02al\x1a\x02bo"
+            *b"\x0a\x12\x0a\x02al\x12\x04Team\x1a\x02al\x1a\x02bo"
         );
         let unnamed = created(&al, &ConversationName::default(), [&al].into_iter());
-        assert_eq!(unnamed[..], *b"\x1a\x0a\x0a\x08\x0a\x02al\x1a\x02al");
+        assert_eq!(unnamed[..], *b"\x0a\x08\x0a\x02al\x1a\x02al");
     }
 
     #[test]
     fn members_added_matches_protobuf() {
         let wire = members_added(&user("al"), &[user("bo"), user("cy")]);
-        assert_eq!(wire[..], *b"\x1a\x0e\x12\x0c\x0a\x02al\x12\x02bo\x12\x02cy");
+        assert_eq!(wire[..], *b"\x12\x0c\x0a\x02al\x12\x02bo\x12\x02cy");
     }
 
     #[test]
     fn members_removed_matches_protobuf() {
         let (al, bo) = (user("al"), user("bo"));
         let wire = members_removed(&al, std::slice::from_ref(&al), Some(&bo));
-        assert_eq!(wire[..], *b"\x1a\x0e\x1a\x0c\x0a\x02al\x12\x02al\x1a\x02bo");
+        assert_eq!(wire[..], *b"\x1a\x0c\x0a\x02al\x12\x02al\x1a\x02bo");
         let wire = members_removed(&al, std::slice::from_ref(&bo), None);
-        assert_eq!(wire[..], *b"\x1a\x0a\x1a\x08\x0a\x02al\x12\x02bo");
+        assert_eq!(wire[..], *b"\x1a\x08\x0a\x02al\x12\x02bo");
     }
 
     #[test]
@@ -437,64 +410,66 @@ mod tests {
         };
         assert_eq!(
             updated(&al, &change)[..],
-            *b"\x1a\x15\x22\x13\x0a\x02al\x12\x0d\x0a\x00\x1a\x02hi\x22\x03\x0a\x01k\x28\x02"
+            *b"\x22\x13\x0a\x02al\x12\x0d\x0a\x00\x1a\x02hi\x22\x03\x0a\x01k\x28\x02"
         );
         assert_eq!(
             role_changed(&al, &bo, Role::Admin)[..],
-            *b"\x1a\x0c\x2a\x0a\x0a\x02al\x12\x02bo\x18\x03"
+            *b"\x2a\x0a\x0a\x02al\x12\x02bo\x18\x03"
         );
         assert_eq!(
             muted(&al, &bo, Some(TimestampMs(300)))[..],
-            *b"\x1a\x0d\x32\x0b\x0a\x02al\x12\x02bo\x18\xac\x02"
+            *b"\x32\x0b\x0a\x02al\x12\x02bo\x18\xac\x02"
         );
-        assert_eq!(
-            muted(&al, &bo, None)[..],
-            *b"\x1a\x0a\x32\x08\x0a\x02al\x12\x02bo"
-        );
+        assert_eq!(muted(&al, &bo, None)[..], *b"\x32\x08\x0a\x02al\x12\x02bo");
         assert_eq!(
             message_deleted(Some(&al), Seq(300))[..],
-            *b"\x1a\x09\x42\x07\x0a\x02al\x10\xac\x02"
+            *b"\x42\x07\x0a\x02al\x10\xac\x02"
         );
         assert_eq!(
             message_deleted(None, Seq(300))[..],
-            *b"\x1a\x05\x42\x03\x10\xac\x02"
+            *b"\x42\x03\x10\xac\x02"
         );
-        assert_eq!(trimmed(Seq(300))[..], *b"\x1a\x06\x82\x01\x03\x08\xac\x02");
-        assert!(is_about_message(&trimmed(Seq(1))));
-        assert_eq!(
-            edited(&al, Seq(1))[..],
-            *b"\x1a\x08\x4a\x06\x0a\x02al\x10\x01"
-        );
-        assert!(is_about_message(&edited(&al, Seq(1))) && !is_about_message(&deleted(&al)));
-        assert!(!is_about_message(b""));
-        let long = annotated(&user(&"x".repeat(64)), Seq(1 << 40), &Annotation::Pin, true);
-        assert!(is_about_message(&long));
-        assert_eq!(deleted(&al)[..], *b"\x1a\x06\x3a\x04\x0a\x02al");
+        assert_eq!(trimmed(Seq(300))[..], *b"\x82\x01\x03\x08\xac\x02");
+        assert_eq!(edited(&al, Seq(1))[..], *b"\x4a\x06\x0a\x02al\x10\x01");
+        assert_eq!(deleted(&al)[..], *b"\x3a\x04\x0a\x02al");
         assert_eq!(
             support_changed(&al, SupportState::Open, Some(&bo))[..],
-            *b"\x1a\x0d\x8a\x01\x0a\x0a\x02al\x10\x02\x1a\x02bo"
+            *b"\x8a\x01\x0a\x0a\x02al\x10\x02\x1a\x02bo"
         );
         let hello = RequestMessage::parse("hi").expect("a message");
         assert_eq!(
             join_requested(&al, &hello)[..],
-            *b"\x1a\x0a\x7a\x08\x0a\x02al\x12\x02hi"
+            *b"\x7a\x08\x0a\x02al\x12\x02hi"
         );
         let requested = contact_requested(&al, &hello);
-        assert_eq!(requested[..], *b"\x1a\x0a\x6a\x08\x0a\x02al\x12\x02hi");
+        assert_eq!(requested[..], *b"\x6a\x08\x0a\x02al\x12\x02hi");
         let accepted = contact_accepted(&al);
-        assert_eq!(accepted[..], *b"\x1a\x06\x72\x04\x0a\x02al");
+        assert_eq!(accepted[..], *b"\x72\x04\x0a\x02al");
         let links = [&requested, &accepted, &deleted(&al)]
             .map(|system_message| makes_contacts(system_message));
         assert_eq!(links, [Some(false), Some(true), None]);
-        let heart = Annotation::Reaction(Reaction::parse("<3").expect("a reaction"));
-        assert_eq!(
-            annotated(&al, Seq(1), &heart, true)[..],
-            *b"\x1a\x0c\x52\x0a\x0a\x02al\x10\x01\x1a\x02<3"
-        );
-        assert_eq!(
-            annotated(&al, Seq(1), &Annotation::Pin, false)[..],
-            *b"\x1a\x0a\x5a\x08\x0a\x02al\x10\x01\x18\x01"
-        );
+    }
+
+    #[test]
+    fn member_changes_are_unlisted_in_large_groups_only() {
+        let (al, hello) = (user("al"), RequestMessage::default());
+        let one = std::slice::from_ref(&al);
+        let cases = [
+            (edited(&al, Seq(1)), [true, true]),
+            (message_deleted(None, Seq(1)), [true, true]),
+            (trimmed(Seq(1)), [true, true]),
+            (members_added(&al, one), [false, true]),
+            (members_removed(&al, one, None), [false, true]),
+            (join_requested(&al, &hello), [false, true]),
+            (role_changed(&al, &al, Role::Admin), [false, false]),
+            (deleted(&al), [false, false]),
+            (Bytes::new(), [false, false]),
+        ];
+        for (content, expected) in cases {
+            let sizes = [GroupSize::Small, GroupSize::Large];
+            let found = sizes.map(|size| is_unlisted(&content, size));
+            assert_eq!(found, expected, "{content:?}");
+        }
     }
 
     #[test]
@@ -505,7 +480,7 @@ mod tests {
         let large = with_size(&added, Some(GroupSize::Large));
         assert_eq!(
             large[..],
-            *b"\x1a\x10\x12\x0c\x0a\x02al\x12\x02bo\x12\x02cy\x60\x02"
+            *b"\x12\x0c\x0a\x02al\x12\x02bo\x12\x02cy\x60\x02"
         );
         assert_eq!(size(&large), Some(GroupSize::Large));
         assert_eq!(with_size(&large, None), large);
@@ -527,9 +502,9 @@ mod tests {
     fn lengths_above_127_use_two_bytes() {
         let long = user(&"x".repeat(64));
         let wire = members_added(&long, &[long.clone(), long.clone()]);
-        assert!(!is_about_message(&wire));
-        // body: 3 × (2 + 64) = 198 = 0xc6 0x01; system: 1 + 2 + 198 = 201 = 0xc9 0x01.
-        assert_eq!(wire[..6], *b"\x1a\xc9\x01\x12\xc6\x01");
-        assert_eq!(wire.len(), 3 + 201);
+        // The body has 3 × (2 + 64) = 198 bytes: 0xc6 0x01.
+        assert_eq!(wire[..3], *b"\x12\xc6\x01");
+        assert_eq!(wire.len(), 3 + 198);
+        assert!(is_unlisted(&wire, GroupSize::Large));
     }
 }

@@ -52,6 +52,9 @@ pub enum Timer {
     /// Deletes the entries of a user's inbox before this one.
     #[codec(tag = Timer::EXPIRE_INBOX)]
     ExpireInbox(UserId, InboxSeq),
+    /// Deletes the reaction records of a deleted or trimmed message.
+    #[codec(tag = Timer::PURGE_REACTIONS)]
+    PurgeReactions(ConversationId, Seq),
 }
 
 impl Timer {
@@ -59,11 +62,14 @@ impl Timer {
     pub(crate) const TRIM: u8 = 2;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
+    pub(crate) const PURGE_REACTIONS: u8 = 5;
 
     /// The slot of the timer's conversation or user.
     pub fn slot(&self) -> Slot {
         match self {
-            Timer::Expire(conversation, _) | Timer::Trim(conversation) => conversation.slot(),
+            Timer::Expire(conversation, _)
+            | Timer::Trim(conversation)
+            | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::Send(user, _) | Timer::ExpireInbox(user, _) => user.slot(),
         }
     }

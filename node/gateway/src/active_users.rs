@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use carillon_auth::caller::Access;
 use carillon_core::UserId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -29,7 +28,6 @@ struct State {
 /// The part of an [`Activity`] that ends it.
 struct Running {
     number: u64,
-    access: Access,
     /// Tells the activity why it must end. `None` once that is done.
     end: Option<oneshot::Sender<Failure>>,
     /// The channels that close when the activity has ended.
@@ -46,14 +44,13 @@ pub(super) struct Activity {
 
 impl ActiveUsers {
     /// Begins an activity.
-    pub fn begin(self: &Arc<Self>, user: &UserId, access: Access) -> Activity {
+    pub fn begin(self: &Arc<Self>, user: &UserId) -> Activity {
         let (sender, end) = oneshot::channel();
         let mut state = self.state.lock();
         state.last += 1;
         let number = state.last;
         state.users.entry(user.clone()).or_default().push(Running {
             number,
-            access,
             end: Some(sender),
             waiters: Vec::new(),
         });
@@ -65,8 +62,7 @@ impl ActiveUsers {
         }
     }
 
-    /// Tells all activities of a user to end. The returned channel closes when those that may
-    /// change data have ended. The others may wait for a client that does not read.
+    /// Tells all activities of a user to end. The returned channel closes when they have ended.
     pub fn end(&self, user: &UserId, why: &Failure) -> mpsc::Receiver<Infallible> {
         let (waiter, ended) = mpsc::channel(1);
         let mut state = self.state.lock();
@@ -75,9 +71,7 @@ impl ActiveUsers {
                 // The activity may have just ended.
                 let _ = end.send(why.clone());
             }
-            if running.access == Access::Write {
-                running.waiters.push(waiter.clone());
-            }
+            running.waiters.push(waiter.clone());
         }
         ended
     }
@@ -129,23 +123,23 @@ mod tests {
     async fn end_reaches_all_activities_of_one_user() {
         let active_users = Arc::<ActiveUsers>::default();
         let [al, bo] = ["al", "bo"].map(|id| UserId::copied(id).expect("an id"));
-        let mut call = active_users.begin(&al, Access::Write);
-        let mut stream = active_users.begin(&al, Access::Read);
-        let mut others = active_users.begin(&bo, Access::Write);
+        let mut call = active_users.begin(&al);
+        let mut stream = active_users.begin(&al);
+        let mut others = active_users.begin(&bo);
         let mut ended = active_users.end(&al, &banned());
         assert_eq!(call.run(pending::<Result<(), _>>()).await, Err(banned()));
         assert_eq!(stream.run(ready(Ok(()))).await, Err(banned()));
         assert_eq!(others.run(ready(Ok(()))).await, Ok(()));
         let mut ended_again = active_users.end(&al, &banned());
         // A later activity is not ended, and nothing waits for it.
-        let mut later = active_users.begin(&al, Access::Write);
+        let mut later = active_users.begin(&al);
         assert!(ended.recv().now_or_never().is_none(), "the call still runs");
         assert!(ended_again.recv().now_or_never().is_none());
-        drop(call);
+        drop((call, stream));
         assert_eq!(ended.recv().now_or_never(), Some(None));
         assert_eq!(ended_again.recv().now_or_never(), Some(None));
         assert_eq!(later.run(ready(Ok(()))).await, Ok(()));
-        drop((stream, later, others));
+        drop((later, others));
         assert!(active_users.state.lock().users.is_empty());
     }
 }

@@ -4,6 +4,7 @@
 //! use is in the [`Session`].
 
 mod device;
+mod watch;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -78,7 +79,8 @@ pub(super) fn connect(
         heard_at: now,
         ephemeral_events: Bucket::full(EPHEMERAL_EVENT_RATE, now),
         reported_at: now,
-        watch: None,
+        presence: None,
+        watched: Vec::new(),
         has_broadcasts: false,
         discard: Arc::new(DiscardReplies),
     };
@@ -159,7 +161,9 @@ struct Reader {
     /// When the device was last reported online to the user's shard.
     reported_at: Instant,
     /// The users that the stream watches, if any.
-    watch: Option<Arc<Watch>>,
+    presence: Option<Arc<Watch>>,
+    /// The conversations that the stream watches.
+    watched: Vec<ConversationId>,
     /// The stream has joined all broadcasts for its user.
     has_broadcasts: bool,
     discard: Arc<DiscardReplies>,
@@ -169,7 +173,7 @@ impl Reader {
     async fn run(mut self) {
         if let Some(identity) = self.hello().await {
             let active_users = &self.gateway.accounts.active_users;
-            let activity = active_users.begin(&identity.user, Access::Write);
+            let activity = active_users.begin(&identity.user);
             let listener = Listener::Session {
                 device: identity.device.clone(),
                 session: self.session.clone(),
@@ -193,16 +197,17 @@ impl Reader {
     /// Serves the stream after its hello, until it ends or a ban ends it.
     async fn serve(&mut self, identity: &Identity, listener: &Listener, mut activity: Activity) {
         let mut was_live = false;
-        let served = async {
-            was_live = self.welcome(identity).await;
+        // Rare steps are boxed: otherwise each idle stream would hold the memory of the largest one.
+        let served = Box::pin(async {
+            was_live = Box::pin(self.welcome(identity)).await;
             if was_live {
                 self.report_device(identity, self.connected_event(identity));
                 self.notify_presence(identity, true);
-                self.join_broadcasts(identity).await;
+                Box::pin(self.join_broadcasts(identity)).await;
                 self.live(identity).await;
             }
             Ok(())
-        };
+        });
         if let Err(why) = activity.run(served).await {
             match was_live {
                 true => self.session.remove(&why.message),
@@ -212,9 +217,10 @@ impl Reader {
         for room in self.session.leave_rooms() {
             self.gateway.subscriptions.leave_room(&identity.user, room);
         }
-        if let Some(watch) = &self.watch {
-            watch.end();
+        if let Some(presence) = &self.presence {
+            presence.end();
         }
+        self.set_watched(&identity.user, Vec::new());
         // Accepted sends are still answered; pushes have stopped.
         self.gateway.unlisten(&identity.user, listener);
         let is_back = || {
@@ -321,17 +327,17 @@ impl Reader {
                     self.heard_at = Instant::now();
                     direct::resolve_in_frame(&identity.user, &mut frame);
                     if !self.has_broadcasts && matches!(frame.frame, Some(Frame::Heartbeat(_))) {
-                        self.join_broadcasts(identity).await;
+                        Box::pin(self.join_broadcasts(identity)).await;
                     }
                     let request_id = frame.request_id;
-                    if let Some(Frame::EnterRoom(enter)) = frame.frame {
-                        self.enter_room(identity, request_id, enter).await;
+                    if let Some(Frame::Watch(watch)) = frame.frame {
+                        Box::pin(self.watch(identity, request_id, watch)).await;
                         continue;
                     }
                     if let Some(Frame::Send(mut send)) = frame.frame {
                         let caller = self.session.caller();
                         let reviewed = match self.gateway.needs_review(caller, &send.content) {
-                            true => self.review(identity, &mut send).await,
+                            true => Box::pin(self.review(identity, &mut send)).await,
                             false => self.acquire_share(identity),
                         };
                         self.send(identity, request_id, send, reviewed);
@@ -350,38 +356,6 @@ impl Reader {
             tokio::task::coop::consume_budget().await;
         }
         self.store_cursor(identity, &mut acknowledged, Instant::now());
-    }
-
-    /// Enters a room and answers the frame. Later frames of this stream wait, as they do for a
-    /// review.
-    async fn enter_room(&self, identity: &Identity, request_id: u64, enter: v1::EnterRoom) {
-        let entering = async {
-            let (caller, user) = (self.session.caller(), &identity.user);
-            let rate_limiter = &self.gateway.rate_limiter;
-            let device = Some(&*identity.share_key);
-            let (user_id, now) = (user.as_bytes(), self.heard_at);
-            rate_limiter.acquire_call(caller, user_id, device, "EnterRoom", now)?;
-            let id = ConversationId::parse(enter.conversation_id)?;
-            let deadline = self.heard_at + self.gateway.limits.op_timeout;
-            let room = self.gateway.room(user, &id, deadline).await?;
-            Ok((self.session.enter_room(&id)?, id, room))
-        };
-        match entering.await {
-            Ok((is_new, id, room)) => {
-                let entered = v1::RoomEntered {
-                    request_id,
-                    conversation: Some(room),
-                };
-                self.session.answer(ServerFrame::RoomEntered(entered));
-                if is_new {
-                    self.gateway.subscriptions.enter_room(&identity.user, id);
-                }
-            }
-            Err(failure) => {
-                let failed = Failure::into_request_error(failure, request_id);
-                self.session.answer(ServerFrame::Error(failed));
-            }
-        }
     }
 
     /// Charges the rate limit, stores the files that the message names, and asks the review
@@ -459,24 +433,7 @@ impl Reader {
                 }
             }
             // `live` handles these frames.
-            Some(Frame::Send(_) | Frame::EnterRoom(_)) => {}
-            Some(Frame::LeaveRoom(leave)) => {
-                let room = ConversationId::parse(leave.conversation_id);
-                if let Some(room) = room.ok().filter(|room| self.session.leave_room(room)) {
-                    self.gateway.subscriptions.leave_room(&identity.user, room);
-                }
-            }
-            Some(Frame::WatchPresence(watch)) => {
-                // The watched users may change as often as ephemeral events may be sent.
-                if self
-                    .ephemeral_events
-                    .acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
-                {
-                    let (session, user_ids) = (&self.session, &watch.user_ids);
-                    self.gateway
-                        .watch(session, &mut self.watch, &identity.user, user_ids);
-                }
-            }
+            Some(Frame::Send(_) | Frame::Watch(_)) => {}
             Some(Frame::Hello(_)) => {
                 let message = "hello may be sent only once";
                 return Err(Failure::new(Reason::HelloRepeated, message));
@@ -545,7 +502,7 @@ impl Reader {
         let tagged = tags.iter().map(Some);
         for tag in [None].into_iter().chain(tagged) {
             let id = ConversationId::broadcast(tag);
-            if let Ok(true) = self.session.enter_room(&id) {
+            if self.session.enter_room(&id) {
                 self.gateway.subscriptions.enter_room(&identity.user, id);
             }
         }
@@ -575,26 +532,6 @@ impl Reader {
             _ => idle_deadline,
         };
         self.timer.as_mut().reset(next);
-    }
-}
-
-impl Gateway {
-    /// Reads a room that the user may enter.
-    async fn room(
-        &self,
-        user: &UserId,
-        id: &ConversationId,
-        deadline: Instant,
-    ) -> Result<v1::Conversation, Failure> {
-        let room = self.conversation(user, id, deadline).await?;
-        match room.kind() {
-            v1::ConversationKind::Room => Ok(room),
-            _ => {
-                let message =
-                    format!("{id} is not a room; its members get its messages without entering");
-                Err(Failure::new(Reason::NotARoom, message))
-            }
-        }
     }
 }
 
@@ -668,4 +605,21 @@ fn unreadable(status: &Status) -> Failure {
             .with("max", max);
     }
     Failure::new(Reason::InvalidFrame, status.message())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_stream_holds_little_memory() {
+        fn task_bytes<F>(_: impl Fn(Reader) -> F) -> usize {
+            size_of::<F>()
+        }
+        fn loop_bytes<F>(_: impl Fn(&'static mut Reader, &'static Identity) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = task_bytes(Reader::run) + loop_bytes(Reader::live);
+        assert!(bytes <= 3 << 10, "{bytes} bytes");
+    }
 }

@@ -1,26 +1,27 @@
 //! Checks the encoded `Content` of a message without copying it.
 //!
 //! Content is stored as the sender encoded it, and every reader decodes it. So it must be the plain
-//! encoding of exactly one kind: no singular field twice, no unknown fields, and text in UTF-8.
+//! encoding: no singular field twice, no unknown fields, and text in UTF-8.
 //! Otherwise a reader's protobuf library could reject a message that the server accepted. [`parts`]
-//! lists the fields and limits of each part.
+//! lists the fields and limits of each part, and [`rules`] checks how the fields fit together.
 
 mod parts;
+mod rules;
 
 use bytes::Buf;
 use carillon_core::UserId;
+use carillon_proto::v1;
+use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use crate::content::parts::{
-    CONTENT, FIELDS_MAX, FORWARDS_DEPTH_MAX, Field, Kind, Part, SYSTEM_MESSAGE, Times,
-};
+use crate::content::parts::{CONTENT, FIELDS_MAX, FORWARDS_DEPTH_MAX, Field, Kind, Part, Times};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::CONTENT_BYTES_MAX;
 
 /// Checks an encoded `Content` that a client wants to send.
 ///
 /// # Errors
-/// INVALID_ARGUMENT with the reason INVALID_CONTENT, CONTENT_NOT_ALLOWED or TOO_LARGE.
+/// INVALID_ARGUMENT with the reason INVALID_CONTENT or TOO_LARGE.
 pub(super) fn check(encoded: &[u8]) -> Result<(), Failure> {
     if encoded.len() > CONTENT_BYTES_MAX {
         return Err(Failure::argument_limit(
@@ -29,15 +30,19 @@ pub(super) fn check(encoded: &[u8]) -> Result<(), Failure> {
             encoded.len() as u64,
         ));
     }
-    walk(&CONTENT, encoded, 0)
+    walk(&CONTENT, encoded, 0)?;
+    match is_plain(encoded) {
+        true => Ok(()),
+        false => rules::check(&v1::Content::decode(encoded).map_err(malformed)?),
+    }
 }
 
-/// Whether a checked content consists of only a text or only a custom content. Then its single
-/// field is number 1 or 2 and fills the whole encoding.
+/// Whether a checked content has only a text. Then its single field is number 1 and fills the whole
+/// encoding.
 pub(super) fn is_plain(mut encoded: &[u8]) -> bool {
     let first = decode_key(&mut encoded).map(|(number, _)| number);
     let length = decode_varint(&mut encoded);
-    matches!(first, Ok(1 | 2)) && length.is_ok_and(|length| length == encoded.len() as u64)
+    first == Ok(1) && !encoded.is_empty() && length == Ok(encoded.len() as u64)
 }
 
 /// Checks a part and all parts in it.
@@ -47,13 +52,7 @@ fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
         let (number, wire_type) = decode_key(&mut rest).map_err(malformed)?;
         let field = part.fields.iter().position(|field| field.number == number);
         let Some(index) = field else {
-            return Err(match (part.is_content, number) {
-                (true, SYSTEM_MESSAGE) => Failure::new(
-                    Reason::ContentNotAllowed,
-                    "only the server writes system messages; send another kind of content",
-                ),
-                _ => invalid(part, "has a field that this server does not know"),
-            });
+            return Err(invalid(part, "has a field that this server does not know"));
         };
         let field = &part.fields[index];
         found[index] += 1;
@@ -74,7 +73,7 @@ fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
     let kinds = kinds.filter(|(field, _)| field.times == Times::OneOf);
     match kinds.map(|(_, found)| found).sum::<u32>() {
         1 => Ok(()),
-        0 if !part.is_content => Ok(()),
+        0 if !part.fields.iter().any(|field| field.times == Times::OneOf) => Ok(()),
         0 => Err(invalid(part, "has no kind; set exactly one")),
         _ => Err(invalid(part, "has more than one kind; set exactly one")),
     }

@@ -4,6 +4,7 @@
 //! conversation ids. It leaves invalid ids unchanged, and the code that parses them rejects them.
 
 use bytes::Bytes;
+use carillon_base::limits::WATCHED_CONVERSATIONS_MAX;
 use carillon_core::{ConversationId, UserId};
 
 use crate::frames::{ClientFrame, Frame};
@@ -31,12 +32,15 @@ pub(super) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
             }
         }
         Some(Frame::EphemeralEvent(event)) => resolve(caller, &mut event.conversation_id),
-        Some(Frame::EnterRoom(enter)) => resolve(caller, &mut enter.conversation_id),
-        Some(Frame::LeaveRoom(leave)) => resolve(caller, &mut leave.conversation_id),
-        Some(
-            Frame::Hello(_) | Frame::CursorAck(_) | Frame::Heartbeat(_) | Frame::WatchPresence(_),
-        )
-        | None => {}
+        Some(Frame::Watch(watch)) => {
+            // A longer list is rejected.
+            let ids = watch
+                .conversation_ids
+                .iter_mut()
+                .take(WATCHED_CONVERSATIONS_MAX);
+            ids.for_each(|id| resolve(caller, id));
+        }
+        Some(Frame::Hello(_) | Frame::CursorAck(_) | Frame::Heartbeat(_)) | None => {}
     }
 }
 

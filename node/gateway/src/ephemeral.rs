@@ -1,14 +1,15 @@
 //! Ephemeral events between devices, such as typing and read receipts.
 //!
-//! The node that receives an event passes it on in three steps:
-//! 1. to the leader of the conversation's shard, which knows the members;
-//! 2. to the leaders of the members' inboxes, which know the nodes with their streams;
-//! 3. to these nodes, which send it to the streams.
+//! The node that receives an event passes it to the leader of the conversation's shard, which knows
+//! the members who watch it. The leader passes it to their nodes, which send it to the streams.
 //!
 //! Nodes store, propose and acknowledge nothing. Each step drops an event that it cannot pass on at
 //! once, so messages never wait for ephemeral events.
 //!
 //! Owner of no state. The rate limit of a stream is in the stream's reader.
+
+use crate::frames::put_ephemeral_event;
+use crate::watchers::Watchers;
 
 use std::sync::Arc;
 
@@ -18,11 +19,9 @@ use carillon_proto::v1::{self, ephemeral_event::Kind};
 use carillon_raft::FrameKind;
 use prost::Message as _;
 
-use crate::pushes::Pushes;
-use crate::registry::Registry;
 use carillon_config::rate_limits::Rate;
 use carillon_routing::cluster::Cluster;
-use carillon_routing::frames::{EPHEMERAL, EPHEMERAL_INBOXES, EPHEMERAL_STREAMS};
+use carillon_routing::frames::{EPHEMERAL, EPHEMERAL_STREAMS};
 
 /// Maximum size of a custom ephemeral event, in bytes.
 const CUSTOM_BYTES_MAX: usize = 1_024;
@@ -35,17 +34,12 @@ pub(super) const EPHEMERAL_EVENT_RATE: Rate = Rate {
 /// Delivers ephemeral events, such as typing, between devices.
 pub(super) struct EphemeralEvents {
     cluster: Arc<Cluster>,
-    registry: Arc<Registry>,
-    pushes: Arc<Pushes>,
+    watchers: Arc<Watchers>,
 }
 
 impl EphemeralEvents {
-    pub fn new(cluster: Arc<Cluster>, registry: Arc<Registry>, pushes: Arc<Pushes>) -> Self {
-        Self {
-            cluster,
-            registry,
-            pushes,
-        }
+    pub fn new(cluster: Arc<Cluster>, watchers: Arc<Watchers>) -> Self {
+        Self { cluster, watchers }
     }
 
     /// Sends a client's ephemeral event. Drops it if clients may not send this kind.
@@ -53,14 +47,14 @@ impl EphemeralEvents {
         let is_allowed = match &event.kind {
             Some(Kind::Typing(_)) => true,
             Some(Kind::Custom(custom)) => custom.encoded_len() <= CUSTOM_BYTES_MAX,
-            Some(Kind::ReadSeq(_)) | None => false,
+            Some(Kind::ReadSeq(_) | Kind::DeliveredSeq(_)) | None => false,
         };
         if is_allowed && let Ok(conversation) = ConversationId::copied(&event.conversation_id) {
             self.send(user, &conversation, event.kind);
         }
     }
 
-    /// Sends an event of a user to the other members of a conversation.
+    /// Sends an event of a user to the other watchers of a conversation.
     pub fn send(&self, user: &UserId, conversation: &ConversationId, kind: Option<Kind>) {
         let event = v1::EphemeralEvent {
             conversation_id: conversation.as_str().to_owned(),
@@ -75,9 +69,8 @@ impl EphemeralEvents {
     /// Handles an ephemeral event from another node.
     pub fn on_frame(&self, step: FrameKind, shard: ShardId, body: Bytes) {
         match step {
-            EPHEMERAL => self.to_inboxes(shard, &body),
-            EPHEMERAL_INBOXES => self.to_streams(shard, body),
-            _ => self.to_sessions(body),
+            EPHEMERAL => self.to_nodes(shard, &body),
+            _ => self.to_streams(body),
         }
     }
 
@@ -95,67 +88,59 @@ impl EphemeralEvents {
         }
     }
 
-    /// Runs on the leader of the conversation: finds the members and their shards.
-    fn to_inboxes(&self, shard: ShardId, event: &Bytes) {
-        let Some(local) = self.cluster.local() else {
+    /// Runs on the leader of the conversation: finds the watchers and their nodes.
+    fn to_nodes(&self, shard: ShardId, event: &Bytes) {
+        let (Some(local), Some((conversation, sender, is_writing))) =
+            (self.cluster.local(), origin_of(event))
+        else {
             return;
         };
-        let Ok(decoded) = v1::EphemeralEvent::decode(event.clone()) else {
-            return;
-        };
-        let Ok(conversation) = ConversationId::copied(&decoded.conversation_id) else {
-            return;
-        };
-        let recipients = local.event_recipients(shard, &conversation, &decoded.sender_id);
-        let mut shards: Vec<(ShardId, Vec<UserId>)> = Vec::new();
-        for user in recipients {
-            let to = self.cluster.shard_of(user.slot());
-            match shards.iter_mut().find(|(shard, _)| *shard == to) {
-                Some((_, users)) => users.push(user),
-                None => shards.push((to, vec![user])),
-            }
-        }
-        for (to, users) in shards {
-            let users = users.iter().map(UserId::as_bytes);
-            self.forward(EPHEMERAL_INBOXES, to, None, addressed(event, users));
-        }
-    }
-
-    /// Runs on the leader of the inboxes: finds the nodes that have the users' streams.
-    fn to_streams(&self, shard: ShardId, mut body: Bytes) {
-        let Some(local) = self.cluster.local() else {
-            return;
-        };
-        let Some(event) = read_event(&mut body) else {
-            return;
-        };
-        let mut nodes: Vec<(NodeId, Vec<&[u8]>)> = Vec::new();
-        for user in Addressees(&body) {
-            for node in local.nodes_of(shard, user) {
-                match nodes.iter_mut().find(|(other, _)| *other == node) {
-                    Some((_, users)) => users.push(user),
-                    None => nodes.push((node, vec![user])),
-                }
-            }
-        }
-        for (node, users) in nodes {
-            let body = addressed(&event, users.into_iter());
+        for (node, users) in local.event_recipients(shard, &conversation, &sender, is_writing) {
+            let body = addressed(event, users.iter().map(UserId::as_bytes));
             self.forward(EPHEMERAL_STREAMS, shard, Some(node), body);
         }
     }
 
-    /// Runs on a node with streams of the users: sends the event to them.
-    fn to_sessions(&self, mut body: Bytes) {
+    /// Runs on a node with watchers: sends the event to their streams.
+    fn to_streams(&self, mut body: Bytes) {
         let Some(event) = read_event(&mut body) else {
             return;
         };
-        let mut wakers = Vec::new();
-        for user in Addressees(&body) {
-            self.registry
-                .push_ephemeral_event(user, &event, &mut wakers);
-        }
-        self.pushes.add(wakers);
+        let Some((conversation, ..)) = origin_of(&event) else {
+            return;
+        };
+        let mut frame = BytesMut::new();
+        put_ephemeral_event(&mut frame, &event);
+        let users = Addressees(&body).flat_map(|id| UserId::parse(body.slice_ref(id)));
+        self.watchers.push_event(&conversation, users, &frame);
     }
+
+    /// Tells the sender of a direct message that a device of `user` gets it. Ignores all other
+    /// messages.
+    pub fn report_delivery(&self, user: &UserId, message: &v1::Message) {
+        if is_direct_message_to(user, message)
+            && let Ok(conversation) = ConversationId::copied(&message.conversation_id)
+        {
+            self.send(user, &conversation, Some(Kind::DeliveredSeq(message.seq)));
+        }
+    }
+}
+
+/// Whether another user has sent this message in a direct conversation.
+pub(super) fn is_direct_message_to(user: &UserId, message: &v1::Message) -> bool {
+    message.content().is_some()
+        && message.sender_id != user.as_str()
+        && ConversationId::copied(&message.conversation_id).is_ok_and(|id| id.is_direct())
+}
+
+/// The conversation and the sender of an encoded event, and whether it comes from a device.
+fn origin_of(event: &Bytes) -> Option<(ConversationId, UserId, bool)> {
+    let event = v1::EphemeralEvent::decode(event.clone()).ok()?;
+    Some((
+        ConversationId::parse(event.conversation_id).ok()?,
+        UserId::parse(event.sender_id).ok()?,
+        matches!(event.kind, Some(Kind::Typing(_) | Kind::Custom(_))),
+    ))
 }
 
 /// Encodes an event and its recipients: u32 length and `v1::EphemeralEvent`, then u8 length and id

@@ -35,7 +35,7 @@ const ENTRY_CONTACT: u8 = 6 << 3 | 2;
 pub(super) struct ClientFrame {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    #[prost(oneof = "Frame", tags = "2, 3, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Frame", tags = "2, 3, 5, 7, 8, 9")]
     pub frame: Option<Frame>,
 }
 
@@ -46,18 +46,14 @@ pub(super) enum Frame {
     Hello(Hello),
     #[prost(message, tag = "3")]
     Send(Send),
+    #[prost(message, tag = "5")]
+    Watch(v1::Watch),
     #[prost(message, tag = "7")]
     EphemeralEvent(v1::EphemeralEvent),
     #[prost(message, tag = "8")]
     CursorAck(v1::CursorAck),
     #[prost(message, tag = "9")]
     Heartbeat(v1::Heartbeat),
-    #[prost(message, tag = "10")]
-    EnterRoom(v1::EnterRoom),
-    #[prost(message, tag = "11")]
-    LeaveRoom(v1::LeaveRoom),
-    #[prost(message, tag = "12")]
-    WatchPresence(v1::WatchPresence),
 }
 
 /// Mirror of `v1::Hello`.
@@ -75,7 +71,7 @@ pub(super) struct Hello {
     pub client: Bytes,
 }
 
-/// Mirror of `v1::SendRequest`; `content` is the encoded `Content`.
+/// Mirror of `v1::SendMessageRequest`; `content` is the encoded `Content`.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Send {
     #[prost(bytes = "bytes", tag = "1")]
@@ -214,13 +210,10 @@ mod tests {
 
     #[test]
     fn mirrors_decode_generated_frames() {
-        let content = v1::Content {
-            kind: Some(v1::content::Kind::Text(v1::Text { body: "hi".into() })),
-            context: None,
-        };
+        let content = v1::Content::plain("hi");
         let send = v1::ClientFrame {
             request_id: 7,
-            frame: Some(v1::client_frame::Frame::Send(v1::SendRequest {
+            frame: Some(v1::client_frame::Frame::Send(v1::SendMessageRequest {
                 conversation_id: "g1".into(),
                 client_message_id: "m1".into(),
                 content: Some(content.clone()),

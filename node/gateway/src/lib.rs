@@ -14,6 +14,7 @@
 //! - [`registry`]: the streams and waiting calls for each inbox.
 //! - [`timelines`]: the large groups and [`rooms`] of this node's users. Their messages are in no
 //!   inbox.
+//! - [`watchers`]: the streams that watch conversations, and the changes that they get.
 //! - [`presence`]: which users are online, and the streams that watch them.
 //! - [`ephemeral`]: ephemeral events, such as typing. [`rate_limiter`]: the rate limits of each
 //!   user.
@@ -64,6 +65,7 @@ mod subscriptions;
 mod timelines;
 mod unary;
 mod users;
+mod watchers;
 pub mod web;
 
 use std::collections::HashMap;
@@ -101,7 +103,8 @@ use crate::session::{Session, SessionPermit, SessionPermits};
 use crate::subscriptions::Subscriptions;
 pub use crate::users::ACCOUNT_CACHE_TTL;
 use crate::users::Accounts;
-use carillon_base::convert::message_id;
+use crate::watchers::Watchers;
+use carillon_base::convert::Envelope;
 use carillon_base::error::Failure;
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
@@ -246,11 +249,12 @@ impl Gateway {
         let pushes = Arc::<Pushes>::default();
         let watches = Arc::<Watches>::default();
         let accounts = Arc::<Accounts>::default();
+        let watchers = Watchers::new(router.clone(), pushes.clone());
         let subscriptions = Subscriptions::new(
             node_id,
             router.clone(),
             (registry.clone(), accounts.clone()),
-            watches.clone(),
+            (watches.clone(), watchers.clone()),
             pushes.clone(),
         );
         Arc::new_cyclic(|myself| Self {
@@ -266,11 +270,7 @@ impl Gateway {
             review,
             transient_events,
             media,
-            ephemeral_events: EphemeralEvents::new(
-                cluster.clone(),
-                registry.clone(),
-                pushes.clone(),
-            ),
+            ephemeral_events: EphemeralEvents::new(cluster.clone(), watchers),
             cluster,
             calls,
             registry,
@@ -325,7 +325,7 @@ impl Gateway {
         self.pushes.clone().run().await;
     }
 
-    /// The number of `Connect` and `SyncStream` streams and of waiting `Sync` calls.
+    /// The number of streams and of waiting `Sync` calls.
     pub fn sessions(&self) -> usize {
         self.permits.in_use()
     }
@@ -517,6 +517,13 @@ impl Gateway {
             EntryKind::Enlarging => (EntryKind::Message, true),
             kind => (kind, false),
         };
+        let (envelope, subject) = match kind {
+            EntryKind::Message => match Envelope::open(subject) {
+                Some(opened) => opened,
+                None => return,
+            },
+            _ => (Envelope::default(), &subject[..]),
+        };
         let mut users = 0;
         let mut wakers = Vec::with_capacity(targets.size_hint().0);
         for target in targets {
@@ -529,6 +536,13 @@ impl Gateway {
             };
             let is_here = self.registry.push(target.user, &entry, &mut wakers);
             users += usize::from(is_here);
+            if is_here
+                && envelope.is_watched
+                && let Ok(user) = UserId::parse(Bytes::copy_from_slice(target.user))
+                && let Ok(message) = v1::Message::decode(subject)
+            {
+                self.ephemeral_events.report_delivery(&user, &message);
+            }
             if is_here && !enlarges {
                 continue;
             }
@@ -542,10 +556,9 @@ impl Gateway {
         }
         self.pushes.add(wakers);
         if let Some((tracer, began)) = began
-            && kind == EntryKind::Message
-            && let Some(message) = message_id(subject)
+            && envelope != Envelope::default()
         {
-            tracer.pushed(message, began.into_std(), users);
+            tracer.pushed(envelope.message_id, began.into_std(), users);
         }
     }
 }
@@ -581,6 +594,7 @@ impl Sessions for Gateway {
                 targets,
             } => self.push_entry(kind, subject, targets),
             Push::Timeline(update) => self.subscriptions.on_timeline_update(update),
+            Push::Revision(update) => self.subscriptions.on_revision(update),
             Push::Presence(user) => {
                 if let Ok(user) = UserId::parse(Bytes::copy_from_slice(user)) {
                     self.subscriptions.on_presence(user);

@@ -15,7 +15,7 @@ pub struct Limits {
     pub hello_timeout: Duration,
     /// Maximum size of a stream's queue, in bytes. Entries beyond it become a Resync.
     pub session_queue_bytes_max: usize,
-    /// Maximum number of `Connect` and `SyncStream` streams and waiting `Sync` calls on this node.
+    /// Maximum number of streams and waiting `Sync` calls on this node.
     pub sessions_max: usize,
     /// Maximum number of these that one user has on this node.
     pub streams_per_user_max: usize,

@@ -254,7 +254,7 @@ mod tests {
         metrics.sends_stored.inc();
         metrics.resync(ResyncReason::SlowConsumer);
         metrics.disconnect(DisconnectReason::Replaced);
-        metrics.call("Send", Code::NotFound, None);
+        metrics.call("SendMessage", Code::NotFound, None);
         metrics.call("Sync", Code::Internal, None);
         assert_eq!((metrics.requests(), metrics.server_errors()), (3, 1));
         let mut text = String::new();
@@ -265,7 +265,7 @@ mod tests {
             "gateway_sends_total{outcome=\"stored\"} 1",
             "gateway_resyncs_total{reason=\"slow_consumer\"} 1",
             "gateway_disconnects_total{reason=\"replaced\"} 1",
-            "gateway_calls_total{method=\"Send\",code=\"NOT_FOUND\"} 1",
+            "gateway_calls_total{method=\"SendMessage\",code=\"NOT_FOUND\"} 1",
             "gateway_out_bytes_total 0",
             "gateway_server_errors_total 1",
         ] {

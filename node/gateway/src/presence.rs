@@ -30,7 +30,7 @@ use crate::scatter_gather::in_order;
 use crate::session::Session;
 use crate::{Gateway, now_ms};
 use carillon_base::error::Failure;
-use carillon_base::limits::{PRESENCE_USERS_MAX, WATCHED_MAX};
+use carillon_base::limits::PRESENCE_USERS_MAX;
 
 /// Minimum time between two presence reports to a stream.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -183,15 +183,13 @@ fn is_same(reported: Option<&v1::Presence>, now: &v1::Presence) -> bool {
 
 impl Gateway {
     /// Sets the users that the stream of `reader` watches. Replaces the previous ones.
-    pub(super) fn watch(
+    pub(super) fn watch_presence(
         self: &Arc<Self>,
         session: &Arc<Session>,
         watch: &mut Option<Arc<Watch>>,
         reader: &UserId,
-        user_ids: &[String],
+        users: BTreeSet<UserId>,
     ) {
-        let users = user_ids.iter().take(WATCHED_MAX);
-        let users: BTreeSet<UserId> = users.filter_map(|id| UserId::copied(id).ok()).collect();
         let watch = match watch {
             Some(watch) => watch,
             None if users.is_empty() => return,
@@ -227,7 +225,7 @@ impl Gateway {
         for user in new {
             match self.watches.add(&user, watch) {
                 // The user is marked when the leader has accepted the subscription.
-                true => self.subscriptions.watchers_changed(user),
+                true => self.subscriptions.presence_watchers_changed(user),
                 false => subscribed.push(user),
             }
         }
@@ -237,7 +235,7 @@ impl Gateway {
     fn unwatch(&self, users: impl IntoIterator<Item = UserId>, watch: &Arc<Watch>) {
         for user in users {
             if self.watches.remove(&user, watch) {
-                self.subscriptions.watchers_changed(user);
+                self.subscriptions.presence_watchers_changed(user);
             }
         }
     }

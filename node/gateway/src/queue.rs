@@ -22,7 +22,7 @@ use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, Resync, TimelineHead, resync};
 use tonic::{Code, Status};
 
-use crate::frames::{Entry, inbox_entry_len, put_ephemeral_event, put_frame, put_inbox_entry};
+use crate::frames::{Entry, inbox_entry_len, put_frame, put_inbox_entry};
 use crate::rooms::Rooms;
 use carillon_base::limits::SENDS_IN_FLIGHT_MAX;
 
@@ -228,20 +228,25 @@ impl SessionQueue {
         self.rooms.leave_all()
     }
 
-    /// Queues an ephemeral event. Drops it if the stream is slow, since it is useless later.
-    pub fn push_ephemeral_event(&mut self, event: &[u8]) -> bool {
-        let is_slow = self.buffer.len() > self.bytes_max / EPHEMERAL_QUEUE_PARTS;
-        if is_slow || !matches!(self.phase, Phase::Live) {
-            return false;
+    /// Whether the stream is live and reads fast enough for frames that are no deliveries.
+    pub fn has_space(&self) -> bool {
+        self.buffer.len() <= self.bytes_max / EPHEMERAL_QUEUE_PARTS
+            && matches!(self.phase, Phase::Live)
+    }
+
+    /// Queues a complete frame that may be dropped or sent later. Returns false if the stream is
+    /// slow or ending.
+    pub fn try_push_encoded(&mut self, frame: &[u8]) -> bool {
+        let accepts = self.has_space();
+        if accepts {
+            self.buffer.extend_from_slice(frame);
         }
-        put_ephemeral_event(&mut self.buffer, event);
-        true
+        accepts
     }
 
     /// Queues a frame that can also be sent later. Returns false if the stream is slow or ending.
     pub fn try_push(&mut self, frame: Frame) -> bool {
-        let is_slow = self.buffer.len() > self.bytes_max / EPHEMERAL_QUEUE_PARTS;
-        let accepts = !is_slow && matches!(self.phase, Phase::Live);
+        let accepts = self.has_space();
         if accepts {
             self.answer(frame);
         }

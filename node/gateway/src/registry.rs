@@ -30,7 +30,7 @@ pub(super) enum Listener {
         /// Its stream.
         session: Arc<Session>,
     },
-    /// A waiting `Sync` call or a `SyncStream`, which only learns that new entries exist.
+    /// A waiting `Sync` call, which only learns that new entries exist.
     InboxWaiter(Arc<InboxWaiter>),
 }
 
@@ -234,16 +234,6 @@ impl Registry {
         for listener in stripe.get(user.as_bytes()).into_iter().flatten() {
             if let Listener::Session { session, .. } = listener {
                 session.timeline_head(group, last, is_member);
-            }
-        }
-    }
-
-    /// Pushes an ephemeral event to the streams of a user.
-    pub fn push_ephemeral_event(&self, user: &[u8], event: &[u8], wakers: &mut Vec<Waker>) {
-        let stripe = self.stripe(user).lock();
-        for listener in stripe.get(user).into_iter().flatten() {
-            if let Listener::Session { session, .. } = listener {
-                wakers.extend(session.push_ephemeral_event(event));
             }
         }
     }

@@ -19,6 +19,8 @@ pub struct ResolvedMessages {
     /// The messages in the order of the references, up to the bytes of a page but at least one.
     /// `None` if a message does not exist.
     pub messages: Vec<Option<v1::Message>>,
+    /// The message id of each of them; 0 if it does not exist.
+    pub message_ids: Vec<u64>,
     /// The conversations of the messages.
     pub conversations: HashMap<String, v1::Conversation>,
 }
@@ -41,14 +43,24 @@ pub(super) fn slot_of(reference: &MessageRef) -> Slot {
 impl Reader<'_> {
     /// Reads the referenced messages from several shards at a time.
     pub async fn resolve(&self, refs: &[MessageRef]) -> Result<ResolvedMessages, Failure> {
+        self.read(refs, false).await
+    }
+
+    /// Reads for each reference the newest message of a user through it that the reader can see.
+    pub(super) async fn previews(&self, refs: &[MessageRef]) -> Result<ResolvedMessages, Failure> {
+        self.read(refs, true).await
+    }
+
+    async fn read(&self, refs: &[MessageRef], previews: bool) -> Result<ResolvedMessages, Failure> {
         let mut resolved = ResolvedMessages::default();
         let mut bytes = 0;
         for chunk in refs.chunks(RESOLVE_CHUNK) {
-            let answers = self.answers(chunk).await?;
-            let mut messages = vec![None; chunk.len()];
+            let answers = self.answers(chunk, previews).await?;
+            let mut messages = vec![(None, 0); chunk.len()];
             for (positions, answer) in answers {
-                for (position, message) in positions.into_iter().zip(answer.messages) {
-                    messages[position] = (message.seq > 0).then_some(message);
+                let found = answer.messages.into_iter().zip(answer.message_ids);
+                for (position, (message, id)) in positions.into_iter().zip(found) {
+                    messages[position] = ((message.seq > 0).then_some(message), id);
                 }
                 for conversation in answer.conversations {
                     resolved
@@ -56,12 +68,13 @@ impl Reader<'_> {
                         .insert(conversation.conversation_id.clone(), conversation);
                 }
             }
-            for message in messages {
+            for (message, id) in messages {
                 bytes += message.as_ref().map_or(0, Message::encoded_len);
                 if bytes > PAGE_BYTES_MAX as usize && !resolved.messages.is_empty() {
                     return Ok(resolved);
                 }
                 resolved.messages.push(message);
+                resolved.message_ids.push(id);
             }
         }
         Ok(resolved)
@@ -72,6 +85,7 @@ impl Reader<'_> {
     async fn answers(
         &self,
         chunk: &[MessageRef],
+        previews: bool,
     ) -> Result<Vec<(Vec<usize>, internal::MessagesByRefAnswer)>, Failure> {
         let ask = |slot, refs: Vec<MessageRef>| async move {
             let count = refs.len();
@@ -79,6 +93,7 @@ impl Reader<'_> {
                 refs,
                 user_id: self.user.as_str().to_owned(),
                 for_backend: false,
+                previews,
             };
             let answer = self.gateway.query(slot, query, self.deadline).await?;
             match answer.messages.len() == count {

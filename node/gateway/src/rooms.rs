@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
+use carillon_base::limits::WATCHED_CONVERSATIONS_MAX;
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{RoomMessagesSkipped, TimelineHead};
@@ -18,7 +19,7 @@ use carillon_proto::v1::{RoomMessagesSkipped, TimelineHead};
 use crate::frames::put_frame;
 
 /// Maximum number of rooms that a stream may enter.
-pub(super) const ROOMS_MAX: usize = 10;
+pub(super) const ROOMS_MAX: usize = WATCHED_CONVERSATIONS_MAX;
 /// Maximum number of waiting messages of a room, for each stream.
 pub(super) const ROOM_WAITING_MAX: usize = 256;
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use carillon_auth::caller::Caller;
 use carillon_proto::USER_METADATA_KEY;
+use carillon_proto::codec::UNKNOWN_CONTENT_FIELD;
 use carillon_proto::methods::{Method, Quota};
 use carillon_proto::v1::chat_server::{ChatServer, SERVICE_NAME};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -286,6 +287,9 @@ fn with_reason(response: Response<Body>) -> Response<Body> {
             Failure::new(Reason::TooLarge, message)
                 .with("limit", "request_bytes_max")
                 .with("max", max)
+        }
+        Code::InvalidArgument if status.message() == UNKNOWN_CONTENT_FIELD => {
+            Failure::new(Reason::InvalidContent, UNKNOWN_CONTENT_FIELD)
         }
         Code::InvalidArgument | Code::Internal => {
             Failure::new(Reason::InvalidRequest, status.message())

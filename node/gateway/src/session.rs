@@ -12,7 +12,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_core::command::SendMessage;
-use carillon_core::ids::MessageId;
+use carillon_core::reply::MessageSent;
 use carillon_core::{ConversationId, Reply, Seq};
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, SendAck, disconnect};
@@ -26,7 +26,6 @@ use tonic::{Code, Status};
 use crate::frames::Entry;
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
 use crate::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
-use crate::rooms::ROOMS_MAX;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::trace::Tracer;
 use carillon_routing::operation::{
@@ -204,22 +203,12 @@ impl Session {
     }
 
     /// Enters a room. Returns false if the stream is already in it, or is not live.
-    ///
-    /// # Errors
-    /// RESOURCE_EXHAUSTED when the stream is in the maximum number of rooms.
-    pub fn enter_room(&self, room: &ConversationId) -> Result<bool, Failure> {
+    pub fn enter_room(&self, room: &ConversationId) -> bool {
         let mut inner = self.inner.lock();
-        let Some(rooms) = inner.queue.rooms() else {
-            return Ok(false);
-        };
-        let is_new = !rooms.contains(room);
-        match rooms.enter(room) {
-            true => Ok(is_new),
-            false => {
-                let max = ROOMS_MAX as u64;
-                Err(Failure::quota_reached("rooms_max", max, max + 1))
-            }
-        }
+        inner
+            .queue
+            .rooms()
+            .is_some_and(|rooms| !rooms.contains(room) && rooms.enter(room))
     }
 
     /// Leaves a room. Returns false if the stream was not in it.
@@ -233,14 +222,18 @@ impl Session {
         self.inner.lock().queue.leave_rooms()
     }
 
-    /// Queues an ephemeral event. Returns the waker that must be woken to send it.
-    #[must_use]
-    pub fn push_ephemeral_event(&self, event: &[u8]) -> Option<Waker> {
+    /// Whether [`Session::try_push_encoded`] would accept a frame now.
+    pub fn has_space(&self) -> bool {
+        self.inner.lock().queue.has_space()
+    }
+
+    /// Queues a complete frame, and adds the waker that must be woken to send it. Returns false if
+    /// the stream is slow or ending.
+    pub fn try_push_encoded(&self, frame: &[u8], wakers: &mut Vec<Waker>) -> bool {
         let mut inner = self.inner.lock();
-        match inner.queue.push_ephemeral_event(event) {
-            true => inner.body.take(),
-            false => None,
-        }
+        let is_queued = inner.queue.try_push_encoded(frame);
+        wakers.extend(inner.body.take_if(|_| is_queued));
+        is_queued
     }
 
     /// Handles the inbox's end as reported by a new leader.
@@ -467,36 +460,38 @@ impl Drop for Session {
 
 impl CommandSink for Session {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
-        let result = sent(context.request, result.and_then(typed_reply::<SendMessage>));
+        let result = sent(result.and_then(typed_reply::<SendMessage>));
         if let Some(tracer) = &self.tracer {
             trace_send(tracer, context.at, &result);
         }
-        self.finish_send(context.request, result);
+        let ack = |sent: MessageSent| SendAck {
+            request_id: context.request,
+            seq: sent.seq.0,
+            sent_at_ms: sent.at.0,
+            duplicate: sent.duplicate,
+        };
+        self.finish_send(context.request, result.map(ack));
     }
 }
 
 /// Traces the reply to a send that was submitted to a shard.
-pub(super) fn trace_send(tracer: &Tracer, asked_at: Instant, result: &Result<SendAck, Failure>) {
+pub(super) fn trace_send(
+    tracer: &Tracer,
+    asked_at: Instant,
+    result: &Result<MessageSent, Failure>,
+) {
     let began = asked_at.into_std();
     match result {
-        Ok(sent) => tracer.sent(MessageId(sent.message_id), began, sent.duplicate),
+        Ok(sent) => tracer.sent(sent.message_id, sent.seq, began, sent.duplicate),
         Err(failure) => tracer.rejected(began, failure.reason.name()),
     }
 }
 
-/// Converts the result of a send into its acknowledgement.
+/// Converts both kinds of errors of a send into the error for the client.
 pub(super) fn sent(
-    request_id: u64,
     result: Result<CommandResult<SendMessage>, OperationError>,
-) -> Result<SendAck, Failure> {
-    let sent = result??;
-    Ok(SendAck {
-        request_id,
-        seq: sent.seq.0,
-        message_id: sent.message_id.0,
-        sent_at_ms: sent.at.0,
-        duplicate: sent.duplicate,
-    })
+) -> Result<MessageSent, Failure> {
+    Ok(result??)
 }
 
 fn disconnect_frame(

@@ -1,5 +1,6 @@
 //! Subscribes this node to the topics that its streams and calls need, at the leaders of their
-//! shards: inboxes, timelines of large groups and rooms, and the presence of users. The leaders
+//! shards: inboxes, timelines of large groups and rooms, watched conversations, and the presence of
+//! users. The leaders
 //! push later changes to this node.
 //!
 //! Level-triggered: a topic that may have changed is **marked**. Each shard with marked topics has
@@ -9,7 +10,8 @@
 //! separate tasks, so that clients that connect wait only for inboxes.
 //!
 //! The meaning of a topic is elsewhere: [`crate::registry`] has the listeners of inboxes,
-//! [`crate::timelines`] the members of groups and the participants of rooms, and
+//! [`crate::timelines`] the members of groups and the participants of rooms,
+//! [`crate::watchers`] the streams that watch conversations, and
 //! [`crate::presence`] the streams that watch users.
 //!
 //! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
@@ -27,12 +29,14 @@ use tokio::time::Instant;
 use crate::presence::Watches;
 use crate::pushes::Pushes;
 use crate::registry::Registry;
+use crate::session::Session;
 use crate::timelines::{TimelineRequest, Timelines};
 use crate::users::Accounts;
+use crate::watchers::{Watchers, WatchersRequest};
 use carillon_base::error::Failure;
 use carillon_base::limits::SUBSCRIBE_TOPICS_MAX;
 use carillon_routing::operation::OperationError;
-use carillon_routing::pushes::TimelineUpdate;
+use carillon_routing::pushes::{RevisionUpdate, TimelineUpdate};
 use carillon_routing::router::Router;
 
 /// Time limit of a query before it is retried.
@@ -55,6 +59,8 @@ enum Topic {
     Timeline(ConversationId),
     /// The presence of a user.
     Presence(UserId),
+    /// The revisions and ephemeral events of a conversation.
+    Watchers(ConversationId),
 }
 
 impl Topic {
@@ -64,20 +70,21 @@ impl Topic {
             Topic::LargeGroups(_) => TopicKind::LargeGroups,
             Topic::Timeline(_) => TopicKind::Timeline,
             Topic::Presence(_) => TopicKind::Presence,
+            Topic::Watchers(_) => TopicKind::Watchers,
         }
     }
 
     fn slot(&self) -> Slot {
         match self {
             Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.slot(),
-            Topic::Timeline(id) => id.slot(),
+            Topic::Timeline(id) | Topic::Watchers(id) => id.slot(),
         }
     }
 
     fn id(&self) -> String {
         let id = match self {
             Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.as_str(),
-            Topic::Timeline(id) => id.as_str(),
+            Topic::Timeline(id) | Topic::Watchers(id) => id.as_str(),
         };
         id.to_owned()
     }
@@ -117,6 +124,7 @@ pub(super) struct Subscriptions {
     accounts: Arc<Accounts>,
     watches: Arc<Watches>,
     timelines: Timelines,
+    watchers: Arc<Watchers>,
     /// The marked topics of each running task.
     tasks: Mutex<HashMap<Task, PendingChanges>>,
     myself: Weak<Subscriptions>,
@@ -126,8 +134,25 @@ pub(super) struct Subscriptions {
 struct NeededTopic {
     topic: Topic,
     change: PendingChange,
-    /// Empty for other kinds of topics.
-    timeline: TimelineRequest,
+    details: Details,
+}
+
+/// What a query says about a topic, besides its id.
+enum Details {
+    None,
+    Timeline(TimelineRequest),
+    Watchers(WatchersRequest),
+}
+
+impl Details {
+    /// The users that the query names, and the number that it reports.
+    fn users(&self) -> (&[UserId], u32) {
+        match self {
+            Details::None => (&[], 0),
+            Details::Timeline(request) => (&request.users, request.participant_count),
+            Details::Watchers(request) => (&request.users, request.count),
+        }
+    }
 }
 
 /// The topics of a query.
@@ -150,7 +175,7 @@ impl Subscriptions {
         node: NodeId,
         router: Arc<Router>,
         (registry, accounts): (Arc<Registry>, Arc<Accounts>),
-        watches: Arc<Watches>,
+        (watches, watchers): (Arc<Watches>, Arc<Watchers>),
         pushes: Arc<Pushes>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
@@ -160,6 +185,7 @@ impl Subscriptions {
             registry,
             accounts,
             watches,
+            watchers,
             tasks: Mutex::default(),
             myself: myself.clone(),
         })
@@ -199,7 +225,7 @@ impl Subscriptions {
 
     /// Marks a user whom the first stream watches, or the last one no longer does. If the user is
     /// watched, the watching streams read the presence after the leader's answer.
-    pub fn watchers_changed(&self, user: UserId) {
+    pub fn presence_watchers_changed(&self, user: UserId) {
         self.mark(Topic::Presence(user));
     }
 
@@ -213,6 +239,26 @@ impl Subscriptions {
     pub fn leave_room(&self, user: &UserId, room: ConversationId) {
         self.timelines.leave(user, &room);
         self.mark(Topic::Timeline(room));
+    }
+
+    /// Adds a stream that watches a conversation.
+    pub fn watch(&self, id: &ConversationId, user: &UserId, stream: u64, session: &Arc<Session>) {
+        self.watchers.add(id, user, stream, session);
+        self.mark(Topic::Watchers(id.clone()));
+    }
+
+    /// Removes a stream that no longer watches a conversation.
+    pub fn unwatch(&self, id: &ConversationId, user: &UserId, stream: u64) {
+        self.watchers.remove(id, user, stream);
+        self.mark(Topic::Watchers(id.clone()));
+    }
+
+    /// Passes a new revision of a conversation to its watchers.
+    pub fn on_revision(&self, update: &RevisionUpdate) {
+        if !self.watchers.on_update(update) {
+            // The leader does not know that no stream watches the conversation.
+            self.mark(Topic::Watchers(update.conversation.clone()));
+        }
     }
 
     /// Passes the next entry of a timeline to the streams of its subscribers.
@@ -252,6 +298,9 @@ impl Subscriptions {
         }
         for id in self.timelines.reset(is_there) {
             self.mark(Topic::Timeline(id));
+        }
+        for id in self.watchers.reset(is_there) {
+            self.mark(Topic::Watchers(id));
         }
         for user in self.watches.users_of(is_there) {
             self.mark(Topic::Presence(user));
@@ -353,12 +402,12 @@ impl Subscriptions {
                 continue;
             }
             match self.request(&topic, space) {
-                Some(timeline) => {
-                    space -= timeline.users.len().max(1);
+                Some(details) => {
+                    space = space.saturating_sub(details.users().0.len().max(1));
                     batch.needed.push(NeededTopic {
                         topic,
                         change,
-                        timeline,
+                        details,
                     });
                 }
                 None => match topic {
@@ -373,13 +422,16 @@ impl Subscriptions {
 
     /// What to ask the leader about a topic; `None` if this node does not need the topic now. Names
     /// at most `users_max` users.
-    fn request(&self, topic: &Topic, users_max: usize) -> Option<TimelineRequest> {
+    fn request(&self, topic: &Topic, users_max: usize) -> Option<Details> {
         let is_needed = match topic {
             Topic::Inbox(user) | Topic::LargeGroups(user) => self.registry.contains(user),
-            Topic::Timeline(id) => return self.timelines.request(id, users_max),
+            Topic::Timeline(id) => {
+                return self.timelines.request(id, users_max).map(Details::Timeline);
+            }
+            Topic::Watchers(id) => return self.watchers.request(id).map(Details::Watchers),
             Topic::Presence(user) => self.watches.contains(user),
         };
-        is_needed.then(TimelineRequest::default)
+        is_needed.then_some(Details::None)
     }
 
     async fn send(
@@ -388,10 +440,13 @@ impl Subscriptions {
         slot: Slot,
         batch: &Batch,
     ) -> Result<Vec<TopicState>, OperationError> {
-        let topics = batch.needed.iter().map(|needed| TopicRequest {
-            id: needed.topic.id(),
-            user_ids: needed.timeline.user_ids(),
-            participant_count: needed.timeline.participant_count,
+        let topics = batch.needed.iter().map(|needed| {
+            let (users, participant_count) = needed.details.users();
+            TopicRequest {
+                id: needed.topic.id(),
+                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+                participant_count,
+            }
         });
         let subscribe = SubscribeQuery {
             node_id: self.node.0,
@@ -416,8 +471,16 @@ impl Subscriptions {
                     self.set_large_groups(&user, groups.collect());
                 }
                 Topic::Timeline(id) => {
-                    if self.timelines.apply_answer(&id, &needed.timeline, &state) {
+                    if let Details::Timeline(request) = &needed.details
+                        && self.timelines.apply_answer(&id, request, &state)
+                    {
                         self.mark(Topic::Timeline(id));
+                    }
+                }
+                Topic::Watchers(id) => {
+                    if let Details::Watchers(request) = &needed.details {
+                        self.watchers
+                            .apply_answer(&id, request.number, state.last_entry);
                     }
                 }
                 Topic::Presence(user) => {
@@ -467,7 +530,7 @@ impl Subscriptions {
             self.enqueue(needed.topic, change);
         }
         for topic in batch.ended {
-            if let Topic::Timeline(_) = topic {
+            if let Topic::Timeline(_) | Topic::Watchers(_) = topic {
                 self.mark(topic);
             }
         }

@@ -18,7 +18,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use carillon_core::{ConversationId, Seq, Slot, UserId};
 use carillon_proto::internal::TopicState;
 use parking_lot::Mutex;
@@ -33,6 +33,8 @@ use carillon_routing::pushes::{RemainingMembers, TimelineUpdate};
 struct Subscriber {
     /// The user gets the entries after this one. `None`: the leader must still be asked.
     from: Option<Seq>,
+    /// The first entry that the user may see.
+    visible_from: Seq,
     /// The user's own shard lists the user as a member. Otherwise, only streams that have entered
     /// the room get its entries.
     is_member: bool,
@@ -188,14 +190,6 @@ pub(super) struct TimelineRequest {
     resets: u32,
 }
 
-impl TimelineRequest {
-    /// The ids of the users.
-    pub fn user_ids(&self) -> Vec<String> {
-        let users = self.users.iter();
-        users.map(|user| user.as_str().to_owned()).collect()
-    }
-}
-
 /// What must be refreshed after an entry.
 #[derive(Debug, Default)]
 pub(super) struct StaleSubscriptions {
@@ -277,12 +271,29 @@ impl Timelines {
         let receivers = accepted.unwrap_or_default();
         let mut wakers = Vec::with_capacity(receivers.len());
         if !receivers.is_empty() {
-            let mut frame = BytesMut::new();
-            put_timeline_message(&mut frame, &update.message);
-            let frame = frame.freeze();
+            let encode = |message: &Bytes| {
+                let mut frame = BytesMut::new();
+                put_timeline_message(&mut frame, message);
+                frame.freeze()
+            };
+            let plain = encode(&update.message);
+            let with_changed = update
+                .with_changed
+                .as_ref()
+                .map(|(seq, entry)| (*seq, encode(entry)));
+            let subscribers = state.groups.get(&update.group).map(|group| &group.users);
             for (user, is_member) in receivers {
+                let may_see = |seq: Seq| {
+                    subscribers
+                        .and_then(|all| all.get(&user))
+                        .is_some_and(|one| one.visible_from <= seq)
+                };
+                let frame = match &with_changed {
+                    Some((seq, frame)) if may_see(*seq) => frame,
+                    _ => &plain,
+                };
                 let (registry, group) = (&self.registry, &update.group);
-                if !registry.post(&user, group, update.seq, &frame, is_member, &mut wakers) {
+                if !registry.post(&user, group, update.seq, frame, is_member, &mut wakers) {
                     stale.users.push(user);
                 }
             }
@@ -366,6 +377,12 @@ impl Timelines {
         if group.resets != request.resets {
             // The answer may be that of an earlier leader.
             return true;
+        }
+        for (index, first) in answer.members.iter().zip(&answer.visible_from) {
+            let user = request.users.get(*index as usize);
+            if let Some(subscriber) = user.and_then(|user| group.users.get_mut(user)) {
+                subscriber.visible_from = Seq(*first);
+            }
         }
         let members = answer.members.iter();
         let members = members.filter_map(|index| request.users.get(*index as usize).cloned());

@@ -16,7 +16,7 @@ use carillon_auth::caller::Caller;
 use carillon_core::command::ChangeAccount;
 use carillon_core::settings::Attributes;
 use carillon_core::text::Text;
-use carillon_core::users::{AccountChange, ProfileChange, QuietHours, Status};
+use carillon_core::users::{AccountChange, ProfileChange, Status};
 use carillon_core::{CommandError, Slot, TimestampMs, UserId, UserTag};
 use carillon_proto::internal;
 use carillon_proto::v1::{self, user::Restriction};
@@ -30,7 +30,7 @@ use crate::{Gateway, now_ms};
 use carillon_base::clock::now;
 use carillon_base::convert;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{USERS_MAX, text};
+use carillon_base::limits::{USERS_MAX, text, time};
 
 /// How long a cached account is valid.
 pub const ACCOUNT_CACHE_TTL: Duration = Duration::from_secs(10);
@@ -191,6 +191,7 @@ impl Gateway {
             let query = internal::UsersQuery {
                 user_ids: user_ids.collect(),
                 now_ms: now_ms(),
+                is_brief: false,
             };
             let answer = self.query(slot, query, deadline).await;
             answer.map(|answer| answer.users)
@@ -234,7 +235,7 @@ pub(super) fn profile_change(update: v1::ProfileUpdate) -> Result<ProfileChange,
     let status = update.status.map(|status| -> Result<Status, Failure> {
         Ok(Status {
             text: text("status_bytes_max", status.text)?,
-            until: (status.until_ms != 0).then_some(TimestampMs(status.until_ms)),
+            until: time("until_ms", status.until_ms)?,
         })
     });
     Ok(ProfileChange {
@@ -248,30 +249,10 @@ pub(super) fn profile_change(update: v1::ProfileUpdate) -> Result<ProfileChange,
             .transpose()?,
         status: status.transpose()?,
         attributes: attributes(update.attributes)?,
-        quiet_hours: update.quiet_hours.map(quiet_hours).transpose()?,
+
         // Users cannot set their own tags.
         tags: None,
     })
-}
-
-fn quiet_hours(hours: v1::QuietHours) -> Result<Option<QuietHours>, Failure> {
-    if hours.from_minute == hours.to_minute {
-        return Ok(None);
-    }
-    let hours = (|| {
-        QuietHours::new(
-            hours.from_minute.try_into().ok()?,
-            hours.to_minute.try_into().ok()?,
-            hours.utc_offset_minutes.try_into().ok()?,
-        )
-    })();
-    match hours {
-        Some(hours) => Ok(Some(hours)),
-        None => {
-            let message = "quiet hours need minutes from 0 to 1439 and a UTC offset below one day";
-            Err(Failure::new(Reason::InvalidRequest, message))
-        }
-    }
 }
 
 /// Checks custom attributes.
@@ -291,7 +272,6 @@ pub(super) fn attributes(given: HashMap<String, String>) -> Result<Attributes, F
 
 #[cfg(test)]
 mod tests {
-    use carillon_auth::caller::Access;
 
     use super::*;
 
@@ -347,28 +327,11 @@ mod tests {
         let accounts = Accounts::default();
         let al = UserId::copied("al").expect("an id");
         let work = || std::future::ready(Ok(()));
-        let mut call = accounts.active_users.begin(&al, Access::Write);
+        let mut call = accounts.active_users.begin(&al);
         accounts.disconnect(&al, &account(1, None));
         let failure = call.run(work()).await.expect_err("the call must end");
         assert_eq!(failure.reason, Reason::CredentialInvalid);
-        let mut later = accounts.active_users.begin(&al, Access::Write);
+        let mut later = accounts.active_users.begin(&al);
         assert_eq!(later.run(work()).await, Ok(()));
-    }
-
-    #[test]
-    fn rejects_invalid_quiet_hours() {
-        let hours = |from_minute, to_minute, utc_offset_minutes| {
-            quiet_hours(v1::QuietHours {
-                from_minute,
-                to_minute,
-                utc_offset_minutes,
-            })
-        };
-        assert_eq!(hours(5, 5, 0), Ok(None));
-        assert!(hours(1_320, 420, 60).expect("valid quiet hours").is_some());
-        for (from, to, offset) in [(1_440, 0, 0), (0, 100_000, 0), (0, 1, 100_000)] {
-            let failure = hours(from, to, offset).expect_err("invalid quiet hours");
-            assert_eq!(failure.reason, Reason::InvalidRequest);
-        }
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! Items that cannot be imported are counted by reason ([`ItemSink::skip`]).
 
+mod content;
 mod jsonl;
 mod mattermost;
 mod slack;
@@ -177,67 +178,6 @@ fn similar_id(text: &str) -> String {
     format!("{like}-{:08x}", xxh3_64(text.as_bytes()) as u32)
 }
 
-/// Creates a text message.
-fn text(body: String) -> v1::Content {
-    v1::Content {
-        kind: Some(v1::content::Kind::Text(v1::Text { body })),
-        context: None,
-    }
-}
-
-/// Creates a message with a file and a caption. The file stays at its URL.
-fn file(media: v1::Media, size: (u32, u32), caption: String) -> v1::Content {
-    use v1::content::Kind;
-    let (width, height) = size;
-    let kind = media.mime_type.split('/').next().unwrap_or_default();
-    let kind = match kind {
-        "image" => Kind::Image(Box::new(v1::Image {
-            media: Some(media),
-            width,
-            height,
-            caption,
-        })),
-        _ => Kind::File(Box::new(v1::File {
-            media: Some(media),
-            caption,
-        })),
-    };
-    v1::Content {
-        kind: Some(kind),
-        context: None,
-    }
-}
-
-/// Maximum length of a text in bytes. With the other fields it fits into the 65,536 bytes of a
-/// [`v1::Content`].
-const TEXT_BYTES_MAX: usize = 60_000;
-/// Maximum length of a caption in bytes.
-const CAPTION_BYTES_MAX: usize = 4_096;
-/// Maximum length of a file name in bytes.
-const NAME_BYTES_MAX: usize = 256;
-
-/// Truncates texts that Carillon would reject. Returns whether there were any.
-fn cut_to_fit(content: &mut v1::Content) -> bool {
-    use v1::content::Kind;
-    let (text, media) = match &mut content.kind {
-        Some(Kind::Text(text)) => return cut(&mut text.body, TEXT_BYTES_MAX),
-        Some(Kind::Image(image)) => (&mut image.caption, &mut image.media),
-        Some(Kind::File(file)) => (&mut file.caption, &mut file.media),
-        _ => return false,
-    };
-    let is_cut = cut(text, CAPTION_BYTES_MAX);
-    let name = media.as_mut().map(|media| &mut media.name);
-    is_cut | name.is_some_and(|name| cut(name, NAME_BYTES_MAX))
-}
-
-fn cut(text: &mut String, bytes_max: usize) -> bool {
-    let is_long = text.len() > bytes_max;
-    if is_long {
-        text.truncate(text.floor_char_boundary(bytes_max));
-    }
-    is_long
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -257,7 +197,5 @@ mod tests {
         assert_eq!(direct("bob", "al").as_deref(), Some("direct:al,bob"));
         assert_eq!(direct("al", "al").as_deref(), Some("direct:al,al"));
         assert_eq!(direct("al", "b,c"), None);
-        let mut long = text("ü".repeat(TEXT_BYTES_MAX));
-        assert!(cut_to_fit(&mut long) && !cut_to_fit(&mut long));
     }
 }

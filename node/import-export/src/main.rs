@@ -353,13 +353,9 @@ async fn first_seq(
     last_seq: u64,
     first: Option<&Message>,
 ) -> anyhow::Result<u64> {
-    let mut from = 1;
-    while from <= last_seq {
-        let range = Range {
-            limit: PAGE_ENTRIES,
-            ..Range::forward_from(from)
-        };
-        let page = owner.list_messages(id, range).await;
+    let mut next = (last_seq > 0).then(|| Range::after(0).limit(PAGE_ENTRIES));
+    while let Some(range) = next {
+        let page = owner.list_messages(id, range.clone()).await;
         let page = page.context("cannot read its messages")?;
         let mut contents = page.messages.iter();
         if let Some(contents) = contents.find(|message| !message.client_message_id.is_empty()) {
@@ -372,10 +368,7 @@ async fn first_seq(
                 )),
             };
         }
-        match page.next_seq {
-            0 => break,
-            next => from = next,
-        }
+        next = range.next(&page);
     }
     Ok(last_seq + 1)
 }
@@ -383,7 +376,7 @@ async fn first_seq(
 fn to_imported_message(message: &Message, answered_seq: Option<u64>) -> v1::ImportedMessage {
     let mut content = message.content.clone();
     if let Some(seq) = answered_seq {
-        content.context.get_or_insert_default().reply_to_seq = seq;
+        content.reply_to_seq = seq;
     }
     v1::ImportedMessage {
         sender_id: message.sender.clone(),
@@ -541,13 +534,10 @@ async fn export_one(
         name: conversation.name,
         members,
     }))?;
-    let (mut from, mut count) = (0, 0);
-    loop {
-        let range = Range {
-            limit: PAGE_ENTRIES,
-            ..Range::forward_from(from)
-        };
-        let page = user.list_messages(id, range).await?;
+    let (mut next, mut count) = (Some(Range::after(0).limit(PAGE_ENTRIES)), 0);
+    while let Some(range) = next {
+        let page = user.list_messages(id, range.clone()).await?;
+        next = range.next(&page);
         for message in page.messages {
             let Some(message) = to_exported_message(message) else {
                 continue;
@@ -556,24 +546,16 @@ async fn export_one(
             out.write(&Item::Message(Box::new(message)))?;
             count += 1;
         }
-        match page.next_seq {
-            0 => return Ok(count),
-            next => from = next,
-        }
     }
+    Ok(count)
 }
 
 /// Converts a message for the export. Returns `None` for system messages and deleted messages.
 fn to_exported_message(message: v1::Message) -> Option<Message> {
-    if message.client_message_id.is_empty() {
+    let Some(v1::message::Body::Content(mut content)) = message.body else {
         return None;
-    }
-    let mut content = message.content?;
-    let context = content.context.as_deref_mut();
-    let answered = context.map_or(0, |context| std::mem::take(&mut context.reply_to_seq));
-    content
-        .context
-        .take_if(|context| **context == v1::Context::default());
+    };
+    let answered = std::mem::take(&mut content.reply_to_seq);
     Some(Message {
         conversation: message.conversation_id,
         id: message.seq.to_string(),

@@ -11,7 +11,8 @@ use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
-    Conversation, Item, ItemSink, Kind, Message, ReadError, User, direct, group_id_of, id_of, text,
+    Conversation, Item, ItemSink, Kind, Message, ReadError, User, content, direct, group_id_of,
+    id_of,
 };
 
 #[derive(Deserialize)]
@@ -201,8 +202,7 @@ fn message(
     }
     let said = format!("{} {}", post.user, post.message);
     let id = format!("{}-{:08x}", post.create_at, xxh3_64(said.as_bytes()) as u32);
-    let mut contents = Vec::new();
-    let mut words = post.message;
+    let mut content = v1::Content::plain(post.message);
     for attachment in post.attachments.into_iter().flatten() {
         let name = attachment.path.rsplit('/').next().unwrap_or_default();
         let media = v1::Media {
@@ -210,27 +210,19 @@ fn message(
             url: attachment.path.clone(),
             ..Default::default()
         };
-        contents.push(crate::file(media, (0, 0), std::mem::take(&mut words)));
+        content.attachments.push(content::file(media, (0, 0)));
     }
-    if !words.is_empty() || contents.is_empty() {
-        if words.is_empty() {
-            sink.skip("messages without text");
-            return Ok(None);
-        }
-        contents.push(text(words));
+    if content.text.is_empty() && content.attachments.is_empty() {
+        sink.skip("messages without text");
+        return Ok(None);
     }
-    for (number, content) in contents.into_iter().enumerate() {
-        sink.push(Item::Message(Box::new(Message {
-            conversation: conversation.to_owned(),
-            id: match number {
-                0 => id.clone(),
-                _ => format!("{id}-{number}"),
-            },
-            sender: id_of(&post.user),
-            sent_at_ms: post.create_at,
-            reply_to: reply_to.map(str::to_owned),
-            content,
-        })))?;
-    }
+    sink.push(Item::Message(Box::new(Message {
+        conversation: conversation.to_owned(),
+        id: id.clone(),
+        sender: id_of(&post.user),
+        sent_at_ms: post.create_at,
+        reply_to: reply_to.map(str::to_owned),
+        content,
+    })))?;
     Ok(Some(id))
 }

@@ -13,7 +13,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use zip::ZipArchive;
 
 use crate::{
-    Conversation, Item, ItemSink, Kind, Message, ReadError, User, direct, group_id_of, id_of, text,
+    Conversation, Item, ItemSink, Kind, Message, ReadError, User, content, direct, group_id_of,
+    id_of,
 };
 
 /// Maximum decompressed size of a file in the archive, in bytes. The file of one day is far
@@ -202,9 +203,7 @@ fn message(
     for _ in post.reactions.into_iter().flatten() {
         sink.skip("reactions");
     }
-    let mut context = v1::Context::default();
-    let mut words = plain(&post.text, names, &mut context);
-    let mut contents = Vec::new();
+    let mut content = plain(&post.text, names);
     for upload in post.files.into_iter().flatten() {
         let Some(url) = upload.url_private else {
             sink.skip("files that were deleted");
@@ -221,31 +220,20 @@ fn message(
             size_bytes: upload.size.unwrap_or_default(),
             ..Default::default()
         };
-        contents.push(crate::file(media, size, std::mem::take(&mut words)));
+        content.attachments.push(content::file(media, size));
     }
-    if !words.is_empty() {
-        contents.push(text(words));
-    }
-    if contents.is_empty() {
+    if content.text.is_empty() && content.attachments.is_empty() {
         sink.skip("messages without text");
         return Ok(());
     }
-    let reply_to = post.thread_ts.filter(|thread| *thread != post.ts);
-    for (number, mut content) in contents.into_iter().enumerate() {
-        let has_context = context != v1::Context::default();
-        content.context = has_context.then(|| Box::new(context.clone()));
-        sink.push(Item::Message(Box::new(Message {
-            conversation: conversation.to_owned(),
-            id: match number {
-                0 => post.ts.clone(),
-                _ => format!("{}-{number}", post.ts),
-            },
-            sender: id_of(&sender),
-            sent_at_ms,
-            reply_to: reply_to.clone(),
-            content,
-        })))?;
-    }
+    sink.push(Item::Message(Box::new(Message {
+        conversation: conversation.to_owned(),
+        reply_to: post.thread_ts.filter(|thread| *thread != post.ts),
+        id: post.ts,
+        sender: id_of(&sender),
+        sent_at_ms,
+        content,
+    })))?;
     Ok(())
 }
 
@@ -260,7 +248,8 @@ fn milliseconds(ts: &str) -> Option<i64> {
 
 /// Replaces Slack's markup by text: `<@U1>`, `<#C1|general>`, `<https://…|here>`, `<!channel>`,
 /// `&amp;`.
-fn plain(marked: &str, names: &HashMap<String, String>, context: &mut v1::Context) -> String {
+fn plain(marked: &str, names: &HashMap<String, String>) -> v1::Content {
+    let mut content = v1::Content::default();
     let mut words = String::with_capacity(marked.len());
     let mut rest = marked;
     while let Some((before, after)) = rest.split_once('<') {
@@ -271,7 +260,7 @@ fn plain(marked: &str, names: &HashMap<String, String>, context: &mut v1::Contex
         let (target, label) = mark.split_once('|').unwrap_or((mark, ""));
         match (target.split_at_checked(1), label) {
             (Some(("@", user)), _) => {
-                context.mentioned_ids.push(id_of(user));
+                content.mentioned_user_ids.push(id_of(user));
                 let name = names.get(user).filter(|name| !name.is_empty());
                 words.push('@');
                 words.push_str(name.map_or(user, String::as_str));
@@ -281,7 +270,7 @@ fn plain(marked: &str, names: &HashMap<String, String>, context: &mut v1::Contex
                 words.push_str(if label.is_empty() { channel } else { label });
             }
             (Some(("!", mention)), label) => {
-                context.mentions_everyone |= matches!(mention, "channel" | "here" | "everyone");
+                content.mentions_all |= matches!(mention, "channel" | "here" | "everyone");
                 words.push('@');
                 words.push_str(if label.is_empty() { mention } else { label });
             }
@@ -296,10 +285,11 @@ fn plain(marked: &str, names: &HashMap<String, String>, context: &mut v1::Contex
         rest = after;
     }
     words.push_str(rest);
-    words
+    content.text = words
         .replace("&lt;", "<")
         .replace("&gt;", ">")
-        .replace("&amp;", "&")
+        .replace("&amp;", "&");
+    content
 }
 
 #[cfg(test)]
@@ -309,14 +299,13 @@ mod tests {
     #[test]
     fn slack_markup_becomes_plain_text() {
         let names = HashMap::from([("U1".to_owned(), "Ann".to_owned())]);
-        let mut context = v1::Context::default();
         let marked =
             "hi <@U1>, <!here>: see <#C1|general> &amp; <https://a.example|the page> 1 &lt; 2 <";
-        let words = plain(marked, &names, &mut context);
+        let content = plain(marked, &names);
         let expected = "hi @Ann, @here: see #general & the page (https://a.example) 1 < 2 <";
-        assert_eq!(words, expected);
-        assert_eq!(context.mentioned_ids, ["U1"]);
-        assert!(context.mentions_everyone);
+        assert_eq!(content.text, expected);
+        assert_eq!(content.mentioned_user_ids, ["U1"]);
+        assert!(content.mentions_all);
         assert_eq!(milliseconds("1610000000.123400"), Some(1_610_000_000_123));
         assert_eq!(milliseconds("soon"), None);
     }

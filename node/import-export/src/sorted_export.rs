@@ -9,6 +9,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::PathBuf;
 
+use carillon_proto::v1::text_style::Style;
 use tempfile::TempDir;
 
 use crate::jsonl::{parse, write};
@@ -193,12 +194,15 @@ impl ItemSink for SortedExport {
             Item::Message(mut message) => {
                 rename_direct(&mut message.conversation, &self.names);
                 self.name(&mut message.sender);
-                if let Some(context) = &mut message.content.context {
-                    let mentioned = context.mentioned_ids.iter_mut();
-                    mentioned.for_each(|user| self.name(user));
+                let mentioned = message.content.mentioned_user_ids.iter_mut();
+                mentioned.for_each(|user| self.name(user));
+                for style in &mut message.content.styles {
+                    if let Some(Style::UserId(user)) = &mut style.style {
+                        self.name(user);
+                    }
                 }
-                if crate::cut_to_fit(&mut message.content) {
-                    self.skip("truncated ends of long texts");
+                if crate::content::cut_to_fit(&mut message.content) {
+                    self.skip("parts of messages that are too long");
                 }
                 let senders = self.senders.entry(message.conversation.clone());
                 let senders = senders.or_default();

@@ -6,7 +6,6 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use carillon_proto::v1::content::Kind;
 use carillon_proto::{json, v1};
 use parquet::basic::Compression;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
@@ -62,14 +61,7 @@ fn failed(error: ParquetError) -> io::Error {
 
 /// Returns the readable text of a message.
 fn text(content: &v1::Content) -> Option<&str> {
-    let text = match content.kind.as_ref()? {
-        Kind::Text(text) => &text.body,
-        Kind::Image(image) => &image.caption,
-        Kind::Video(video) => &video.caption,
-        Kind::File(file) => &file.caption,
-        _ => return None,
-    };
-    (!text.is_empty()).then_some(text)
+    (!content.text.is_empty()).then_some(&content.text)
 }
 
 impl<W: Write + Send> Table<W> {
@@ -176,13 +168,9 @@ mod tests {
             sender: "al".to_owned(),
             sent_at_ms: 1_700_000_000_000 + number as i64,
             reply_to: (number > 0).then(|| (number - 1).to_string()),
-            content: v1::Content {
-                kind: number.is_multiple_of(2).then(|| {
-                    Kind::Text(v1::Text {
-                        body: format!("hello {number} ♪"),
-                    })
-                }),
-                context: None,
+            content: match number.is_multiple_of(2) {
+                true => v1::Content::plain(format!("hello {number} ♪")),
+                false => v1::Content::default(),
             },
         };
         // The last case has more rows than are written together.

@@ -9,17 +9,22 @@ use std::io::{self, BufReader};
 use std::path::Path;
 
 use carillon_proto::v1;
+use carillon_proto::v1::text_style::Style;
 use serde::Deserialize;
 use serde::de::{
     DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor,
 };
 
-use crate::{Conversation, Item, ItemSink, Kind, Message, ReadError, User, direct, id_of, text};
+use crate::content::{file, style_length};
+use crate::{Conversation, Item, ItemSink, Kind, Message, ReadError, User, direct, id_of};
 
 /// The kind of the chat with a user's notes to themselves. Its id is that of the user.
 const SAVED_MESSAGES: &str = "saved_messages";
 /// First character of the text that replaces a file that was not exported.
 const NOT_EXPORTED: char = '(';
+/// The limits of a style in the protocol.
+const LINK_BYTES_MAX: usize = 2_048;
+const LANGUAGE_BYTES_MAX: usize = 64;
 
 /// The fields of a chat that were read so far.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +79,47 @@ enum Words {
 #[serde(untagged)]
 enum Part {
     Plain(String),
-    Formatted { text: String, user_id: Option<i64> },
+    Formatted(Entity),
+}
+
+/// A part of a text with a style.
+#[derive(Deserialize)]
+struct Entity {
+    #[serde(default)]
+    r#type: String,
+    text: String,
+    href: Option<String>,
+    language: Option<String>,
+    user_id: Option<i64>,
+}
+
+impl Entity {
+    /// Returns the style, or `None` if Carillon has none like it.
+    fn style(self) -> Option<Style> {
+        let emphasis = match self.r#type.as_str() {
+            "bold" => v1::Emphasis::Bold,
+            "italic" => v1::Emphasis::Italic,
+            "underline" => v1::Emphasis::Underline,
+            "strikethrough" => v1::Emphasis::Strikethrough,
+            "code" => v1::Emphasis::Code,
+            "spoiler" => v1::Emphasis::Spoiler,
+            "blockquote" => v1::Emphasis::Quote,
+            "pre" => {
+                let language = self
+                    .language
+                    .filter(|name| name.len() <= LANGUAGE_BYTES_MAX);
+                return Some(Style::CodeLanguage(language.unwrap_or_default()));
+            }
+            "text_link" => {
+                let url = self
+                    .href
+                    .filter(|url| (1..=LINK_BYTES_MAX).contains(&url.len()));
+                return url.map(Style::LinkUrl);
+            }
+            _ => return self.user_id.map(|id| Style::UserId(format!("user{id}"))),
+        };
+        Some(Style::Emphasis(emphasis.into()))
+    }
 }
 
 #[derive(Deserialize)]
@@ -232,29 +277,52 @@ fn message(
     })))
 }
 
-fn content(post: Post, sink: &mut dyn ItemSink) -> Option<v1::Content> {
-    let mut context = v1::Context::default();
-    let mut words = match post.text {
-        None => String::new(),
-        Some(Words::Plain(words)) => words,
-        Some(Words::Parts(parts)) => {
-            let words = parts.into_iter().map(|part| match part {
-                Part::Plain(text) => text,
-                Part::Formatted { text, user_id } => {
-                    let mentioned = user_id.map(|id| format!("user{id}"));
-                    context.mentioned_ids.extend(mentioned);
-                    text
-                }
+/// Converts a text with its styles and mentions.
+fn styled(parts: Vec<Part>) -> v1::Content {
+    let mut content = v1::Content::default();
+    let mut start = 0_u32;
+    for part in parts {
+        let (Part::Plain(text) | Part::Formatted(Entity { text, .. })) = &part;
+        content.text.push_str(text);
+        let length = style_length(text);
+        if let Part::Formatted(entity) = part
+            && let Some(style) = entity.style().filter(|_| length > 0)
+        {
+            if let Style::UserId(user) = &style {
+                content.mentioned_user_ids.push(user.clone());
+            }
+            content.styles.push(v1::TextStyle {
+                start,
+                length,
+                style: Some(style),
             });
-            words.collect()
+        }
+        start = start.saturating_add(length);
+    }
+    content
+}
+
+fn content(post: Post, sink: &mut dyn ItemSink) -> Option<v1::Content> {
+    let mut content = if let Some(contact) = post.contact_information {
+        let parts = [contact.first_name, contact.last_name, contact.phone_number];
+        v1::Content::plain(parts.join(" ").trim())
+    } else if let Some(poll) = post.poll {
+        let answers = poll.answers.into_iter().map(|answer| answer.text);
+        let lines: Vec<String> = std::iter::once(poll.question).chain(answers).collect();
+        v1::Content::plain(lines.join("\n- "))
+    } else {
+        match post.text {
+            None => v1::Content::default(),
+            Some(Words::Plain(words)) => v1::Content::plain(words),
+            Some(Words::Parts(parts)) => styled(parts),
         }
     };
     if let Some(from) = post.forwarded_from {
-        context.attributes.insert("forwarded_from".to_owned(), from);
+        content.attributes.insert("forwarded_from".to_owned(), from);
     }
     let path = post.photo.as_ref().or(post.file.as_ref());
     let is_there = |path: &&String| !path.starts_with(NOT_EXPORTED);
-    let mut content = if let Some(path) = path.filter(is_there) {
+    if let Some(path) = path.filter(is_there) {
         let name = path.rsplit('/').next().unwrap_or_default();
         let mime_type = match post.photo {
             Some(_) => "image/jpeg".to_owned(),
@@ -271,36 +339,26 @@ fn content(post: Post, sink: &mut dyn ItemSink) -> Option<v1::Content> {
             post.width.unwrap_or_default(),
             post.height.unwrap_or_default(),
         );
-        crate::file(media, size, words)
-    } else if let Some(location) = post.location_information {
-        v1::Content {
-            kind: Some(v1::content::Kind::Location(Box::new(v1::Location {
-                latitude: location.latitude,
-                longitude: location.longitude,
-                ..Default::default()
-            }))),
-            context: None,
-        }
-    } else {
-        if path.is_some() {
-            sink.skip("files that were not exported");
-        }
-        if let Some(contact) = post.contact_information {
-            let parts = [contact.first_name, contact.last_name, contact.phone_number];
-            words = parts.join(" ").trim().to_owned();
-        }
-        if let Some(poll) = post.poll {
-            let answers = poll.answers.into_iter().map(|answer| answer.text);
-            let lines: Vec<String> = std::iter::once(poll.question).chain(answers).collect();
-            words = lines.join("\n- ");
-        }
-        if words.is_empty() {
-            return None;
-        }
-        text(words)
-    };
-    content.context = (context != v1::Context::default()).then(|| Box::new(context));
-    Some(content)
+        content.attachments.push(file(media, size));
+    } else if path.is_some() {
+        sink.skip("files that were not exported");
+    }
+    if let Some(Location {
+        latitude,
+        longitude,
+    }) = post.location_information
+    {
+        let location = v1::Location {
+            latitude,
+            longitude,
+            ..Default::default()
+        };
+        content.attachments.push(v1::Attachment {
+            fallback: format!("Location: {latitude}, {longitude}"),
+            kind: Some(v1::attachment::Kind::Location(Box::new(location))),
+        });
+    }
+    (!content.text.is_empty() || !content.attachments.is_empty()).then_some(content)
 }
 
 /// Reads the whole file and calls `on_element` for each item.

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use carillon_import_export::{Format, Item, Kind, Message, SortedExport, read, write};
-use carillon_proto::v1::content::Kind as ContentKind;
+use carillon_proto::v1::attachment::Kind as AttachmentKind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -41,19 +41,18 @@ fn ids(export: &SortedExport) -> Vec<&str> {
     export.conversations().map(|(id, _)| id).collect()
 }
 
+/// Returns the text of a message, followed by its attachments.
 fn words(message: &Message) -> String {
-    match &message.content.kind {
-        Some(ContentKind::Text(text)) => text.body.clone(),
-        Some(ContentKind::Image(image)) => {
-            let media = image.media.as_ref().expect("a file");
-            format!("{} [image {}]", image.caption, media.url)
-        }
-        Some(ContentKind::File(file)) => {
-            let media = file.media.as_ref().expect("a file");
-            format!("{} [file {}]", file.caption, media.url)
-        }
-        other => format!("{other:?}"),
+    let mut words = message.content.text.clone();
+    for attachment in &message.content.attachments {
+        let (kind, media) = match &attachment.kind {
+            Some(AttachmentKind::Image(image)) => ("image", &image.media),
+            Some(AttachmentKind::File(file)) => ("file", &file.media),
+            other => panic!("{other:?}"),
+        };
+        words += &format!(" [{kind} {}]", media.as_ref().expect("a file").url);
     }
+    words
 }
 
 /// Returns the sender, the time, the text of the replied message and the text of each message.
@@ -174,6 +173,35 @@ fn telegram_full_and_single_chat_exports_are_read() {
 }
 
 #[test]
+fn telegram_entities_become_styles_that_count_utf16_units() {
+    let messages = json!([
+        {"id": 1, "type": "message", "date_unixtime": "1", "from_id": "user1", "text": [
+            "🎉 ", {"type": "bold", "text": "für"}, {"type": "italic", "text": ""},
+            {"type": "hashtag", "text": " #a "}, {"type": "mention_name", "text": "Bob", "user_id": 2},
+            {"type": "text_link", "text": "!", "href": "https://a.example"},
+        ]},
+    ]);
+    let chat = format!(r#"{{"name":"T","type":"private_group","id":7,"messages":{messages}}}"#);
+    let files = Files::new();
+    let file = files.write("result.json", &chat);
+    let mut export = export_named(&file, Format::Telegram, &[("user2", "bob")]);
+    let messages = export.messages("chat7").expect("a good archive");
+    let expected = json!({
+        "text": "🎉 für #a Bob!",
+        "styles": [
+            {"start": 3, "length": 3, "emphasis": "EMPHASIS_BOLD"},
+            {"start": 10, "length": 3, "user_id": "bob"},
+            {"start": 13, "length": 1, "link_url": "https://a.example"},
+        ],
+        "mentioned_user_ids": ["bob"],
+    });
+    assert_eq!(
+        carillon_proto::json::to_value(&messages[0].content),
+        expected
+    );
+}
+
+#[test]
 fn slack_threads_files_and_private_conversations_are_read() {
     let files = Files::new();
     let path = files.0.path().join("export.zip");
@@ -229,8 +257,12 @@ fn slack_threads_files_and_private_conversations_are_read() {
     assert_eq!(ids(&export), ["C1", "direct:U1,U2"]);
     let expected = [
         line("U1", 1_600_000_000_000, None, "is @bob here?"),
-        line("U1", 1_600_000_001_000, None, "two [image https://a]"),
-        line("U1", 1_600_000_001_000, None, " [file https://b]"),
+        line(
+            "U1",
+            1_600_000_001_000,
+            None,
+            "two [image https://a] [file https://b]",
+        ),
         line("U2", 1_600_000_100_000, Some("is @bob here?"), "yes"),
     ];
     assert_eq!(contents(&mut export, "C1"), expected);
@@ -288,8 +320,8 @@ fn jsonl_export_round_trips() {
     let files = Files::new();
     let text = r#"{"user":{"user_id":"al","name":"Al"}}
 {"conversation":{"conversation_id":"team","kind":"group","name":"The team","member_ids":["al","bob"]}}
-{"message":{"conversation_id":"team","id":"7","sender_id":"al","sent_at_ms":5,"content":{"text":{"body":"hi"},"context":{"attributes":{"a":"b"}}}}}
-{"message":{"conversation_id":"team","id":"8","sender_id":"bob","sent_at_ms":6,"reply_to":"7","content":{"location":{"latitude":1.5,"longitude":2.0}}}}
+{"message":{"conversation_id":"team","id":"7","sender_id":"al","sent_at_ms":5,"content":{"text":"hi","styles":[{"length":2,"emphasis":"EMPHASIS_BOLD"}],"attributes":{"a":"b"}}}}
+{"message":{"conversation_id":"team","id":"8","sender_id":"bob","sent_at_ms":6,"reply_to":"7","content":{"attachments":[{"fallback":"here","location":{"latitude":1.5,"longitude":2.0}}]}}}
 "#;
     let file = files.write("own.jsonl", text);
     struct Lines(Vec<u8>);

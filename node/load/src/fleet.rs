@@ -18,8 +18,8 @@ use prost::Message;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::frames::{
-    self, ClientFrameKind, Content, CursorAck, EnterRoom, FrameReader, Heartbeat, Hello, Send,
-    ServerFrame, ServerFrameKind, Welcome,
+    self, ClientFrameKind, Content, CursorAck, FrameReader, Heartbeat, Hello, Send, ServerFrame,
+    ServerFrameKind, Watch, Welcome,
 };
 use crate::wire::{Connection, Traffic, WireError};
 
@@ -221,7 +221,7 @@ impl Fleet {
         for slot in &self.slots {
             let conversation_id = room.clone();
             // The reader of the stream reports its end.
-            let _ = slot.tell(ClientFrameKind::EnterRoom(EnterRoom { conversation_id }));
+            let _ = slot.tell(ClientFrameKind::Watch(Watch { conversation_id }));
         }
     }
 
@@ -326,12 +326,12 @@ impl Fleet {
                     self.listener.missed(user, entries, false);
                 }
                 let content = delivery.message.and_then(|message| message.content);
-                if let Some(custom) = content.and_then(|content| content.custom) {
+                if let Some(custom) = content.and_then(Content::into_custom) {
                     self.listener.delivered(user, &custom.data, now_ns);
                 }
             }
             Some(ServerFrameKind::TimelineMessage(message)) => {
-                if let Some(custom) = message.content.and_then(|content| content.custom) {
+                if let Some(custom) = message.content.and_then(Content::into_custom) {
                     self.listener.delivered(user, &custom.data, now_ns);
                 }
             }

@@ -10,13 +10,15 @@ use prost::Message;
 const PREFIX_BYTES: usize = 5;
 /// Maximum size of a message from a server, in bytes. The limits of the servers are far below.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
+/// The required fallback of a custom attachment. It has no word that search would index.
+const FALLBACK: &[u8] = b"-";
 
 /// Mirror of `v1::ClientFrame`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ClientFrame {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    #[prost(oneof = "ClientFrameKind", tags = "2, 3, 8, 9, 10")]
+    #[prost(oneof = "ClientFrameKind", tags = "2, 3, 5, 8, 9")]
     pub frame: Option<ClientFrameKind>,
 }
 
@@ -27,12 +29,12 @@ pub enum ClientFrameKind {
     Hello(Hello),
     #[prost(message, tag = "3")]
     Send(Send),
+    #[prost(message, tag = "5")]
+    Watch(Watch),
     #[prost(message, tag = "8")]
     CursorAck(CursorAck),
     #[prost(message, tag = "9")]
     Heartbeat(Heartbeat),
-    #[prost(message, tag = "10")]
-    EnterRoom(EnterRoom),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -45,7 +47,7 @@ pub struct Hello {
     pub platform: String,
 }
 
-/// Mirror of `v1::SendRequest`.
+/// Mirror of `v1::SendMessageRequest`.
 #[derive(Clone, PartialEq, Message)]
 pub struct Send {
     #[prost(bytes = "bytes", tag = "1")]
@@ -56,8 +58,9 @@ pub struct Send {
     pub content: Option<Content>,
 }
 
+/// Mirror of `v1::Watch` with one conversation.
 #[derive(Clone, PartialEq, Message)]
-pub struct EnterRoom {
+pub struct Watch {
     #[prost(bytes = "bytes", tag = "1")]
     pub conversation_id: Bytes,
 }
@@ -74,10 +77,36 @@ pub struct Heartbeat {
     pub nonce: u64,
 }
 
-/// Mirror of `v1::Content` with only the custom kind.
+/// Mirror of `v1::Content` with one attachment.
 #[derive(Clone, PartialEq, Message)]
 pub struct Content {
-    #[prost(message, optional, tag = "2")]
+    #[prost(message, optional, tag = "3")]
+    pub attachment: Option<Attachment>,
+}
+
+impl Content {
+    /// Creates a content with one custom attachment.
+    pub fn custom(custom: Custom) -> Self {
+        Self {
+            attachment: Some(Attachment {
+                fallback: Bytes::from_static(FALLBACK),
+                custom: Some(custom),
+            }),
+        }
+    }
+
+    /// Returns the custom attachment.
+    pub fn into_custom(self) -> Option<Custom> {
+        self.attachment?.custom
+    }
+}
+
+/// Mirror of `v1::Attachment` with only the custom kind.
+#[derive(Clone, PartialEq, Message)]
+pub struct Attachment {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub fallback: Bytes,
+    #[prost(message, optional, tag = "8")]
     pub custom: Option<Custom>,
 }
 
@@ -144,7 +173,7 @@ pub struct InboxEntry {
 /// Mirror of `v1::Message`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ChatMessage {
-    #[prost(message, optional, tag = "7")]
+    #[prost(message, optional, tag = "6")]
     pub content: Option<Content>,
 }
 
@@ -265,9 +294,7 @@ mod tests {
         let send = ClientFrameKind::Send(Send {
             conversation_id: Bytes::from_static(b"direct:a,b"),
             client_message_id: "m".to_owned(),
-            content: Some(Content {
-                custom: Some(custom.clone()),
-            }),
+            content: Some(Content::custom(custom.clone())),
         });
         let frame = encode(7, send).split_off(PREFIX_BYTES);
         let frame = v1::ClientFrame::decode(frame).expect("decoded");
@@ -282,7 +309,7 @@ mod tests {
             message: Some(v1::Message {
                 seq: 3,
                 sender_id: "a".to_owned(),
-                content,
+                body: content.map(v1::message::Body::Content),
                 ..v1::Message::default()
             }),
             unread: 4,
@@ -296,8 +323,16 @@ mod tests {
             panic!("not an inbox entry");
         };
         assert_eq!(delivery.inbox_seq, 9);
-        let got = delivery.message.and_then(|m| m.content?.custom);
+        let got = delivery.message.and_then(|m| m.content?.into_custom());
         assert_eq!(got, Some(custom));
+
+        let conversation_id = Bytes::from_static(b"live");
+        let frame = encode(0, ClientFrameKind::Watch(Watch { conversation_id }));
+        let frame = v1::ClientFrame::decode(frame.slice(PREFIX_BYTES..)).expect("decoded");
+        let Some(v1::client_frame::Frame::Watch(watch)) = frame.frame else {
+            panic!("not a watch");
+        };
+        assert_eq!(watch.conversation_ids, ["live"]);
     }
 
     #[test]

@@ -251,12 +251,10 @@ impl Meter {
         for letter in text {
             *letter = b'`' | (*letter & 31);
         }
-        Content {
-            custom: Some(Custom {
-                kind: Bytes::from_static(CONTENT_KIND),
-                data: data.freeze(),
-            }),
-        }
+        Content::custom(Custom {
+            kind: Bytes::from_static(CONTENT_KIND),
+            data: data.freeze(),
+        })
     }
 
     /// Returns the time for which a message was scheduled, or `None` if the message belongs to
@@ -339,7 +337,7 @@ mod tests {
 
     fn data(meter: &Meter, due: Nanos) -> Bytes {
         let content = meter.content(due, 128);
-        content.custom.expect("is custom").data
+        content.into_custom().expect("is custom").data
     }
 
     #[test]
@@ -407,7 +405,7 @@ mod tests {
         let meter = Meter::new(u64::MAX, 1);
         assert_eq!(data(&meter, 5).len(), 128);
         assert_eq!(meter.due(&data(&meter, 5)), Some(5));
-        let small = meter.content(5, 1).custom.expect("is custom").data;
+        let small = meter.content(5, 1).into_custom().expect("is custom").data;
         assert_eq!(small.len(), STAMP_BYTES);
         assert_eq!(meter.due(b"short"), None);
     }

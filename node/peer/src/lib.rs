@@ -321,7 +321,7 @@ impl Peers {
                 }
                 return;
             }
-            frames::EPHEMERAL | frames::EPHEMERAL_INBOXES | frames::EPHEMERAL_STREAMS => {
+            frames::EPHEMERAL | frames::EPHEMERAL_STREAMS => {
                 let sessions = &self.sessions;
                 sessions.on_ephemeral_frame(frame.kind, frame.shard, frame.body);
                 return;

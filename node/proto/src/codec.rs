@@ -3,9 +3,18 @@
 
 use std::marker::PhantomData;
 
-use prost::Message;
+use prost::bytes::Buf;
+use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
+use prost::{Message, Name};
+use prost_reflect::{Kind, MessageDescriptor};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use crate::json::descriptor;
+
+/// The text of the error for a request with an unknown field in a `Content`. Without the field,
+/// readers would get another message than the one that was sent.
+pub const UNKNOWN_CONTENT_FIELD: &str = "the content has a field that this server does not know";
 
 /// The codec that encodes `T` and decodes `U`.
 #[derive(Debug, Clone)]
@@ -20,7 +29,7 @@ impl<T, U> Default for ProtoCodec<T, U> {
 impl<T, U> Codec for ProtoCodec<T, U>
 where
     T: Message + Send + 'static,
-    U: Message + Default + Send + 'static,
+    U: Name + Default + Send + 'static,
 {
     type Encode = T;
     type Decode = U;
@@ -54,13 +63,46 @@ impl<T: Message> Encoder for ProtoEncoder<T> {
 #[derive(Debug, Clone)]
 pub struct ProtoDecoder<U>(PhantomData<U>);
 
-impl<U: Message + Default> Decoder for ProtoDecoder<U> {
+impl<U: Name + Default> Decoder for ProtoDecoder<U> {
     type Item = U;
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        U::decode(buffer).map(Some).map_err(|error| {
+        let encoded = buffer.copy_to_bytes(buffer.remaining());
+        let message = U::decode(encoded.clone()).map_err(|error| {
             Status::invalid_argument(format!("request is not a valid protobuf message: {error}"))
-        })
+        })?;
+        // prost drops unknown fields, so the message is then shorter than its encoding.
+        if U::PACKAGE == "carillon.v1"
+            && U::NAME.ends_with("Request")
+            && message.encoded_len() < encoded.len()
+            && has_unknown_content(&descriptor(U::NAME), &encoded, false) == Some(true)
+        {
+            return Err(Status::invalid_argument(UNKNOWN_CONTENT_FIELD));
+        }
+        Ok(Some(message))
     }
+}
+
+/// Whether a message that prost has decoded has an unknown field within a `Content`.
+fn has_unknown_content(
+    kind: &MessageDescriptor,
+    mut rest: &[u8],
+    is_in_content: bool,
+) -> Option<bool> {
+    let is_in_content = is_in_content || kind.name() == "Content";
+    while !rest.is_empty() {
+        let (number, wire_type) = decode_key(&mut rest).ok()?;
+        match kind.get_field(number).map(|field| field.kind()) {
+            None if is_in_content => return Some(true),
+            Some(Kind::Message(inner)) => {
+                let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+                if has_unknown_content(&inner, rest.split_off(..length)?, is_in_content)? {
+                    return Some(true);
+                }
+            }
+            _ => skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?,
+        }
+    }
+    Some(false)
 }

@@ -58,13 +58,8 @@ reasons! {
             "an id is empty, too long, or has an invalid character; a direct id is not canonical; \
              a group's id has a ':' (`field`, for long ones `max`, `actual`)";
         InvalidContent = "INVALID_CONTENT": InvalidArgument, No,
-            "no content, empty text, or a part that is incomplete or too long: the text names it. \
-             On a stream also text that is not UTF-8, and unknown or repeated fields (a unary \
-             `Send` drops those)";
-        ContentNotAllowed = "CONTENT_NOT_ALLOWED": InvalidArgument, No,
-            "a system message, which only the server writes";
-        InvalidDirection = "INVALID_DIRECTION": InvalidArgument, No,
-            "an unknown direction";
+            "neither text nor attachments, or a part that is unknown, incomplete or too long: the \
+             text names it";
         InvalidRole = "INVALID_ROLE": InvalidArgument, No,
             "a missing or unknown role";
         InvalidReaction = "INVALID_REACTION": InvalidArgument, No,
@@ -72,9 +67,7 @@ reasons! {
         InvalidFilter = "INVALID_FILTER": InvalidArgument, No,
             "an unknown filter of the conversation or contact list";
         SeqsRequired = "SEQS_REQUIRED": InvalidArgument, No,
-            "`HideMessages` names no messages";
-        RangeReversed = "RANGE_REVERSED": InvalidArgument, No,
-            "`to_seq` is on the wrong side of `from_seq` (`from_seq`, `to_seq`)";
+            "the request names no messages";
         InvalidTimeZone = "INVALID_TIME_ZONE": InvalidArgument, No,
             "a time zone that the IANA database does not have";
         InvalidPageToken = "INVALID_PAGE_TOKEN": InvalidArgument, No,
@@ -104,8 +97,6 @@ reasons! {
 
         NotAllowed = "NOT_ALLOWED": PermissionDenied, No,
             "a token of another user or device, or a missing scope or role";
-        NotAMember = "NOT_A_MEMBER": PermissionDenied, No,
-            "the caller is not in the conversation, or no longer";
         InsufficientRole = "INSUFFICIENT_ROLE": PermissionDenied, No,
             "the caller's role in the group does not allow it ([groups](#groups)); or a user writes \
              to a [broadcast](#broadcasts), or reacts to one";
@@ -133,7 +124,8 @@ reasons! {
             "the caller is muted in the group (`until_ms`)";
 
         ConversationNotFound = "CONVERSATION_NOT_FOUND": NotFound, No,
-            "no such conversation; in `MarkRead`: not in the caller's list, which has a new \
+            "no such conversation, or the caller is not in it, or no longer; \
+             in `MarkRead`: not in the caller's list, which has a new \
              conversation a moment after its creation";
         MessageNotFound = "MESSAGE_NOT_FOUND": NotFound, No,
             "no message at this `seq`, a system message, or a message that the caller cannot see";
@@ -172,8 +164,6 @@ reasons! {
         SupportConversationOpen = "SUPPORT_CONVERSATION_OPEN": FailedPrecondition,
             Once("it is closed"),
             "the conversation is not closed yet";
-        NotARoom = "NOT_A_ROOM": FailedPrecondition, No,
-            "`EnterRoom` accepts rooms only";
         OwnerRequired = "OWNER_REQUIRED": FailedPrecondition, No,
             "a group needs an owner: make another member the owner first";
         MediaNotFound = "MEDIA_NOT_FOUND": FailedPrecondition, Once("it is uploaded"),
@@ -301,7 +291,7 @@ reasons! {
 }
 
 impl Reason {
-    /// The reason in `ErrorInfo`, for example `NOT_A_MEMBER`.
+    /// The reason in `ErrorInfo`, for example `NOT_SENDER`.
     pub const fn name(self) -> &'static str {
         self.row().0
     }

@@ -3,7 +3,7 @@
 //!
 //! This is the [JSON mapping of protobuf](https://protobuf.dev/programming-guides/json/) with the
 //! field names of the `.proto` files, and with numbers for 64-bit integers, too. Only integers that
-//! JavaScript would round are strings, such as `message_id`. Parsers accept both forms. Enum values
+//! JavaScript would round are strings. Parsers accept both forms. Enum values
 //! are names, and `bytes` are Base64. Fields with their default value are omitted.
 
 use std::io;
@@ -141,14 +141,17 @@ mod tests {
     fn integers_that_javascript_would_round_are_strings() {
         let exact = v1::Message {
             seq: JAVASCRIPT_INTEGER_MAX,
-            message_id: JAVASCRIPT_INTEGER_MAX + 1,
+            annotations: Some(Box::new(v1::Annotations {
+                revision: JAVASCRIPT_INTEGER_MAX + 1,
+                ..Default::default()
+            })),
             sent_at_ms: -1,
             expires_at_ms: i64::MIN,
             ..Default::default()
         };
         let expected = json!({
             "seq": 9_007_199_254_740_991_u64,
-            "message_id": "9007199254740992",
+            "annotations": {"revision": "9007199254740992"},
             "sent_at_ms": -1,
             "expires_at_ms": "-9223372036854775808",
         });

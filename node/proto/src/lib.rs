@@ -11,6 +11,7 @@
 pub mod codec;
 pub mod errors;
 pub mod json;
+mod message;
 pub mod methods;
 mod names;
 pub mod requests;

@@ -8,8 +8,8 @@
 //!
 //! ```text
 //! callback! {
-//!     unary { send(v1::SendRequest) -> v1::SendResponse; … }
-//!     server_streaming { sync_stream(v1::SyncRequest) -> v1::SyncResponse; }
+//!     unary { send_message(v1::SendMessageRequest) -> v1::SendMessageResponse; … }
+//!     server_streaming { … }
 //! }
 //! ```
 
@@ -59,7 +59,7 @@ pub enum Quota {
 }
 
 impl Method {
-    /// The method of an HTTP path such as `/carillon.v1.Chat/Send`.
+    /// The method of an HTTP path such as `/carillon.v1.Chat/SendMessage`.
     pub fn at(path: &str) -> Option<&'static Self> {
         METHODS.get(path)
     }
@@ -92,7 +92,7 @@ impl Method {
     pub fn quota(&self) -> Quota {
         match self.name() {
             "Connect" => Quota::None,
-            "Send" => Quota::Sends,
+            "SendMessage" => Quota::Sends,
             _ => Quota::Calls,
         }
     }
@@ -125,7 +125,7 @@ mod tests {
         for name in ["ListMessages", "SearchConversations", "Sync"] {
             assert!(works(name), "{name}");
         }
-        for name in ["Connect", "Send", "Search", "SyncStream"] {
+        for name in ["Connect", "SendMessage", "Search"] {
             assert!(!works(name), "{name}");
         }
     }

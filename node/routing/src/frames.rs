@@ -38,9 +38,7 @@ pub const LEADERSHIP: FrameKind = FrameKind(FrameKind::USER_FIRST + 5);
 /// An ephemeral event for a conversation whose leader is on the receiving node: an encoded
 /// `v1.EphemeralEvent`.
 pub const EPHEMERAL: FrameKind = FrameKind(FrameKind::USER_FIRST + 6);
-/// An ephemeral event for users whose inboxes have their leader on the receiving node.
-pub const EPHEMERAL_INBOXES: FrameKind = FrameKind(FrameKind::USER_FIRST + 7);
-/// An ephemeral event for users with streams on the receiving node.
+/// An ephemeral event for watchers on the receiving node.
 pub const EPHEMERAL_STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 8);
 
 /// Followed by an encoded core reply.

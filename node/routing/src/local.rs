@@ -49,15 +49,14 @@ pub trait LocalShards: Send + Sync {
         source: RequestSource,
     ) -> Result<(), AttemptError>;
 
-    /// The members of a conversation who get an ephemeral event of `sender`. Empty if the local
-    /// replica does not lead the shard.
+    /// The watchers of a conversation who get an ephemeral event of `sender`, by node. Empty if the
+    /// local replica does not lead the shard. With `is_writing`, the sender must be allowed to send
+    /// messages.
     fn event_recipients(
         &self,
         shard: ShardId,
         conversation: &ConversationId,
-        sender: &str,
-    ) -> Vec<UserId>;
-
-    /// The nodes with streams of a user, as the local replica of the user's shard knows them.
-    fn nodes_of(&self, shard: ShardId, user: &[u8]) -> Vec<NodeId>;
+        sender: &UserId,
+        is_writing: bool,
+    ) -> Vec<(NodeId, Vec<UserId>)>;
 }

@@ -1,17 +1,21 @@
 //! What the leader of a shard pushes to the nodes that subscribe to its topics: new entries of
-//! inboxes and timelines, and changes of presence.
+//! inboxes and timelines, new revisions, and changes of presence.
 //!
 //! The body of a [`PUSH`] frame, little-endian. An id is its length (u8) and its bytes.
 //!
 //! - entry of inboxes: [`EntryKind`] (u8), length (u32) and encoded subject; then for each user:
 //!   id, inbox_seq (u64), unread (u32), mentions (u32)
 //! - entry of a timeline: `TIMELINE` (u8), id of the group, seq (u64), [`RemainingMembers`] (u16,
-//!   and the ids of removed users), encoded message
+//!   and the ids of removed users), seq of the changed message (u64, 0: none), with that the length
+//!   (u32) and encoding of the entry that carries it, encoded message
+//! - revision: `REVISION` (u8), id of the conversation, revision (u64), and the bytes of the id of
+//!   the user who has reacted, if any
 //! - presence: `PRESENCE` (u8), and the bytes of the user's id
 //!
 //! Has no state.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use carillon_core::annotations::Revision;
 use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
 use carillon_raft::Link;
 
@@ -20,11 +24,11 @@ use crate::frames::{PUSH, close_full};
 /// The subject of a pushed inbox entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
-    /// An encoded `v1.Message`.
+    /// An `Envelope` and an encoded `v1.Message`.
     Message = 0,
     /// An encoded `v1.ConversationState`.
     State = 1,
-    /// An encoded `v1.Message` that adds the users to a large group, or that makes their group
+    /// The same, for a message that adds the users to a large group, or that makes their group
     /// large.
     Enlarging = 2,
     /// An encoded `v1.Contact`.
@@ -39,6 +43,8 @@ pub enum EntryKind {
 const TIMELINE: u8 = 5;
 /// The first byte of a push about a user's presence.
 const PRESENCE: u8 = 6;
+/// The first byte of a push with a new revision.
+const REVISION: u8 = 8;
 
 impl EntryKind {
     /// Decodes the number that nodes use for a kind.
@@ -124,6 +130,20 @@ pub struct TimelineUpdate {
     pub remaining: RemainingMembers,
     /// The encoded `v1.Message`.
     pub message: Bytes,
+    /// For an entry about an edit or a deletion: the seq of the changed message, and the entry with
+    /// that message in it, for users who may see it.
+    pub with_changed: Option<(Seq, Bytes)>,
+}
+
+/// A new revision of a conversation, for a node with watchers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevisionUpdate {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// Its last revision.
+    pub revision: Revision,
+    /// The user whose reaction has changed with this revision, if any.
+    pub reactor: Option<UserId>,
 }
 
 /// Which subscribers of a large group are still members after an entry.
@@ -157,6 +177,8 @@ pub enum Push<'a> {
     },
     /// The next entry of a timeline.
     Timeline(&'a TimelineUpdate),
+    /// Messages of a watched conversation have changed.
+    Revision(&'a RevisionUpdate),
     /// The presence of the user with this id may have changed.
     Presence(&'a [u8]),
 }
@@ -193,7 +215,21 @@ impl Push<'_> {
                         }
                     }
                 }
+                match &update.with_changed {
+                    None => buffer.put_u64_le(0),
+                    Some((seq, entry)) => {
+                        buffer.put_u64_le(seq.0);
+                        buffer.put_u32_le(entry.len() as u32);
+                        buffer.put_slice(entry);
+                    }
+                }
                 buffer.put_slice(&update.message);
+            }
+            Push::Revision(update) => {
+                buffer.put_u8(REVISION);
+                put_id(buffer, update.conversation.as_bytes());
+                buffer.put_u64_le(update.revision.0);
+                buffer.put_slice(update.reactor.as_ref().map_or(b"", UserId::as_bytes));
             }
             Push::Presence(user) => {
                 buffer.put_u8(PRESENCE);
@@ -233,6 +269,8 @@ pub enum ReceivedPush {
     },
     /// An entry of a timeline.
     Timeline(TimelineUpdate),
+    /// A new revision.
+    Revision(RevisionUpdate),
     /// The id of a user whose presence may have changed.
     Presence(Bytes),
 }
@@ -242,6 +280,11 @@ impl ReceivedPush {
     pub fn read(mut body: Bytes) -> Option<Self> {
         Some(match body.try_get_u8().ok()? {
             TIMELINE => ReceivedPush::Timeline(read_timeline_update(body)?),
+            REVISION => ReceivedPush::Revision(RevisionUpdate {
+                conversation: ConversationId::parse(take_id(&mut body)?).ok()?,
+                revision: Revision(body.try_get_u64_le().ok()?),
+                reactor: UserId::parse(body).ok(),
+            }),
             PRESENCE => ReceivedPush::Presence(body),
             number => {
                 let kind = EntryKind::numbered(number)?;
@@ -271,16 +314,18 @@ impl ReceivedPush {
                 targets: Targets::Encoded(targets),
             },
             ReceivedPush::Timeline(update) => Push::Timeline(update),
+            ReceivedPush::Revision(update) => Push::Revision(update),
             ReceivedPush::Presence(user) => Push::Presence(user),
         }
     }
 }
 
+fn take_id(body: &mut Bytes) -> Option<Bytes> {
+    let length = usize::from(body.try_get_u8().ok()?);
+    (length <= body.len()).then(|| body.split_to(length))
+}
+
 fn read_timeline_update(mut body: Bytes) -> Option<TimelineUpdate> {
-    let take_id = |body: &mut Bytes| {
-        let length = usize::from(body.try_get_u8().ok()?);
-        (length <= body.len()).then(|| body.split_to(length))
-    };
     let group = ConversationId::parse(take_id(&mut body)?).ok()?;
     let seq = Seq(body.try_get_u64_le().ok()?);
     let remaining = match body.try_get_u16_le().ok()? {
@@ -291,11 +336,19 @@ fn read_timeline_update(mut body: Bytes) -> Option<TimelineUpdate> {
             RemainingMembers::AllBut(users.collect::<Option<_>>()?)
         }
     };
+    let with_changed = match body.try_get_u64_le().ok()? {
+        0 => None,
+        changed => {
+            let length = body.try_get_u32_le().ok()? as usize;
+            Some((length <= body.len()).then(|| (Seq(changed), body.split_to(length)))?)
+        }
+    };
     Some(TimelineUpdate {
         group,
         seq,
         remaining,
         message: body,
+        with_changed,
     })
 }
 
@@ -363,6 +416,8 @@ mod tests {
             let update = TimelineUpdate {
                 group: ConversationId::copied("team").expect("an id"),
                 seq: Seq(7),
+                with_changed: (remaining == RemainingMembers::All)
+                    .then(|| (Seq(3), Bytes::from_static(b"edit"))),
                 remaining,
                 message: Bytes::from_static(b"message"),
             };

@@ -53,7 +53,10 @@ macro_rules! queries {
 
 queries! {
     IS_ABOUT_SEVERAL = false => {
-        Messages(MessagesQuery) -> v1::ListMessagesResponse;
+        Messages(MessagesQuery) -> internal::MessagesAnswer;
+        Changes(ChangesQuery) -> internal::ChangesAnswer;
+        Settings(SettingsQuery) -> v1::UserSettings;
+        Delivered(DeliveredQuery) -> internal::DeliveredAnswer;
         Inbox(InboxQuery) -> internal::InboxAnswer;
         ConversationList(ConversationListQuery) -> internal::ConversationListAnswer;
         Conversation(ConversationQuery) -> v1::Conversation;

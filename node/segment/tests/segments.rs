@@ -1,6 +1,7 @@
 //! Segments are read as they were written, in ranges of any size, and damage is detected.
 
 use bytes::{Bytes, BytesMut};
+use carillon_core::annotations::Revision;
 use carillon_core::records::{EditRecord, MessageChanges, MessageRecord, Record as _};
 use carillon_core::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use carillon_segment::{
@@ -177,6 +178,9 @@ fn documented() -> Vec<Value> {
         is_withheld: false,
         expires: None,
         reads: None,
+        is_unlisted: false,
+        changed: None,
+        last_message: None,
     };
     let entry = |number, seq, part, value| {
         let seq = Seq(seq);
@@ -186,7 +190,8 @@ fn documented() -> Vec<Value> {
     edited.changes = Some(Box::new(MessageChanges {
         edits: 1,
         edited_at: TimestampMs(1_800_000_060_000),
-        ..MessageChanges::default()
+        deleted: None,
+        revision: Revision(1),
     }));
     let former = EditRecord {
         until: TimestampMs(1_800_000_060_000),
@@ -203,7 +208,7 @@ fn documented() -> Vec<Value> {
 /// Returns an encoded `carillon.v1.Content` with a short text.
 fn text(body: &str) -> Bytes {
     let length = body.len() as u8;
-    let mut content = vec![0x0a, length + 2, 0x0a, length];
+    let mut content = vec![0x0a, length];
     content.extend(body.as_bytes());
     content.into()
 }
@@ -219,10 +224,9 @@ fn documented_segment_is_readable() {
     let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
     let expected = documented();
     let written = segment(&expected);
-    let index = open(&bytes).unwrap_or_else(|damaged| {
-        let hex: Vec<String> = written.iter().map(|byte| format!("{byte:02x}")).collect();
-        panic!("{damaged}; a good one is\n{}", hex.join(" "))
-    });
+    let hex: Vec<String> = written.iter().map(|byte| format!("{byte:02x}")).collect();
+    let advice = format!("a good one is\n{}", hex.join(" "));
+    let index = open(&bytes).unwrap_or_else(|damaged| panic!("{damaged}; {advice}"));
     let mut found = Vec::new();
     for place in index.blocks() {
         let stored = &bytes[place.at as usize..][..place.size.bytes as usize];
@@ -232,5 +236,5 @@ fn documented_segment_is_readable() {
         });
         each.expect("a good block");
     }
-    assert_eq!(found, expected);
+    assert_eq!(found, expected, "{advice}");
 }

@@ -1,39 +1,53 @@
-//! Finds the members of a conversation who get its ephemeral events, such as typing.
+//! Finds the watchers of a conversation who get its ephemeral events, such as typing.
 
-use carillon_core::read::{self, members_all};
-use carillon_core::{ConversationId, UserId};
+use carillon_base::clock::now;
+use carillon_core::permissions::{Action, allows};
+use carillon_core::read::{self, Membership};
+use carillon_core::{ConversationId, NodeId, UserId};
 
 use crate::Replica;
 
-/// Maximum number of members of a conversation with ephemeral events. In larger ones, some member
-/// is always typing.
-const MEMBERS_MAX: u32 = 100;
-
 impl Replica {
-    /// The members who get an ephemeral event of `sender`. Empty if this replica does not lead, if
-    /// `sender` is no member, or if the conversation has no ephemeral events.
-    pub fn event_recipients(&self, conversation: &ConversationId, sender: &str) -> Vec<UserId> {
-        if !self.is_leader() {
+    /// The other members who watch a conversation, by node. Empty if this replica does not lead, if
+    /// `sender` is no member or `is_writing` without the permission, or if the conversation has no ephemeral events now.
+    pub fn event_recipients(
+        &self,
+        conversation: &ConversationId,
+        sender: &UserId,
+        is_writing: bool,
+    ) -> Vec<(NodeId, Vec<UserId>)> {
+        let mut nodes = self.subscribers.uncrowded_watchers(conversation);
+        if nodes.is_empty() || !self.is_leader() {
             return Vec::new();
         }
         let reader = self.reader();
-        let summary = read::conversation(reader, conversation);
-        if summary.is_none_or(|summary| summary.member_count > MEMBERS_MAX) {
-            return Vec::new();
-        }
+        let is_member = |user: &UserId| {
+            matches!(
+                read::membership(reader, conversation, user),
+                Membership::Member(_)
+            )
+        };
         // If either user blocks the other, neither gets events of the other.
         let relation = read::relation(reader, conversation);
-        if relation.is_some_and(|relation| relation.blocks.iter().any(Option::is_some)) {
+        let is_blocked =
+            relation.is_some_and(|relation| relation.blocks.iter().any(Option::is_some));
+        let is_allowed = match (read::membership(reader, conversation, sender), is_writing) {
+            (Membership::Member(_), false) => true,
+            (Membership::Member(member), true) => {
+                let rules = read::conversation(reader, conversation).map(|summary| summary.rules);
+                member.muted_at(now()).is_none()
+                    && rules.is_some_and(|rules| allows(member.role, Action::Send, rules))
+            }
+            _ => false,
+        };
+        // Every user counts as a member of a broadcast.
+        if is_blocked || conversation.is_broadcast() || !is_allowed {
             return Vec::new();
         }
-        let members = members_all(reader, conversation).into_iter();
-        let members = members.filter(|(_, member)| member.is_current());
-        let (senders, others): (Vec<_>, Vec<_>) = members
-            .map(|(user, _)| user)
-            .partition(|user| user.as_str() == sender);
-        match senders.is_empty() {
-            true => Vec::new(),
-            false => others,
-        }
+        nodes.retain_mut(|(_, users)| {
+            users.retain(|user| user != sender && is_member(user));
+            !users.is_empty()
+        });
+        nodes
     }
 }

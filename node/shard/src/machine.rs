@@ -193,6 +193,7 @@ impl Machine for ShardMachine {
                         event @ (SideEffect::Delivered { .. }
                         | SideEffect::ConversationStateChanged { .. }
                         | SideEffect::ContactChanged { .. }
+                        | SideEffect::Revised { .. }
                         | SideEffect::PresenceChanged { .. }
                         | SideEffect::DevicesDisconnected { .. }
                         | SideEffect::UserDisconnected { .. }

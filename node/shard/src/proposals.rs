@@ -24,7 +24,7 @@ use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
 use crate::queue::{EnqueueError, Origin, Proposal};
 use crate::replication_benchmark::ReplicationBenchmark;
 use carillon_base::clock::now;
-use carillon_base::convert::message_id;
+use carillon_base::convert::Envelope;
 use carillon_base::disk;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_base::trace::Tracer;
@@ -357,10 +357,18 @@ impl Replica {
             (
                 Origin::Deliver { message, .. },
                 _,
-                Some(SideEffect::Delivered { deliveries, .. }),
+                Some(SideEffect::Delivered {
+                    deliveries, seq, ..
+                }),
             ) => {
-                if let Some(message) = message_id(message) {
-                    tracer.delivered(self.shard, message, proposed, deliveries.len());
+                if let Some((envelope, _)) = Envelope::open(message) {
+                    tracer.delivered(
+                        self.shard,
+                        envelope.message_id,
+                        *seq,
+                        proposed,
+                        deliveries.len(),
+                    );
                 }
             }
             _ => {}

@@ -1,23 +1,26 @@
 //! Pushes changes from the shard's leader to the nodes that subscribe to them: new entries of
-//! inboxes and of timelines, and changes of presence. Devices that are not reached read the entries
+//! inboxes and of timelines, revisions, and changes of presence. Devices that are not reached read the entries
 //! later.
 
 use bytes::Bytes;
+use carillon_core::annotations::Revision;
 use carillon_core::apply::SideEffect;
 use carillon_core::ids::{ConversationId, NodeId, Seq, UserId};
 use carillon_core::records::MessageRecord;
 use carillon_core::settings::GroupSize;
 use carillon_core::system_message::{self, AffectedUsers};
-use carillon_proto::internal;
+use carillon_proto::{internal, v1};
 use prost::Message as _;
 
 use crate::Replica;
 use crate::queue::Origin;
 use carillon_base::clock::now;
-use carillon_base::convert::{self, contact, conversation_state, encode_message, hidden_message};
+use carillon_base::convert::{
+    self, Envelope, contact, conversation_state, encode_message, hidden_message,
+};
 use carillon_base::limits::DEVICE_REPORT_INTERVAL;
 use carillon_routing::pushes::{
-    EntryKind, Push, RemainingMembers, Target, Targets, TimelineUpdate, send_push,
+    EntryKind, Push, RemainingMembers, RevisionUpdate, Target, Targets, TimelineUpdate, send_push,
 };
 
 /// A device counts as offline if it was not reported as connected for this time, in milliseconds.
@@ -90,6 +93,14 @@ impl Replica {
                     observer.on_dead_letters_dropped(events);
                 }
             }
+            (
+                SideEffect::Revised {
+                    conversation,
+                    revision,
+                    reactor,
+                },
+                _,
+            ) => self.notify_watchers(conversation, *revision, reactor.as_ref()),
             (SideEffect::PresenceChanged { user }, _) => self.notify_presence(user.as_bytes()),
             (SideEffect::DevicesDisconnected { user, devices }, _) => {
                 self.notify_presence(user.as_bytes());
@@ -133,7 +144,8 @@ impl Replica {
                         unread: *unread,
                         mentions: *mentions,
                     };
-                    let subject = hidden_message(conversation, *seq).encode_to_vec();
+                    let mut subject = Envelope::default().encoded();
+                    hidden_message(conversation, *seq).encode_raw(&mut subject);
                     self.push_entry(EntryKind::Message, &subject.into(), [target].into_iter());
                 }
             }
@@ -158,11 +170,6 @@ impl Replica {
                 }
             }
         }
-    }
-
-    /// The nodes that have sessions of a user of this shard.
-    pub fn nodes_of(&self, user: &[u8]) -> Vec<NodeId> {
-        self.subscribers.inboxes.lock().nodes(user).collect()
     }
 
     /// Whether a user of this shard may have a session on any node.
@@ -203,6 +210,11 @@ impl Replica {
     /// Pushes timeline entries to the nodes that subscribe to their groups and rooms. Called in
     /// order for each entry that is stored while the replica leads.
     pub fn push_timeline_entries(&self, entries: &[(ConversationId, Seq, MessageRecord)]) {
+        for (conversation, _, record) in entries {
+            if let Some(changed) = record.changed {
+                self.notify_watchers(conversation, changed.revision, None);
+            }
+        }
         // Most shards have no such subscribers.
         if self.subscribers.timelines.lock().is_empty() {
             return;
@@ -215,15 +227,86 @@ impl Replica {
             if nodes.is_empty() {
                 continue;
             }
+            let mut message = Vec::new();
+            encode_message(group, *seq, record, &mut message);
+            let with_changed = record
+                .changed
+                .zip(self.with_changed_message(group, *seq, record));
             let update = TimelineUpdate {
                 group: group.clone(),
                 seq: *seq,
                 remaining: remaining_members(record),
-                message: encode_message(group, *seq, record),
+                message: message.into(),
+                with_changed: with_changed
+                    .map(|(changed, entry)| (changed.seq, entry.encode_to_vec().into())),
             };
             for node in nodes {
                 self.push(node, Push::Timeline(&update));
             }
+        }
+    }
+
+    /// Encodes an entry with its [`Envelope`], for its delivery to inboxes.
+    pub(super) fn encode_delivery(
+        &self,
+        conversation: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+    ) -> Bytes {
+        let is_watched = record.countable
+            && conversation.is_direct()
+            && self.subscribers.watcher_count(conversation.as_bytes()) > 0;
+        let mut out = Envelope {
+            message_id: record.message_id,
+            is_watched,
+        }
+        .encoded();
+        match self.with_changed_message(conversation, seq, record) {
+            Some(entry) => entry.encode_raw(&mut out),
+            None => encode_message(conversation, seq, record, &mut out),
+        }
+        out.into()
+    }
+
+    /// An entry about an edit or a deletion, with the changed message in it. `None` if the message
+    /// has changed again: the recipients of this entry may have left before that.
+    fn with_changed_message(
+        &self,
+        conversation: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+    ) -> Option<v1::Message> {
+        let change = record.changed?;
+        let changed = self.message(conversation, change.seq)?;
+        if changed.changes().revision != change.revision {
+            return None;
+        }
+        let mut entry = convert::message(conversation, seq, record.clone());
+        convert::embed(
+            &mut entry,
+            convert::annotated_message(self.reader(), conversation, change.seq, changed),
+        );
+        Some(entry)
+    }
+
+    /// Notifies the nodes with watchers of a conversation that its messages have changed.
+    fn notify_watchers(
+        &self,
+        conversation: &ConversationId,
+        revision: Revision,
+        reactor: Option<&UserId>,
+    ) {
+        let nodes: Vec<NodeId> = {
+            let watchers = self.subscribers.watchers.lock();
+            watchers.nodes(conversation.as_bytes()).collect()
+        };
+        let update = RevisionUpdate {
+            conversation: conversation.clone(),
+            revision,
+            reactor: reactor.cloned(),
+        };
+        for node in nodes {
+            self.push(node, Push::Revision(&update));
         }
     }
 

@@ -86,6 +86,10 @@ impl Replica {
                     answer
                 }
             }
+            Some(internal::query::Kind::Users(users)) if users.is_brief => {
+                let confirmed = self.group.read_by_lease().await;
+                self.read_answer(&query, confirmed).await?
+            }
             _ => self.linearizable_answer(&query).await?,
         };
         if let Some(internal::answer::Kind::Devices(devices)) = &mut answer.kind {
@@ -95,6 +99,15 @@ impl Replica {
             && let ConversationKind::Room | ConversationKind::Broadcast = room.kind()
         {
             room.participant_count = self.subscribers.participant_count(&room.conversation_id);
+        }
+        if let (
+            Some(internal::query::Kind::Changes(query)),
+            Some(internal::answer::Kind::Changes(changes)),
+        ) = (&query.kind, &mut answer.kind)
+        {
+            changes.watcher_count = self
+                .subscribers
+                .watcher_count(query.conversation_id.as_bytes());
         }
         // The state may have been deleted during the read.
         if self.is_retired() {

@@ -101,17 +101,13 @@ impl LocalShards for Replicas {
         &self,
         shard: ShardId,
         conversation: &ConversationId,
-        sender: &str,
-    ) -> Vec<UserId> {
+        sender: &UserId,
+        is_writing: bool,
+    ) -> Vec<(NodeId, Vec<UserId>)> {
         let replica = self.get(shard);
         replica.map_or_else(Vec::new, |replica| {
-            replica.event_recipients(conversation, sender)
+            replica.event_recipients(conversation, sender, is_writing)
         })
-    }
-
-    fn nodes_of(&self, shard: ShardId, user: &[u8]) -> Vec<NodeId> {
-        let replica = self.get(shard);
-        replica.map_or_else(Vec::new, |replica| replica.nodes_of(user))
     }
 }
 

@@ -106,7 +106,7 @@ impl Replica {
         };
         let hits = result.hits.iter().filter_map(|hit| {
             let message = messages.get(&(hit.conversation.as_str(), hit.seq))?;
-            let content = message.content.as_ref()?;
+            let content = message.content()?;
             let shown = parsed.highlight(&text_of(content), SNIPPET_CHARACTERS_MAX);
             let ranges = shown.ranges.iter().map(|range| v1::TextRange {
                 start: range.start as u32,
@@ -179,6 +179,7 @@ impl Replica {
         let kind = query::Kind::MessagesByRef(MessagesByRefQuery {
             user_id: user.to_owned(),
             for_backend: user.is_empty(),
+            previews: false,
             refs: refs.collect(),
         });
         let query = Arc::new(internal::Query { kind: Some(kind) });

@@ -7,7 +7,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use carillon_core::ids::{NodeId, Slot, SlotRange};
+use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
+use carillon_core::ids::{ConversationId, NodeId, Slot, SlotRange, UserId};
 use carillon_proto::internal::{SubscribeQuery, TopicKind, TopicRequest};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -101,6 +102,14 @@ impl<T> TopicSubscribers<T> {
     }
 }
 
+/// The users who watch a conversation on one node.
+#[derive(Default)]
+pub struct NodeWatchers {
+    count: u32,
+    /// Empty if they alone make the conversation crowded.
+    users: Vec<UserId>,
+}
+
 /// The nodes that subscribe to topics of a shard.
 #[derive(Default)]
 pub struct Subscribers {
@@ -110,6 +119,8 @@ pub struct Subscribers {
     pub timelines: Mutex<TopicSubscribers<u32>>,
     /// The presence of users: the nodes with streams that watch a user.
     pub presence: Mutex<TopicSubscribers>,
+    /// Watched conversations.
+    pub watchers: Mutex<TopicSubscribers<NodeWatchers>>,
 }
 
 impl Subscribers {
@@ -122,6 +133,14 @@ impl Subscribers {
                 timelines.update(query, |topic| topic.participant_count);
             }
             TopicKind::Presence => self.presence.lock().update(query, |_| ()),
+            TopicKind::Watchers => self.watchers.lock().update(query, |topic| NodeWatchers {
+                count: topic.participant_count,
+                users: topic
+                    .user_ids
+                    .iter()
+                    .flat_map(|id| UserId::copied(id))
+                    .collect(),
+            }),
             // The inbox reports changes of these.
             TopicKind::LargeGroups | TopicKind::Unspecified => {}
         }
@@ -134,11 +153,34 @@ impl Subscribers {
         nodes.map(|(_, count)| *count).sum()
     }
 
+    /// The number of users who watch a conversation. A user counts once on each node.
+    pub fn watcher_count(&self, conversation: &[u8]) -> u32 {
+        let watchers = self.watchers.lock();
+        watchers
+            .subscriptions(conversation)
+            .iter()
+            .map(|(_, there)| there.count)
+            .sum()
+    }
+
+    /// The users who watch a conversation, by node. Empty if it is crowded.
+    pub fn uncrowded_watchers(&self, conversation: &ConversationId) -> Vec<(NodeId, Vec<UserId>)> {
+        if self.watcher_count(conversation.as_bytes()) > UNCROWDED_WATCHERS_MAX {
+            return Vec::new();
+        }
+        let watchers = self.watchers.lock();
+        let nodes = watchers.subscriptions(conversation.as_bytes()).iter();
+        nodes
+            .map(|(node, there)| (*node, there.users.clone()))
+            .collect()
+    }
+
     /// Removes all subscriptions, because another replica leads.
     pub fn clear(&self) {
         self.inboxes.lock().clear();
         self.timelines.lock().clear();
         self.presence.lock().clear();
+        self.watchers.lock().clear();
     }
 
     /// Keeps only the topics in these slots, after a split.
@@ -146,12 +188,14 @@ impl Subscribers {
         self.inboxes.lock().retain_slots(slots);
         self.timelines.lock().retain_slots(slots);
         self.presence.lock().retain_slots(slots);
+        self.watchers.lock().retain_slots(slots);
     }
 
     /// Removes a node whose link is lost. It subscribes again when it is back. Returns the users
     /// with sessions there whose presence other nodes watch.
     pub fn remove_node(&self, node: NodeId) -> Vec<Bytes> {
         self.timelines.lock().remove_node(node);
+        self.watchers.lock().remove_node(node);
         let mut watched: Vec<Bytes> = {
             let mut presence = self.presence.lock();
             presence.remove_node(node);

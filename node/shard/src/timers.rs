@@ -177,7 +177,10 @@ impl Timers {
     ) -> Result<(), OperationError> {
         let message = match &timer {
             Timer::Send(user, id) => Some((user.clone(), id.clone())),
-            Timer::Expire(..) | Timer::Trim(_) | Timer::ExpireInbox(..) => None,
+            Timer::Expire(..)
+            | Timer::Trim(_)
+            | Timer::ExpireInbox(..)
+            | Timer::PurgeReactions(..) => None,
         };
         let due = self.command(&RunTimer { at, timer }).await?;
         if let (Ok(Some(record)), Some((user, id))) = (due, message) {

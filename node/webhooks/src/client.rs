@@ -224,12 +224,15 @@ mod tests {
                 ..Default::default()
             };
             content = v1::Content {
-                kind: Some(v1::content::Kind::Forwarded(forwarded)),
+                attachments: vec![v1::Attachment {
+                    kind: Some(v1::attachment::Kind::Forwarded(forwarded)),
+                    ..Default::default()
+                }],
                 ..Default::default()
             };
         }
         let message = v1::Message {
-            content: Some(content),
+            body: Some(v1::message::Body::Content(content)),
             ..Default::default()
         };
         let event = v1::WebhookEvent {

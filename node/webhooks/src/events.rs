@@ -72,15 +72,10 @@ mod tests {
         let message = v1::Message {
             conversation_id: "team".to_owned(),
             seq: 7,
-            message_id: 1 << 60,
+
             sender_id: "ann".to_owned(),
             sent_at_ms: 1_797_750_000_000,
-            content: Some(v1::Content {
-                kind: Some(v1::content::Kind::Text(v1::Text {
-                    body: "hello".to_owned(),
-                })),
-                ..Default::default()
-            }),
+            body: Some(v1::message::Body::Content(v1::Content::plain("hello"))),
             ..Default::default()
         };
         let event = message_missed(
@@ -102,10 +97,10 @@ mod tests {
                 "message": {
                     "conversation_id": "team",
                     "seq": 7,
-                    "message_id": "1152921504606846976",
+
                     "sender_id": "ann",
                     "sent_at_ms": 1_797_750_000_000_i64,
-                    "content": {"text": {"body": "hello"}},
+                    "content": {"text": "hello"},
                 },
                 "badge": 2,
             },

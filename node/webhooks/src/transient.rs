@@ -1,4 +1,4 @@
-//! Events that are useful only now: read positions and presence changes. The node where they occur
+//! Events that are useful only now: read positions, presence changes, reactions and pins. The node where they occur
 //! sends them once. They are lost if the node fails.
 //!
 //! Owner of the state: a bounded queue and the task that empties it. No caller waits for either.
@@ -29,6 +29,7 @@ pub struct TransientEvents {
     queue: mpsc::Sender<WebhookEvent>,
     reads: bool,
     presence: bool,
+    annotations: bool,
     dropped: Counter,
 }
 
@@ -45,7 +46,7 @@ impl TransientEvents {
         let dropped = Counter::default();
         registry.register(
             "webhook_transient_events_dropped",
-            "Read and presence events that the application backend did not accept in time",
+            "Read, presence and annotation events that the application backend did not accept in time",
             dropped.clone(),
         );
         let Some(config) = config else {
@@ -56,7 +57,8 @@ impl TransientEvents {
             is_wanted(WebhookEventKind::MessageRead),
             is_wanted(WebhookEventKind::PresenceChanged),
         );
-        if !reads && !presence {
+        let annotations = is_wanted(WebhookEventKind::MessageAnnotated);
+        if !reads && !presence && !annotations {
             return Ok(None);
         }
         let client = WebhookClient::new(&config.url, &config.secret_file, config.timeout)?;
@@ -66,6 +68,7 @@ impl TransientEvents {
             queue,
             reads,
             presence,
+            annotations,
             dropped,
         }))
     }
@@ -85,6 +88,17 @@ impl TransientEvents {
             let (user, id, at_ms) = (&device.user_id, &device.device_id, device.occurred_at_ms);
             let id = format!("presence_changed/{user}/{id}/{at_ms}");
             self.add(id, Event::PresenceChanged(device));
+        }
+    }
+
+    /// Sends a changed reaction or pin.
+    pub fn annotation(&self, change: v1::AnnotationChange) {
+        if self.annotations {
+            let id = format!(
+                "message_annotated/{}/{}",
+                change.conversation_id, change.revision
+            );
+            self.add(id, Event::MessageAnnotated(change));
         }
     }
 

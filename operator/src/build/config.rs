@@ -191,6 +191,7 @@ fn webhooks(webhooks: &Webhooks) -> Value {
     let events = webhooks.events.iter().map(|event| match event {
         WebhookEvent::MessageCreated => "message_created",
         WebhookEvent::MessageMissed => "message_missed",
+        WebhookEvent::MessageAnnotated => "message_annotated",
         WebhookEvent::MessageRead => "message_read",
         WebhookEvent::PresenceChanged => "presence_changed",
     });

@@ -40,7 +40,7 @@ async fn client(chat: &ChatCluster) -> anyhow::Result<Chat> {
     Ok(target.chat())
 }
 
-fn said(text: &str) -> v1::SendRequest {
+fn said(text: &str) -> v1::SendMessageRequest {
     rpc::send_request(&rpc::direct_id(ANN, BEA), text, rpc::text(text))
 }
 
@@ -94,14 +94,14 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             let seen = standby.ready().await?;
             ensure!(reason(&seen) == "Standby", "{}", message(&seen, "Ready"));
             let mut here = client(&trial.chat).await?;
-            here.send(rpc::as_user(ANN, said("here"))).await?;
+            here.send_message(rpc::as_user(ANN, said("here"))).await?;
             reads(&standby, "here").await?;
             let mut there = client(&standby).await?;
-            let rejected = there.send(rpc::as_user(ANN, said("there"))).await;
+            let rejected = there.send_message(rpc::as_user(ANN, said("there"))).await;
             rpc::assert_rejected(rejected, Code::Unavailable, "STANDBY");
 
             standby.becomes(json!({"image": second_image()?})).await?;
-            here.send(rpc::as_user(ANN, said("later"))).await?;
+            here.send_message(rpc::as_user(ANN, said("later"))).await?;
             reads(&standby, "later").await?;
 
             let mut promote = command()?;
@@ -114,7 +114,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
                 .until("to be promoted", READY_LIMIT, is_cluster)
                 .await?;
             reads(&standby, "later").await?;
-            let sent = there.send(rpc::as_user(ANN, said("there"))).await;
+            let sent = there.send_message(rpc::as_user(ANN, said("there"))).await;
             sent.context("the promoted cluster rejected a message")?;
             standby.remove().await
         })

@@ -1,5 +1,8 @@
 //! Checks inboxes. An inbox is dense and the same on all devices, has every entry of the user's
 //! conversations exactly once and in order, and is pushed to each stream without gaps.
+//!
+//! The entry of an edit or a deletion goes only to members whose membership includes the changed
+//! message. The members of a run are there from the first entry, so no inbox may lack one.
 
 use std::collections::HashMap;
 
@@ -127,6 +130,16 @@ fn check_complete(
                 who: "the timeline".to_owned(),
             });
         }
+        check_changed(user, *inbox_seq, entry, report);
+        if let Some(changed) = &entry.changed
+            && entry_at(timeline, changed.seq).is_none_or(|expected| !expected.is_same(changed))
+        {
+            report.add(Violation::InboxDiffers {
+                user: user.clone(),
+                inbox_seq: *inbox_seq,
+                who: "the timeline of the changed message".to_owned(),
+            });
+        }
     }
     for (conversation, timeline) in timelines {
         let found = last.get(conversation).copied().unwrap_or_default();
@@ -139,6 +152,17 @@ fn check_complete(
                 found,
             });
         }
+    }
+}
+
+/// Checks that the entry of a deletion carries the deleted message, and that no other has one.
+fn check_changed(user: &UserId, inbox_seq: InboxSeq, entry: &Entry, report: &mut Report) {
+    let carried = entry.changed.as_ref().map(|it| (it.seq, it.deleted));
+    if carried != entry.changed_seq.map(|seq| (seq, true)) {
+        report.add(Violation::ChangedMessageWrong {
+            user: user.clone(),
+            inbox_seq,
+        });
     }
 }
 
@@ -219,6 +243,7 @@ fn take(
     got: &mut [bool],
     report: &mut Report,
 ) {
+    check_changed(&device.user, inbox_seq, entry, report);
     let index = inbox_seq.0.checked_sub(1).map(|index| index as usize);
     match index.and_then(|index| inbox.get(index)) {
         Some((_, expected)) if expected.is_same(entry) => {

@@ -7,10 +7,11 @@
 //! * [`timeline`]: timelines are dense, without duplicates, and in the same order for all readers.
 //!   No acknowledged message is lost or changed, a retry gets the first answer, and every message
 //!   was sent by a client. Messages of one sender on one stream keep their order.
-//! * [`reads`]: reads are monotonic, read-your-writes and never stale.
+//! * [`reads`]: pages have exactly the listed entries that they cover. Reads are monotonic,
+//!   read-your-writes and never stale.
 //! * [`inbox`]: every member gets every entry exactly once and in order, through a dense inbox that
-//!   is the same on all devices.
-//! * [`unread`]: read positions only grow, and unread counts are exact.
+//!   is the same on all devices. The entry of a deletion carries the deleted message.
+//! * [`unread`]: read positions only grow, and unread counts and previews are exact.
 
 mod inbox;
 mod reads;

@@ -1,5 +1,5 @@
-//! Checks reads during the run: pages equal the final timelines, and no read is older than what any
-//! device knew before the read started.
+//! Checks reads during the run: pages equal the listed entries of the final timelines, and no read
+//! is older than what any device knew before the read started.
 //!
 //! A `seq` is known once an acknowledgement, a page or a delivery has shown it to a device. All
 //! devices use one clock. So this covers monotonic reads and read-your-writes of one device, and
@@ -115,26 +115,28 @@ fn check_page(
     let Event::Read {
         conversation,
         entries,
+        covered,
         ..
     } = event
     else {
         return;
     };
     let timeline = timelines.get(conversation).copied().unwrap_or_default();
-    let mut before: Option<Seq> = None;
+    let listed = (covered.start().0..=covered.end().0)
+        .map(Seq)
+        .filter(|seq| entry_at(timeline, *seq).is_none_or(|entry| !entry.unlisted));
+    let found = entries.iter().map(|entry| Some(entry.seq)).chain([None]);
+    let mut pairs = listed.map(Some).chain([None]).zip(found);
+    if let Some((expected, found)) = pairs.find(|(expected, found)| expected != found) {
+        report.add(Violation::PageWrong {
+            conversation: conversation.clone(),
+            user: device.user.clone(),
+            at,
+            expected,
+            found,
+        });
+    }
     for entry in entries {
-        if let Some(before) = before
-            && entry.seq != before.next()
-        {
-            report.add(Violation::PageNotDense {
-                conversation: conversation.clone(),
-                user: device.user.clone(),
-                at,
-                before,
-                found: entry.seq,
-            });
-        }
-        before = Some(entry.seq);
         if entry_at(timeline, entry.seq).is_none_or(|expected| !expected.is_same(entry)) {
             report.add(Violation::OrderDiffers {
                 conversation: conversation.clone(),

@@ -65,6 +65,6 @@ fn correct_history_has_no_violations() {
     assert!(report.is_clean(), "{report}");
     assert_eq!(report.acknowledged, 4 * ROUNDS as usize);
     assert_eq!(report.entries, 4 * ROUNDS as usize + 2);
-    assert_eq!(report.reads, 2 * ROUNDS as usize);
+    assert_eq!(report.reads, 2 * ROUNDS as usize + 1);
     assert!(report.pushed > 0);
 }

@@ -79,10 +79,15 @@ fn check_reference(scan: &Scan, report: &mut Report) {
                 second: entry.seq,
             });
         }
-        if before.is_some_and(|before| {
-            entry.message_id <= before.message_id || entry.sent_at_ms < before.sent_at_ms
-        }) {
+        if before.is_some_and(|before| entry.sent_at_ms < before.sent_at_ms) {
             report.add(Violation::OrderReversed {
+                conversation: scan.conversation.clone(),
+                seq: entry.seq,
+            });
+        }
+        // The load has no large groups and no retention, which have further unlisted entries.
+        if entry.unlisted != entry.changed_seq.is_some() {
+            report.add(Violation::ListingWrong {
                 conversation: scan.conversation.clone(),
                 seq: entry.seq,
             });
@@ -122,7 +127,7 @@ struct SendState {
 #[derive(Clone, Copy)]
 struct Ack {
     seq: Seq,
-    message_id: u64,
+    sent_at_ms: i64,
     stream: StreamNumber,
     duplicate: bool,
 }
@@ -141,7 +146,7 @@ pub(super) fn check_sends(history: &History, timelines: &Timelines<'_>, report: 
         let is_it = stored.is_some_and(|entry| {
             entry.client_message_id.as_ref() == Some(client_message_id)
                 && entry.sender == **sender
-                && entry.message_id == ack.message_id
+                && entry.sent_at_ms == ack.sent_at_ms
         });
         if !is_it {
             report.add(Violation::AcknowledgedLost {
@@ -159,6 +164,29 @@ pub(super) fn check_sends(history: &History, timelines: &Timelines<'_>, report: 
     }
     check_sender_order(history, &sends, report);
     check_deletions(history, timelines, report);
+    for (conversation, timeline) in timelines {
+        check_deletion_entries(conversation, timeline, report);
+    }
+}
+
+/// Checks that one entry reports each deleted message, and none any other. The load does not edit.
+fn check_deletion_entries(conversation: &ConversationId, timeline: &[Entry], report: &mut Report) {
+    let mut reported: HashMap<Seq, usize> = HashMap::new();
+    for seq in timeline.iter().filter_map(|entry| entry.changed_seq) {
+        *reported.entry(seq).or_default() += 1;
+    }
+    for entry in timeline {
+        let found = reported.get(&entry.seq).copied().unwrap_or_default();
+        let expected = usize::from(entry.deleted);
+        if found != expected {
+            report.add(Violation::DeletionEntriesWrong {
+                conversation: conversation.clone(),
+                seq: entry.seq,
+                expected,
+                found,
+            });
+        }
+    }
 }
 
 /// Checks that every acknowledged deletion took effect, and that no other message was deleted.
@@ -243,12 +271,12 @@ fn collect_sends<'a>(history: &'a History, report: &mut Report) -> Sends<'a> {
                     client_message_id,
                     stream,
                     seq,
-                    message_id,
+                    sent_at_ms,
                     duplicate,
                 } => {
                     let ack = Ack {
                         seq: *seq,
-                        message_id: *message_id,
+                        sent_at_ms: *sent_at_ms,
                         stream: *stream,
                         duplicate: *duplicate,
                     };
@@ -292,7 +320,7 @@ fn note_ack<'a>(
     };
     match send.acked {
         None => send.acked = Some(ack),
-        Some(first) if first.seq != ack.seq || first.message_id != ack.message_id => {
+        Some(first) if first.seq != ack.seq || first.sent_at_ms != ack.sent_at_ms => {
             report.add(Violation::AnswerChanged {
                 conversation: key.1.clone(),
                 sender: key.0.clone(),

@@ -1,4 +1,4 @@
-//! Checks read positions and unread counts.
+//! Checks read positions, unread counts and previews.
 //!
 //! In the final state, the unread count is exactly the number of countable messages from other
 //! users after the read position. During the run, a `MarkRead` may be in flight, so only bounds
@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::{Report, Timelines, Violation};
-use crate::history::{At, ConversationId, Entry, Event, History, Seq, UserId};
+use crate::history::{At, ConversationId, Entry, Event, History, Seq, Summary, UserId};
 
 /// For one member of a conversation: the number of countable messages from other users up to each
 /// `seq`.
@@ -87,6 +87,7 @@ pub(super) fn check(history: &History, timelines: &Timelines<'_>, report: &mut R
                 found: summary.read_seq,
             });
         }
+        check_preview(summary, timeline, report);
         let expected = rest.between(summary.read_seq, last_seq);
         *unread_totals.entry(&summary.user).or_default() += expected;
         if u64::from(summary.unread) != expected {
@@ -109,6 +110,20 @@ pub(super) fn check(history: &History, timelines: &Timelines<'_>, report: &mut R
         }
     }
     check_summarised(history, timelines, &summarised, report);
+}
+
+/// Checks that a row shows the newest message of a user, even if that is deleted.
+fn check_preview(summary: &Summary, timeline: &[Entry], report: &mut Report) {
+    let newest = timeline.iter().rfind(|entry| entry.is_countable());
+    let expected = newest.map(|entry| entry.seq);
+    if summary.preview != expected {
+        report.add(Violation::PreviewWrong {
+            conversation: summary.conversation.clone(),
+            user: summary.user.clone(),
+            expected,
+            found: summary.preview,
+        });
+    }
 }
 
 fn check_summarised(

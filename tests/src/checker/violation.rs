@@ -32,7 +32,7 @@ pub enum Violation {
         first: Seq,
         second: Seq,
     },
-    #[error("{conversation}: the message id or the time decreases at {seq}")]
+    #[error("{conversation}: the time decreases at {seq}")]
     OrderReversed {
         conversation: ConversationId,
         seq: Seq,
@@ -42,6 +42,11 @@ pub enum Violation {
         conversation: ConversationId,
         seq: Seq,
         who: String,
+    },
+    #[error("{conversation} at {seq}: exactly the entries of edits and deletions must be unlisted")]
+    ListingWrong {
+        conversation: ConversationId,
+        seq: Seq,
     },
 
     // ---- sends
@@ -85,6 +90,13 @@ pub enum Violation {
         conversation: ConversationId,
         seq: Seq,
     },
+    #[error("{conversation} at {seq}: {found} entries report a deletion instead of {expected}")]
+    DeletionEntriesWrong {
+        conversation: ConversationId,
+        seq: Seq,
+        expected: usize,
+        found: usize,
+    },
     #[error("{conversation} at {seq}: the content differs from the sent content")]
     Altered {
         conversation: ConversationId,
@@ -112,13 +124,13 @@ pub enum Violation {
     },
 
     // ---- reads
-    #[error("{conversation}: a page of {user} at {at} jumps from {before} to {found}")]
-    PageNotDense {
+    #[error("{conversation}: a page of {user} at {at} has {found:?} instead of {expected:?}")]
+    PageWrong {
         conversation: ConversationId,
         user: UserId,
         at: At,
-        before: Seq,
-        found: Seq,
+        expected: Option<Seq>,
+        found: Option<Seq>,
     },
     #[error(
         "{conversation}: {user} had read {known}, but a later read at {at} ended at {last_seq}"
@@ -190,6 +202,8 @@ pub enum Violation {
         expected: Seq,
         found: Seq,
     },
+    #[error("inbox of {user} at {inbox_seq}: the changed message is missing or wrong")]
+    ChangedMessageWrong { user: UserId, inbox_seq: InboxSeq },
     #[error("stream {stream} of {user}/{device}: pushed entry {found} instead of {expected}")]
     PushNotDense {
         user: UserId,
@@ -210,6 +224,13 @@ pub enum Violation {
     SummaryMissing {
         conversation: ConversationId,
         user: UserId,
+    },
+    #[error("{conversation}: the preview of {user} is {found:?} instead of {expected:?}")]
+    PreviewWrong {
+        conversation: ConversationId,
+        user: UserId,
+        expected: Option<Seq>,
+        found: Option<Seq>,
     },
     #[error("{conversation}: {user} has {actual} unread instead of {expected}")]
     UnreadWrong {

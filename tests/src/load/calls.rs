@@ -1,7 +1,10 @@
 //! The unary calls of a device: reads, syncs and marks. Each runs in its own task beside the
 //! stream.
 
+use std::ops::RangeInclusive;
+
 use carillon_proto::v1;
+use carillon_proto::v1::list_messages_request::Start;
 use tonic::{Code, Status};
 
 use crate::history::{At, ConversationId, Entry, InboxSeq, Seq};
@@ -20,10 +23,7 @@ pub(super) enum CallResult {
     Read {
         started: At,
         conversation: ConversationId,
-        /// Whether an entry of the conversation was delivered to the device before the call.
-        exists: bool,
-        /// The page in `seq` order, and the last `seq` of the conversation.
-        outcome: Result<(Vec<Entry>, Seq), Status>,
+        outcome: Result<Page, Status>,
     },
     Synced {
         after: InboxSeq,
@@ -46,41 +46,61 @@ pub(super) enum CallResult {
     },
 }
 
-/// Reads a page of a timeline: forward from a `seq`, or backward from the end.
+/// A page of a timeline.
+#[derive(Debug)]
+pub(super) struct Page {
+    /// The messages, in `seq` order.
+    pub entries: Vec<Entry>,
+    /// The positions of which the page must have all listed entries.
+    pub covered: RangeInclusive<Seq>,
+    /// The last `seq` of the conversation.
+    pub last_seq: Seq,
+}
+
+impl Page {
+    /// Returns the page of a response. It covers what the response claims, and at least everything
+    /// from its start to its farthest message. The last page covers the rest of the timeline.
+    fn of(mut answer: v1::ListMessagesResponse, after: Option<Seq>) -> Self {
+        let farthest = answer.messages.last().map(|message| message.seq);
+        let is_last = answer.next_page_token.is_empty();
+        let (mut from, mut to) = match (after, is_last) {
+            (Some(after), true) => (after.0 + 1, answer.last_seq),
+            (Some(after), false) => (after.0 + 1, farthest.unwrap_or(after.0)),
+            (None, true) => (1, answer.last_seq),
+            (None, false) => (farthest.unwrap_or(u64::MAX), answer.last_seq),
+        };
+        if answer.covered_to > 0 {
+            (from, to) = (from.min(answer.covered_from), to.max(answer.covered_to));
+        }
+        if after.is_none() {
+            answer.messages.reverse();
+        }
+        Self {
+            entries: answer.messages.iter().map(Entry::of).collect(),
+            covered: Seq(from)..=Seq(to),
+            last_seq: Seq(answer.last_seq),
+        }
+    }
+}
+
+/// Reads a page of a timeline: forward after a `seq`, or backward from the end.
 pub(super) async fn read(
     mut chat: Chat,
     user: String,
     started: At,
     conversation: ConversationId,
-    exists: bool,
-    from: Option<Seq>,
+    after: Option<Seq>,
 ) -> CallResult {
-    let (direction, page_size) = match from {
-        Some(_) => (v1::Direction::Forward, FORWARD_LIMIT),
-        None => (v1::Direction::Backward, BACKWARD_LIMIT),
-    };
+    let start = after.map(|after| Start::AfterSeq(after.0));
     let request = v1::ListMessagesRequest {
-        conversation_id: conversation.to_string(),
-        from_seq: from.unwrap_or_default().0,
-        to_seq: 0,
-        direction: direction.into(),
-        page_size,
-        bytes_max: 0,
+        page_size: after.map_or(BACKWARD_LIMIT, |_| FORWARD_LIMIT),
+        ..rpc::list_request(conversation.as_str(), start)
     };
     let answer = chat.list_messages(rpc::as_user(&user, request)).await;
-    let outcome = answer.map(|answer| {
-        let answer = answer.into_inner();
-        let mut entries: Vec<Entry> = answer.messages.iter().map(Entry::of).collect();
-        if from.is_none() {
-            entries.reverse();
-        }
-        (entries, Seq(answer.last_seq))
-    });
     CallResult::Read {
         started,
         conversation,
-        exists,
-        outcome,
+        outcome: answer.map(|answer| Page::of(answer.into_inner(), after)),
     }
 }
 
@@ -118,10 +138,7 @@ pub(super) async fn mark_read(
     conversation: ConversationId,
     requested: Seq,
 ) -> CallResult {
-    let request = v1::MarkReadRequest {
-        conversation_id: conversation.to_string(),
-        read_seq: requested.0,
-    };
+    let request = rpc::mark_read_request(conversation.as_str(), requested.0);
     let answer = chat.mark_read(rpc::as_user(&user, request)).await;
     let outcome = answer.map(|answer| (Seq(answer.get_ref().read_seq), answer.get_ref().unread));
     CallResult::MarkedRead {

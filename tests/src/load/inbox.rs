@@ -53,19 +53,13 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{Fingerprint, Seq};
+    use carillon_proto::v1;
 
     fn entry(seq: u64) -> Entry {
-        Entry {
-            conversation: "c".into(),
-            seq: Seq(seq),
-            message_id: seq,
-            sender: "u".into(),
-            client_message_id: None,
-            sent_at_ms: 0,
-            content: Fingerprint(0),
-            deleted: false,
-        }
+        Entry::of(&v1::Message {
+            seq,
+            ..Default::default()
+        })
     }
 
     #[test]

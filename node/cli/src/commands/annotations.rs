@@ -1,7 +1,6 @@
 //! `carillon react|reactions|pin|unpin|pins|receipts`: reactions, pinned messages and receipts.
 
 use anyhow::{Context as _, bail};
-use carillon_client::Range;
 use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
 use clap::Args;
@@ -9,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::{Actor, Cluster, Output, Target};
 use crate::commands::api;
-use crate::commands::changes::MessageArguments;
+use crate::commands::changes::{self, MessageArguments};
 use crate::format;
 use crate::output;
 
@@ -41,26 +40,20 @@ pub async fn react(
         })?;
         let text = format!("message {seq} of {conversation} no longer has your reaction {shown}");
         let response = to_value(&deleted);
-        return show(output, &text, deleted.system_message_seq, &response);
+        return show(output, &text, &response);
     }
     let added = api.add_reaction(&conversation, seq, reaction).await;
     let added =
         added.with_context(|| format!("cannot react to message {seq} of {conversation}"))?;
     let text = format!("message {seq} of {conversation} has your reaction {shown}");
-    show(output, &text, added.system_message_seq, &to_value(&added))
+    show(output, &text, &to_value(&added))
 }
 
-/// Shows the result of a change. Without a system message about it, nothing has changed.
-fn show(
-    output: Output,
-    text: &str,
-    system_message_seq: u64,
-    response: &Value,
-) -> anyhow::Result<()> {
-    let shown = match (output, system_message_seq) {
-        (Output::Table, 0) => output::line(&format!("{text} (unchanged)")),
-        (Output::Table, _) => output::line(text),
-        (Output::Json, _) => output::json(response),
+/// Shows the result of a change.
+fn show(output: Output, text: &str, response: &Value) -> anyhow::Result<()> {
+    let shown = match output {
+        Output::Table => output::line(text),
+        Output::Json => output::json(response),
     };
     Ok(shown?)
 }
@@ -75,18 +68,12 @@ pub async fn reactions(
     let conversation = target.id(&actor.user);
     let api = api(cluster, &actor.user)?;
     let doing = || format!("cannot read message {seq} of {conversation}");
-    let range = Range {
-        to_seq: seq,
-        ..Range::forward_from(seq)
-    };
-    let page = api.list_messages(&conversation, range).await;
-    let page = page.with_context(doing)?;
-    let Some(message) = page.messages.first() else {
+    let message = changes::message(&api, conversation.as_str(), seq).await;
+    let Some(message) = message.with_context(doing)? else {
         bail!("message {seq} does not exist in {conversation}");
     };
-    let changes = message.changes.as_deref().cloned().unwrap_or_default();
     let mut all = Vec::new();
-    for counted in &changes.reactions {
+    for counted in message.reactions() {
         let reaction = &counted.reaction;
         let mut page_token = String::new();
         loop {
@@ -137,7 +124,7 @@ pub async fn pin(
         .await
         .with_context(|| format!("cannot pin message {seq} of {conversation}"))?;
     let text = format!("message {seq} of {conversation} is pinned");
-    show(output, &text, pinned.system_message_seq, &to_value(&pinned))
+    show(output, &text, &to_value(&pinned))
 }
 
 /// Unpins a message for everyone.
@@ -154,7 +141,7 @@ pub async fn unpin(
         .with_context(|| format!("cannot unpin message {seq} of {conversation}"))?;
     let text = format!("message {seq} of {conversation} is unpinned");
     let response = to_value(&unpinned);
-    show(output, &text, unpinned.system_message_seq, &response)
+    show(output, &text, &response)
 }
 
 #[derive(Debug, Args)]
@@ -238,9 +225,18 @@ pub async fn receipts(
     };
     let shown = match output {
         Output::Table => {
-            let mut table = output::table(&["user", "read through"]);
+            let mut table = output::table(&["user", "read through", "delivered through"]);
             for one in &receipts {
-                table.add_row([format::printable(&one.user_id), one.read_seq.to_string()]);
+                // Only direct conversations have this position.
+                let delivered = match one.delivered_seq {
+                    0 => String::new(),
+                    seq => seq.to_string(),
+                };
+                table.add_row([
+                    format::printable(&one.user_id),
+                    one.read_seq.to_string(),
+                    delivered,
+                ]);
             }
             output::show(&table)?;
             let what = match arguments.seq {

@@ -1,7 +1,8 @@
 //! `carillon edit|delete|edits`: changes of sent messages.
 
 use anyhow::Context;
-use carillon_client::text;
+use carillon_client::proto as v1;
+use carillon_client::{Api, ClientError, Range};
 use carillon_proto::json::to_value;
 use clap::Args;
 
@@ -24,9 +25,37 @@ pub struct MessageArguments {
 pub struct EditArguments {
     #[command(flatten)]
     message: MessageArguments,
-    /// New text of the message
+    /// New text of the message; its attachments stay
     #[arg(required = true)]
     text: Vec<String>,
+}
+
+/// Returns one entry of a conversation; `None` if the user cannot see it.
+pub async fn message(
+    api: &Api,
+    conversation: &str,
+    seq: u64,
+) -> Result<Option<v1::Message>, ClientError> {
+    let page = api.list_messages(conversation, Range::seqs([seq])).await?;
+    Ok(page.messages.into_iter().next())
+}
+
+/// Replaces the text of a message and removes its styles. The rest of its content stays.
+pub async fn edit_text(
+    api: &Api,
+    conversation: &str,
+    seq: u64,
+    text: String,
+) -> Result<v1::EditMessageResponse, ClientError> {
+    let present = message(api, conversation, seq).await?;
+    // If the message has no content, the server explains why it cannot be edited.
+    let present = present.as_ref().and_then(v1::Message::content);
+    let content = v1::Content {
+        text,
+        styles: Vec::new(),
+        ..present.cloned().unwrap_or_default()
+    };
+    api.edit_message(conversation, seq, content).await
 }
 
 /// Replaces the text of the user's own message.
@@ -37,18 +66,14 @@ pub async fn edit(
 ) -> anyhow::Result<()> {
     let MessageArguments { actor, target, seq } = arguments.message;
     let conversation = target.id(&actor.user);
-    let edited = api(cluster, &actor.user)?
-        .edit_message(&conversation, seq, text(arguments.text.join(" ")))
+    let api = api(cluster, &actor.user)?;
+    let edited = edit_text(&api, conversation.as_str(), seq, arguments.text.join(" "))
         .await
         .with_context(|| format!("cannot edit message {seq} of {conversation}"))?;
     match output {
-        Output::Table => output::line(&match edited.system_message_seq {
-            0 => format!("message {seq} of {conversation} already has this text"),
-            _ => format!(
-                "edited message {seq} of {conversation}; number of edits: {}",
-                edited.edits
-            ),
-        })?,
+        Output::Table => {
+            output::line(&format!("message {seq} of {conversation} has the new text"))?
+        }
         Output::Json => output::json(&to_value(&edited))?,
     }
     Ok(())
@@ -67,10 +92,7 @@ pub async fn delete(
         .await
         .with_context(|| format!("cannot delete message {seq} of {conversation}"))?;
     match output {
-        Output::Table => output::line(&match deleted.system_message_seq {
-            0 => format!("message {seq} of {conversation} was already deleted"),
-            _ => format!("deleted message {seq} of {conversation}"),
-        })?,
+        Output::Table => output::line(&format!("message {seq} of {conversation} is deleted"))?,
         Output::Json => output::json(&to_value(&deleted))?,
     }
     Ok(())

@@ -1,23 +1,21 @@
 //! `carillon conversation` and `carillon hide`: a user's conversations, and changes that affect
 //! only this user.
 
-use std::time::Duration;
-
 use anyhow::Context as _;
+use carillon_client::Range;
 use carillon_client::proto as v1;
 use carillon_client::proto::list_conversations_request::Which;
 use carillon_proto::json::to_value;
 use clap::{Args, Subcommand};
 
-use crate::arguments::{Actor, Cluster, Output, length};
+use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::annotations::ConversationArguments;
 use crate::commands::api;
 use crate::commands::messages::PAGE_ENTRIES_MAX;
+use crate::commands::settings::NotificationArguments;
 use crate::format;
 use crate::output;
 
-/// Maximum duration of a mute in the protocol: ten years.
-const MUTE_SECONDS_MAX: u32 = 10 * 365 * 24 * 60 * 60;
 /// Maximum length of the last message in a list, in characters.
 const PREVIEW_CHARS: usize = 50;
 
@@ -27,8 +25,10 @@ pub enum ConversationCommand {
     ///
     /// Pinned conversations come first, then the most recently active ones.
     List(ListArguments),
-    /// Pin, archive or mute a conversation for yourself
+    /// Pin or archive a conversation, or choose its notifications
     Set(SetArguments),
+    /// Mark a conversation as read
+    Read(ReadArguments),
     /// Hide a conversation until a new message arrives
     ///
     /// Its present messages stay hidden. Other members still see them.
@@ -48,15 +48,22 @@ pub struct SetArguments {
     /// Mark the conversation as unread
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     unread: Option<bool>,
-    /// Mute the conversation's notifications
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    muted: Option<bool>,
-    /// Duration of the mute, such as 8h (default: no end)
-    #[arg(long = "for", value_name = "TIME", value_parser = length, requires = "muted")]
-    duration: Option<Duration>,
+    #[command(flatten)]
+    notifications: NotificationArguments,
     /// Save a draft; an empty text deletes it
     #[arg(long, value_name = "TEXT")]
     draft: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct ReadArguments {
+    #[command(flatten)]
+    conversation: ConversationArguments,
+    /// Last message that you have read (default: all)
+    seq: Option<u64>,
+    /// Send no read receipt to the other members
+    #[arg(long)]
+    private: bool,
 }
 
 /// Runs `carillon conversation …`.
@@ -68,8 +75,37 @@ pub async fn run(
     match command {
         ConversationCommand::List(arguments) => list(arguments, cluster, output).await,
         ConversationCommand::Set(arguments) => set(arguments, cluster, output).await,
+        ConversationCommand::Read(arguments) => read(arguments, cluster, output).await,
         ConversationCommand::Hide(arguments) => hide_conversation(arguments, cluster, output).await,
     }
+}
+
+/// Moves a user's read position forward.
+async fn read(arguments: ReadArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let ConversationArguments { actor, target } = arguments.conversation;
+    let conversation = target.id(&actor.user);
+    let api = api(cluster, &actor.user)?;
+    let doing = || format!("cannot mark {conversation} as read");
+    let seq = match arguments.seq {
+        Some(seq) => seq,
+        None => {
+            let page = api.list_messages(&conversation, Range::newest(1)).await;
+            page.with_context(doing)?.last_seq
+        }
+    };
+    let read = match arguments.private {
+        true => api.mark_read_privately(&conversation, seq).await,
+        false => api.mark_read(&conversation, seq).await,
+    };
+    let read = read.with_context(doing)?;
+    let shown = match output {
+        Output::Table => output::line(&format!(
+            "{conversation}: read through {}, {} unread",
+            read.read_seq, read.unread
+        )),
+        Output::Json => output::json(&to_value(&read)),
+    };
+    Ok(shown?)
 }
 
 /// Hides a conversation and its messages from one user only.
@@ -90,18 +126,11 @@ async fn hide_conversation(
 async fn set(arguments: SetArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let user = &arguments.conversation.actor.user;
     let conversation = arguments.conversation.target.id(user);
-    let mute_seconds = arguments
-        .muted
-        .map(|muted| match (muted, arguments.duration) {
-            (false, _) => 0,
-            (true, None) => MUTE_SECONDS_MAX,
-            (true, Some(time)) => u32::try_from(time.as_secs().max(1)).unwrap_or(MUTE_SECONDS_MAX),
-        });
     let update = v1::UpdateConversationStateRequest {
         pinned: arguments.pinned,
         archived: arguments.archived,
         marked_unread: arguments.unread,
-        mute_seconds,
+        notifications: arguments.notifications.wire(),
         draft: arguments.draft.map(|text| v1::Draft {
             text,
             ..v1::Draft::default()
@@ -191,17 +220,17 @@ struct ListFilter {
     /// List archived conversations, too
     #[arg(long)]
     all: bool,
-    /// List only changes since this version of the list
+    /// List only changes since an earlier list
     ///
-    /// Each response shows the current version.
-    #[arg(long, value_name = "VERSION")]
-    changed_after: Option<u64>,
+    /// Each list ends with its change token.
+    #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
+    changed_after: Option<String>,
 }
 
 impl ListFilter {
     fn request(&self) -> Option<Which> {
-        let filter = match (self.changed_after, self.archived, self.all) {
-            (Some(version), _, _) => return Some(Which::ChangedAfter(version)),
+        let filter = match (&self.changed_after, self.archived, self.all) {
+            (Some(token), _, _) => return Some(Which::ChangedAfter(token.clone())),
             (None, true, _) => v1::ConversationFilter::Archived,
             (None, false, true) => v1::ConversationFilter::All,
             (None, false, false) => return None,
@@ -223,13 +252,14 @@ async fn list(arguments: ListArguments, cluster: &Cluster, output: Output) -> an
         .with_context(|| format!("cannot list the conversations of {user}"))?;
     match output {
         Output::Table => {
-            if page.unchanged {
-                return Ok(output::line("no changes")?);
+            if arguments.filter.changed_after.is_some() && page.conversations.is_empty() {
+                output::line("no changes")?;
+            } else {
+                output::show(&conversation_table(&page.conversations, user))?;
             }
-            output::show(&conversation_table(&page.conversations, user))?;
             output::line(&format!(
-                "{} unread in total, {} in the badge; version {}",
-                page.unread_total, page.badge, page.version
+                "{} unread in total, {} in the badge; change token {}",
+                page.unread_total, page.badge, page.change_token
             ))?;
             if !page.next_page_token.is_empty() {
                 output::line(&format!(
@@ -248,30 +278,17 @@ pub fn conversation_table(list: &[v1::ConversationSummary], user: &str) -> comfy
     let now_ms = format::now_ms();
     let mut table = output::table(&["#", "conversation", "id", "unread", "last", ""]);
     for (index, summary) in list.iter().enumerate() {
-        let last = match &summary.last_message {
-            Some(message) if format::is_system_message(message) => {
-                preview(&format::content(message))
-            }
-            Some(message) => preview(&format!(
-                "{}: {}",
-                format::printable(&message.sender_id),
-                format::content(message)
-            )),
-            None => String::new(),
-        };
+        let state = summary.state.clone().unwrap_or_default();
         table.add_row([
             (index + 1).to_string(),
-            format::title(&summary.conversation_id, &summary.name, user),
+            format::summary_title(summary, user),
             format::printable(&summary.conversation_id),
-            match summary.unread {
+            match state.unread {
                 0 => String::new(),
                 unread => unread.to_string(),
             },
-            last,
-            match &summary.state {
-                Some(state) => preview(&format::state(state, now_ms)),
-                None => String::new(),
-            },
+            preview(&format::preview_text(summary)),
+            preview(&format::state(&state, now_ms)),
         ]);
     }
     table

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use carillon_client::proto as v1;
-use carillon_client::proto::content::Kind;
+use carillon_client::proto::attachment::Kind;
 use carillon_client::{Api, ClientError};
 use clap::{Args, Subcommand};
 use futures_util::{Stream, StreamExt};
@@ -91,8 +91,8 @@ async fn write(
     Ok(size_bytes)
 }
 
-/// Uploads a file, and returns a message content with it.
-pub async fn content(api: &Api, path: &Path, caption: String) -> anyhow::Result<v1::Content> {
+/// Uploads a file, and returns an attachment with it.
+pub async fn attachment(api: &Api, path: &Path) -> anyhow::Result<v1::Attachment> {
     let doing = || format!("cannot upload {}", path.display());
     let file = File::open(path).await.with_context(doing)?;
     let size_bytes = file.metadata().await.with_context(doing)?.len();
@@ -103,24 +103,21 @@ pub async fn content(api: &Api, path: &Path, caption: String) -> anyhow::Result<
     let kind = match mime_type.split('/').next() {
         Some("image") => Kind::Image(Box::new(v1::Image {
             media,
-            caption,
             ..Default::default()
         })),
         Some("video") => Kind::Video(Box::new(v1::Video {
             media,
-            caption,
             ..Default::default()
         })),
-        // Audio contents have no caption.
-        Some("audio") if caption.is_empty() => Kind::Audio(Box::new(v1::Audio {
+        Some("audio") => Kind::Audio(Box::new(v1::Audio {
             media,
             duration_ms: 0,
         })),
-        _ => Kind::File(Box::new(v1::File { media, caption })),
+        _ => Kind::File(Box::new(v1::File { media })),
     };
-    Ok(v1::Content {
+    Ok(v1::Attachment {
+        fallback: String::new(),
         kind: Some(kind),
-        context: None,
     })
 }
 

@@ -46,11 +46,11 @@ pub struct SendArguments {
     /// `carillon schedule` lists and cancels scheduled messages.
     #[arg(long, value_name = "TIME", value_parser = length)]
     delay: Option<Duration>,
-    /// File to upload and send with the text
-    #[arg(long, value_name = "PATH")]
-    file: Option<PathBuf>,
-    /// Text of the message
-    #[arg(required_unless_present = "file")]
+    /// File to upload and attach; can be repeated
+    #[arg(long = "file", value_name = "PATH")]
+    files: Vec<PathBuf>,
+    /// Text of the message, or caption of its files
+    #[arg(required_unless_present = "files")]
     text: Vec<String>,
 }
 
@@ -98,11 +98,12 @@ pub async fn send(
         None => ClientMessageId::random(),
     };
     let api = api(cluster, &arguments.actor.user)?;
-    let words = arguments.text.join(" ");
-    let mut content = match &arguments.file {
-        Some(path) => media::content(&api, path, words).await?,
-        None => text(words),
-    };
+    let mut content = text(arguments.text.join(" "));
+    for path in &arguments.files {
+        content
+            .attachments
+            .push(media::attachment(&api, path).await?);
+    }
     if let Some(seq) = arguments.reply_to {
         content = reply(content, seq);
     }
@@ -138,9 +139,8 @@ pub async fn send(
             ))?;
         }
         Output::Json => {
-            let mut value = to_value(&v1::SendResponse {
+            let mut value = to_value(&v1::SendMessageResponse {
                 seq: sent.seq,
-                message_id: sent.message_id,
                 sent_at_ms: sent.sent_at_ms,
                 duplicate: sent.duplicate,
             });
@@ -160,8 +160,17 @@ pub struct HistoryArguments {
     #[command(flatten)]
     target: Target,
     /// First message to show (default: the newest messages)
-    #[arg(long, value_name = "SEQ")]
+    #[arg(long, value_name = "SEQ", group = "start")]
     from: Option<u64>,
+    /// Show the messages on both sides of this one
+    #[arg(long, value_name = "SEQ", group = "start")]
+    around: Option<u64>,
+    /// Show the messages that changed after this revision
+    ///
+    /// Edits, deletions, reactions and pins are changes. 0 shows all of them. The output ends with
+    /// the revision for the next call.
+    #[arg(long, value_name = "REVISION", group = "start")]
+    changed_after: Option<u64>,
     /// Maximum number of results
     #[arg(short = 'n', long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=PAGE_ENTRIES_MAX as i64))]
     limit: u32,
@@ -174,18 +183,18 @@ pub async fn history(
     output: Output,
 ) -> anyhow::Result<()> {
     let conversation = arguments.target.id(&arguments.actor.user);
-    let range = match arguments.from {
-        Some(from) => Range {
-            limit: arguments.limit,
-            ..Range::forward_from(from)
-        },
-        None => Range::newest(arguments.limit),
+    let (range, is_newest_first) = match (arguments.from, arguments.around, arguments.changed_after)
+    {
+        (Some(seq), ..) => (Range::forward_from(seq), false),
+        (_, Some(seq), _) => (Range::around(seq), true),
+        (.., Some(revision)) => (Range::changed_after(revision), false),
+        _ => (Range::default(), true),
     };
     let mut page = api(cluster, &arguments.actor.user)?
-        .list_messages(&conversation, range)
+        .list_messages(&conversation, range.limit(arguments.limit))
         .await
         .with_context(|| format!("cannot read {conversation}"))?;
-    if range.backward {
+    if is_newest_first {
         page.messages.reverse();
     }
     match output {
@@ -205,7 +214,14 @@ pub async fn history(
                     format::content(message),
                 ]);
             }
-            output::show(&table)?;
+            if page.reset {
+                output::line("these changes are not known; run it without --changed-after")?;
+            } else {
+                output::show(&table)?;
+            }
+            if arguments.changed_after.is_some() {
+                output::line(&format!("revision {}", page.revision))?;
+            }
         }
         Output::Json => output::json(&to_value(&page))?,
     }

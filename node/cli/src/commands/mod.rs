@@ -16,6 +16,7 @@ pub mod messages;
 pub mod profile;
 pub mod schedule;
 pub mod search;
+pub mod settings;
 pub mod support;
 pub mod user;
 pub mod webhooks;
@@ -98,6 +99,9 @@ pub enum Command {
     /// Show user profiles and set your own
     #[command(subcommand)]
     Profile(profile::ProfileCommand),
+    /// Show and change your privacy and notification settings
+    #[command(subcommand)]
+    Settings(settings::SettingsCommand),
     /// Manage users as the application backend
     ///
     /// Outside of development mode this needs an API key with the scope `users` (--token-file).
@@ -163,6 +167,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Presence(arguments) => device::presence(arguments, &cluster, output).await?,
         Command::Features(arguments) => features::run(arguments, &cluster, output).await?,
         Command::Profile(command) => profile::run(command, &cluster, output).await?,
+        Command::Settings(command) => settings::run(command, &cluster, output).await?,
         Command::User(command) => user::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,

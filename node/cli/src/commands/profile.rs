@@ -27,11 +27,6 @@ pub struct SetArguments {
     actor: Actor,
     #[command(flatten)]
     update: UpdateArguments,
-    /// Daily time without notifications, or `none`
-    ///
-    /// For example 22:00-07:00+01:00: the clock is one hour ahead of UTC.
-    #[arg(long, value_name = "HOURS", value_parser = quiet_hours)]
-    quiet_hours: Option<v1::QuietHours>,
 }
 
 /// The parts of a profile that users and the application backend set.
@@ -68,7 +63,6 @@ impl UpdateArguments {
             avatar_url: self.avatar_url,
             status: self.status.map(|text| v1::UserStatus { text, until_ms }),
             attributes: self.attributes.into_iter().collect(),
-            quiet_hours: None,
         }
     }
 }
@@ -82,53 +76,12 @@ pub struct ShowArguments {
     users: Vec<String>,
 }
 
-/// Parses `HH:MM-HH:MM`, optionally with an offset from UTC, or `none`.
-fn quiet_hours(typed: &str) -> Result<v1::QuietHours, String> {
-    if typed == "none" {
-        return Ok(v1::QuietHours::default());
-    }
-    parse_hours(typed)
-        .ok_or_else(|| format!("{typed:?} does not have the form 22:00-07:00 or 22:00-07:00+01:00"))
-}
-
-fn parse_hours(typed: &str) -> Option<v1::QuietHours> {
-    const HOURS_BYTES: usize = "22:00-07:00".len();
-    let (hours, zone) = typed.split_at_checked(HOURS_BYTES)?;
-    let (from, to) = hours.split_once('-')?;
-    let (sign, offset) = match zone.split_at_checked(1) {
-        None => (1, "00:00"),
-        Some(("+", offset)) => (1, offset),
-        Some(("-", offset)) => (-1, offset),
-        Some(_) => return None,
-    };
-    let offset = i32::try_from(minutes(offset)?).ok()?;
-    Some(v1::QuietHours {
-        from_minute: minutes(from)?,
-        to_minute: minutes(to)?,
-        utc_offset_minutes: sign * offset,
-    })
-}
-
-/// Parses `HH:MM` into minutes.
-fn minutes(clock: &str) -> Option<u32> {
-    let (hours, minutes) = clock.split_once(':')?;
-    let number = |digits: &str| match digits.len() {
-        2 => digits.parse::<u32>().ok(),
-        _ => None,
-    };
-    let (hours, minutes) = (number(hours)?, number(minutes)?);
-    (hours < 24 && minutes < 60).then_some(hours * 60 + minutes)
-}
-
 /// Runs `carillon profile …`.
 pub async fn run(command: ProfileCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
         ProfileCommand::Set(arguments) => {
             let user = arguments.actor.user;
-            let update = v1::ProfileUpdate {
-                quiet_hours: arguments.quiet_hours,
-                ..arguments.update.wire()
-            };
+            let update = arguments.update.wire();
             if update == v1::ProfileUpdate::default() {
                 bail!("no setting is given; see carillon profile set --help");
             }
@@ -151,7 +104,7 @@ pub async fn run(command: ProfileCommand, cluster: &Cluster, output: Output) -> 
 fn show(output: Output, profiles: Vec<v1::Profile>) -> anyhow::Result<()> {
     let shown = match output {
         Output::Table => {
-            let mut table = output::table(&["user", "name", "status", "quiet hours", "attributes"]);
+            let mut table = output::table(&["user", "name", "status", "attributes"]);
             for profile in &profiles {
                 table.add_row(row(profile));
             }
@@ -162,8 +115,8 @@ fn show(output: Output, profiles: Vec<v1::Profile>) -> anyhow::Result<()> {
     Ok(shown?)
 }
 
-/// Returns a table row: user, name, status, quiet hours and attributes.
-pub fn row(profile: &v1::Profile) -> [String; 5] {
+/// Returns a table row: user, name, status and attributes.
+pub fn row(profile: &v1::Profile) -> [String; 4] {
     let name = match profile.deleted {
         true => "(deleted)".to_owned(),
         false => printable(&profile.name),
@@ -175,23 +128,6 @@ pub fn row(profile: &v1::Profile) -> [String; 5] {
             until_ms => format!("{text} (until {})", format_time(until_ms)),
         }
     });
-    let clock = |minute: u32| format!("{:02}:{:02}", minute / 60, minute % 60);
-    let quiet = profile
-        .quiet_hours
-        .as_ref()
-        .map_or_else(String::new, |hours| {
-            let sign = if hours.utc_offset_minutes < 0 {
-                '-'
-            } else {
-                '+'
-            };
-            let offset = clock(hours.utc_offset_minutes.unsigned_abs());
-            format!(
-                "{}-{}{sign}{offset}",
-                clock(hours.from_minute),
-                clock(hours.to_minute)
-            )
-        });
     let mut attributes: Vec<_> = profile.attributes.iter().collect();
     attributes.sort();
     let attributes = attributes
@@ -202,38 +138,6 @@ pub fn row(profile: &v1::Profile) -> [String; 5] {
         printable(&profile.user_id),
         name,
         status,
-        quiet,
         printable(&attributes),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quiet_hours_are_parsed_and_formatted_consistently() {
-        for (typed, shown) in [
-            ("22:00-07:30", "22:00-07:30+00:00"),
-            ("22:00-07:30-05:00", "22:00-07:30-05:00"),
-            ("00:05-23:59+05:30", "00:05-23:59+05:30"),
-        ] {
-            let profile = v1::Profile {
-                quiet_hours: Some(quiet_hours(typed).expect("hours")),
-                ..v1::Profile::default()
-            };
-            assert_eq!(row(&profile)[3], shown);
-        }
-        assert_eq!(quiet_hours("none"), Ok(v1::QuietHours::default()));
-        for wrong in [
-            "22-7",
-            "22:00-07:60",
-            "24:00-07:00",
-            "22:00-07:00Z",
-            "22:00-7:00",
-            "",
-        ] {
-            quiet_hours(wrong).expect_err(wrong);
-        }
-    }
 }

@@ -192,15 +192,7 @@ fn account_state(user: &v1::User) -> String {
 fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {
     let shown = match output {
         Output::Table => {
-            let columns = [
-                "user",
-                "name",
-                "status",
-                "quiet hours",
-                "attributes",
-                "tags",
-                "account",
-            ];
+            let columns = ["user", "name", "status", "attributes", "tags", "account"];
             let mut table = output::table(&columns);
             for user in &users {
                 let profile = user.profile.clone().unwrap_or_default();

@@ -105,8 +105,8 @@ fn show(output: Output, events: Vec<v1::DeadLetter>) -> anyhow::Result<()> {
                     Some(Event::MessageMissed(missed)) => missed.message.as_ref(),
                     _ => None,
                 };
-                // Of a deleted message, only its position is known.
-                let message = message.filter(|message| message.message_id > 0);
+                // Of a deleted message, only its position may be known.
+                let message = message.filter(|message| message.body.is_some());
                 table.add_row([
                     printable(&event.id),
                     format_time(dead_letter.rejected_at_ms),

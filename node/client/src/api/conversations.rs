@@ -28,7 +28,7 @@ impl Api {
     }
 
     /// Like [`Api::list_conversations`], for another part of the list, or for the changes since an
-    /// earlier response (its `version`).
+    /// earlier response (its `change_token`).
     pub async fn list_conversations_with(
         &self,
         which: Option<Which>,
@@ -43,9 +43,9 @@ impl Api {
         chat::list_conversations(&self.caller, request).await
     }
 
-    /// Changes the user's own state of a conversation: pin, archive, mute, draft, and whether it is
-    /// marked as unread. Fields that are not set in `update` stay unchanged. Its `conversation_id`
-    /// is ignored.
+    /// Changes the user's own state of a conversation: pin, archive, notifications, draft, and
+    /// whether it is marked as unread. Fields that are not set in `update` stay unchanged. Its
+    /// `conversation_id` is ignored.
     pub async fn update_conversation_state(
         &self,
         conversation: impl Into<ConversationId>,
@@ -66,9 +66,28 @@ impl Api {
         conversation: impl Into<ConversationId>,
         seq: u64,
     ) -> Result<v1::MarkReadResponse, ClientError> {
+        self.read(conversation.into(), seq, false).await
+    }
+
+    /// Like [`Api::mark_read`], but the other members get no receipt.
+    pub async fn mark_read_privately(
+        &self,
+        conversation: impl Into<ConversationId>,
+        seq: u64,
+    ) -> Result<v1::MarkReadResponse, ClientError> {
+        self.read(conversation.into(), seq, true).await
+    }
+
+    async fn read(
+        &self,
+        conversation: ConversationId,
+        read_seq: u64,
+        private: bool,
+    ) -> Result<v1::MarkReadResponse, ClientError> {
         let request = v1::MarkReadRequest {
-            conversation_id: conversation.into().into(),
-            read_seq: seq,
+            conversation_id: conversation.into(),
+            read_seq,
+            private,
         };
         chat::mark_read(&self.caller, request).await
     }

@@ -1,4 +1,4 @@
-//! Calls about users: contacts, devices, presence and profiles.
+//! Calls about users: contacts, devices, presence, profiles and settings.
 
 use carillon_proto::v1;
 
@@ -132,5 +132,27 @@ impl Api {
         };
         let answer = chat::get_profiles(&self.caller, request).await?;
         Ok(answer.profiles)
+    }
+}
+
+/// User settings.
+impl Api {
+    /// Returns the user's settings.
+    pub async fn get_settings(&self) -> Result<v1::UserSettings, ClientError> {
+        let answer = chat::get_settings(&self.caller, v1::GetSettingsRequest {}).await?;
+        present(answer.settings, "get_settings")
+    }
+
+    /// Changes the user's settings, for all devices. Fields that are not set in `update` stay
+    /// unchanged.
+    pub async fn update_settings(
+        &self,
+        update: v1::UserSettings,
+    ) -> Result<v1::UserSettings, ClientError> {
+        let request = v1::UpdateSettingsRequest {
+            update: Some(update),
+        };
+        let answer = chat::update_settings(&self.caller, request).await?;
+        present(answer.settings, "update_settings")
     }
 }

@@ -55,8 +55,6 @@ async fn rejections_are_typed_and_not_retried() {
     let api = api(cluster.endpoints());
     cluster.group("team", &["bob"]);
     let error = api.send("team", text("hi")).await.expect_err("rejected");
-    assert!(matches!(error, ClientError::NotAMember(_)), "{error}");
-    let error = api.send("nowhere", text("hi")).await.expect_err("rejected");
     assert!(
         matches!(error, ClientError::ConversationNotFound(_)),
         "{error}"

@@ -35,6 +35,8 @@ pub struct Faults {
     pub acks_lost: usize,
     /// Sends that are rejected with UNAVAILABLE.
     pub sends_deferred: usize,
+    /// `Watch` frames that are rejected with UNAVAILABLE.
+    pub watches_deferred: usize,
     /// Unary calls that fail with UNAVAILABLE.
     pub calls_unavailable: usize,
     /// Nodes that answer nothing on streams, not even heartbeats.
@@ -44,10 +46,12 @@ pub struct Faults {
 /// The requests that the nodes have received.
 #[derive(Debug, Default)]
 pub struct RecordedCalls {
-    /// The client message ids of the `Send` frames, in the order of arrival.
+    /// The client message ids of the `send` frames, in the order of arrival.
     pub sends: Vec<String>,
     /// The node and the cursor of each `Hello`.
     pub hellos: Vec<(usize, Option<u64>)>,
+    /// The accepted `Watch` frames.
+    pub watches: Vec<v1::Watch>,
     /// The acknowledged cursors.
     pub cursors: Vec<u64>,
     /// The number of `Sync` calls.
@@ -57,7 +61,7 @@ pub struct RecordedCalls {
 #[derive(Default)]
 struct State {
     timelines: HashMap<String, Vec<v1::Message>>,
-    answers: HashMap<(String, String, String), v1::SendResponse>,
+    answers: HashMap<(String, String, String), v1::SendMessageResponse>,
     inboxes: HashMap<String, Vec<v1::InboxEntry>>,
     /// The members of all conversations except direct ones.
     groups: HashMap<String, Vec<String>>,
@@ -206,17 +210,14 @@ impl State {
         conversation: &str,
         id: &str,
         content: Option<v1::Content>,
-    ) -> Result<v1::SendResponse, Status> {
+    ) -> Result<v1::SendMessageResponse, Status> {
         let members = self.members(conversation);
-        if members.is_empty() {
-            return Err(reject(Code::NotFound, "CONVERSATION_NOT_FOUND"));
-        }
         if !members.iter().any(|m| m == sender) {
-            return Err(reject(Code::PermissionDenied, "NOT_A_MEMBER"));
+            return Err(reject(Code::NotFound, "CONVERSATION_NOT_FOUND"));
         }
         let key = (sender.to_owned(), conversation.to_owned(), id.to_owned());
         if let Some(first) = self.answers.get(&key) {
-            return Ok(v1::SendResponse {
+            return Ok(v1::SendMessageResponse {
                 duplicate: true,
                 ..*first
             });
@@ -226,18 +227,15 @@ impl State {
         let message = v1::Message {
             conversation_id: conversation.to_owned(),
             seq,
-            message_id: 1000 + seq,
             sender_id: sender.to_owned(),
             client_message_id: id.to_owned(),
             sent_at_ms: 1,
-            content,
-            changes: None,
+            body: content.map(v1::message::Body::Content),
             ..Default::default()
         };
         timeline.push(message.clone());
-        let answer = v1::SendResponse {
+        let answer = v1::SendMessageResponse {
             seq,
-            message_id: message.message_id,
             sent_at_ms: 1,
             duplicate: false,
         };
@@ -269,8 +267,48 @@ impl State {
         self.inboxes.get(user).map_or(0, |inbox| inbox.len() as u64)
     }
 
-    /// Returns the response to a `Send` frame, or `None` if the response is lost.
-    fn send(&mut self, user: &str, request_id: u64, send: v1::SendRequest) -> Option<ToClient> {
+    /// Returns the response to a `Watch` frame. Groups whose id starts with `room` are rooms.
+    fn watch(&mut self, user: &str, request_id: u64, watch: v1::Watch) -> ToClient {
+        let is_deferred = take(&mut self.faults.watches_deferred);
+        if is_deferred || watch.conversation_ids.len() > 10 {
+            let (code, reason) = match is_deferred {
+                true => (Code::Unavailable, "NO_LEADER"),
+                false => (Code::InvalidArgument, "TOO_LARGE"),
+            };
+            return ToClient::Error(v1::RequestError {
+                request_id,
+                code: code.into(),
+                reason: reason.to_owned(),
+                retry_delay_ms: is_deferred.then_some(0),
+                ..Default::default()
+            });
+        }
+        self.recorded.watches.push(watch.clone());
+        let ids = watch.conversation_ids.into_iter();
+        let (found, not_found_ids): (Vec<_>, _) =
+            ids.partition(|id| self.members(id).iter().any(|m| m == user));
+        let conversations = found.into_iter().map(|id| v1::Conversation {
+            kind: match id.starts_with("room") {
+                true => v1::ConversationKind::Room.into(),
+                false => v1::ConversationKind::Group.into(),
+            },
+            conversation_id: id,
+            ..Default::default()
+        });
+        ToClient::WatchAck(v1::WatchAck {
+            request_id,
+            conversations: conversations.collect(),
+            not_found_ids,
+        })
+    }
+
+    /// Returns the response to a `send` frame, or `None` if the response is lost.
+    fn send(
+        &mut self,
+        user: &str,
+        request_id: u64,
+        send: v1::SendMessageRequest,
+    ) -> Option<ToClient> {
         self.recorded.sends.push(send.client_message_id.clone());
         let stored = if take(&mut self.faults.sends_deferred) {
             Err(Status::unavailable("no leader"))
@@ -287,7 +325,6 @@ impl State {
             Ok(answer) => Some(ToClient::SendAck(v1::SendAck {
                 request_id,
                 seq: answer.seq,
-                message_id: answer.message_id,
                 sent_at_ms: answer.sent_at_ms,
                 duplicate: answer.duplicate,
             })),

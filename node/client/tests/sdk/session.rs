@@ -27,13 +27,13 @@ fn builder(cluster: &FakeCluster, user: &str) -> ClientBuilder {
         .prefer_first()
 }
 
-async fn connect(cluster: &FakeCluster, user: &str) -> (Client, Events) {
+pub async fn connect(cluster: &FakeCluster, user: &str) -> (Client, Events) {
     let client = builder(cluster, user).connect().await.expect("connected");
     let events = client.events().expect("taken once");
     (client, events)
 }
 
-async fn next(events: &mut Events) -> Event {
+pub async fn next(events: &mut Events) -> Event {
     timeout(SOON, events.next())
         .await
         .expect("an event in time")
@@ -58,7 +58,7 @@ async fn messages(events: &mut Events, count: usize) -> Vec<String> {
     ids
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waited = timeout(SOON, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;

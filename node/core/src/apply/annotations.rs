@@ -1,26 +1,32 @@
 //! Reactions and pins. A reaction belongs to one member, a pin to the whole conversation.
 //!
-//! Each change appends a system message to the timeline. A change that has no effect appends none.
+//! Each change gets a revision, but no timeline entry, so it costs the same in a group of any size.
+//! It does not read the message, which may be in the cold tier.
 //!
-//! Invariants: the reaction counts of a message equal its reaction records; a deleted message is
-//! not pinned; a conversation has at most [`PINS_MAX`] pins.
+//! Invariants: the reaction counts of a message equal its reaction records; a deleted or trimmed
+//! message has no annotations, and a timer for the reaction records that remain; a conversation has
+//! at most [`PINS_MAX`] pins.
 
 use std::ops::ControlFlow;
 
 use super::contacts::is_change_shadow_blocked;
-use super::messages::visible_message;
-use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, support};
-use crate::annotations::{Annotation, PINS_MAX, REACTIONS_MAX, Reaction};
+use super::revisions::{annotations_of, revise};
+use super::timeline::{current_member, visible_message};
+use super::{Apply, ApplyContext, SideEffect, support};
+use crate::annotations::{Annotation, PINS_MAX, REACTIONS_MAX, Reaction, Revision};
 use crate::command::AnnotateMessage;
 use crate::error::CommandError;
-use crate::ids::Seq;
-use crate::keys::ConversationKeys;
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
-use crate::records::{AnnotationRecord, ConversationHead, MessageRecord};
+use crate::records::{AnnotationRecord, ConversationHead, MessageAnnotations, SeqBlock};
 use crate::reply::MessageChanged;
-use crate::system_message;
 use crate::view::{View, load_plain};
+
+/// The maximum number of reaction records that are deleted together with their message.
+const PURGED_AT_ONCE_MAX: usize = 32;
+/// The maximum number of reaction records that one timer deletes.
+const PURGED_BY_TIMER_MAX: usize = 1_024;
 
 impl Apply for AnnotateMessage {
     fn apply(
@@ -34,27 +40,34 @@ impl Apply for AnnotateMessage {
         let member = current_member(view, &keys, &head, &self.actor)?;
         support::may_act(view, &self.conversation, &self.actor)?;
         if head.is_broadcast {
-            // Every user could annotate a broadcast, and each change would add a system message.
+            // Every user could annotate a broadcast, and no admin moderates it.
             return Err(CommandError::InsufficientRole);
         }
         let reader = (&self.actor, &member);
-        let mut message = visible_message(view, &keys, reader, head.rules, self.seq)?;
-        if message.changes().deleted.is_some() {
-            return Err(CommandError::MessageDeleted);
+        // Only the message itself says whether it is withheld.
+        let is_withheld = head.has_withheld
+            && visible_message(view, &keys, reader, head.rules, self.seq)?.is_withheld;
+        let first = member
+            .sees_from(head.rules)
+            .max(head.trimmed_through.next());
+        if !(first..=head.last_seq).contains(&self.seq) {
+            return Err(CommandError::MessageNotFound);
         }
+        check_ordinary(view, &keys, self.seq)?;
         // Muted members cannot annotate either.
         if let Some(until) = member.muted_at(cx.at) {
             return Err(CommandError::Muted { until });
         }
         let is_shadow_blocked =
             is_change_shadow_blocked(view, &keys, &head, &self.conversation, &self.actor)?;
+        let mut annotations = annotations_of(view, &keys, self.seq);
         let is_changed = match &self.annotation {
             // Reply as if nothing had to change. The recipient never sees it.
-            _ if is_shadow_blocked && !message.is_withheld => false,
-            // The recipient would see the pin, but could not remove it.
-            Annotation::Pin if message.is_withheld => false,
+            _ if is_shadow_blocked && !is_withheld => false,
+            // The recipient could not remove the pin.
+            Annotation::Pin if is_withheld => false,
             Annotation::Reaction(reaction) => {
-                react(view, cx, &keys, &mut message, &self, reaction)?
+                react(view, cx, &keys, &mut annotations, &self, reaction)?
             }
             Annotation::Pin => {
                 let of = &self.conversation;
@@ -62,38 +75,49 @@ impl Apply for AnnotateMessage {
                 if !is_equal && !allows(member.role, Action::Pin, head.rules) {
                     return Err(CommandError::InsufficientRole);
                 }
-                pin(view, cx, &keys, &self)?
+                pin(view, cx, &keys, &mut annotations, &self)?
             }
         };
-        let edits = message.changes().edits;
-        if !is_changed {
-            return Ok(MessageChanged {
-                system_message_seq: None,
-                edits,
+        let mut revision = annotations.revision;
+        if is_changed {
+            revision = revise(view, cx, &keys, &mut head, self.seq, annotations);
+            cx.save(view, &keys.head(), &head);
+            cx.side_effect = Some(SideEffect::Revised {
+                conversation: self.conversation,
+                revision,
+                reactor: (self.annotation != Annotation::Pin).then_some(self.actor),
             });
         }
-        let entry = NewEntry {
-            is_withheld: message.is_withheld,
-            ..NewEntry::system_message(self.actor, |actor| {
-                system_message::annotated(actor, self.seq, &self.annotation, self.is_set)
-            })
-        };
-        let message = append(view, cx, &keys, &mut head, entry);
-        cx.save(view, &keys.head(), &head);
-        cx.report_stored(self.conversation, head.last_seq, message);
         Ok(MessageChanged {
-            system_message_seq: Some(head.last_seq),
-            edits,
+            revision,
+            is_changed,
         })
     }
 }
 
-/// Sets or removes a reaction; false when nothing had to change.
+/// Returns an error for a system message or a deleted message.
+fn check_ordinary(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    seq: Seq,
+) -> Result<(), CommandError> {
+    let class = EntryClass::ALL.into_iter().find(|class| {
+        let block = load_plain::<SeqBlock>(view, &keys.entry_class(*class, SeqBlock::of(seq)));
+        block.is_some_and(|block| block.contains(seq))
+    });
+    match class {
+        None => Ok(()),
+        Some(EntryClass::Deleted) => Err(CommandError::MessageDeleted),
+        Some(EntryClass::System | EntryClass::Unlisted) => Err(CommandError::MessageNotFound),
+    }
+}
+
+/// Adds or deletes a reaction; false when nothing had to change.
 fn react(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
-    message: &mut MessageRecord,
+    annotations: &mut MessageAnnotations,
     change: &AnnotateMessage,
     reaction: &Reaction,
 ) -> Result<bool, CommandError> {
@@ -101,7 +125,7 @@ fn react(
     if view.get(&key).is_some() == change.is_set {
         return Ok(false);
     }
-    let reactions = &mut message.changes_mut().reactions;
+    let reactions = &mut annotations.reactions;
     let at = reactions.iter().position(|(other, _)| other == reaction);
     match (at, change.is_set) {
         (Some(at), true) => reactions[at].1 += 1,
@@ -125,22 +149,21 @@ fn react(
     } else {
         view.delete(&key);
     }
-    message.drop_empty_changes();
-    cx.save(view, &keys.message(change.seq), message);
     Ok(true)
 }
 
-/// Sets or removes a pin; false when nothing had to change.
+/// Adds or deletes a pin; false when nothing had to change.
 fn pin(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
+    annotations: &mut MessageAnnotations,
     change: &AnnotateMessage,
 ) -> Result<bool, CommandError> {
-    let key = keys.pin(change.seq);
-    if view.get(&key).is_some() == change.is_set {
+    if std::mem::replace(&mut annotations.pinned, change.is_set) == change.is_set {
         return Ok(false);
     }
+    let key = keys.pin(change.seq);
     if !change.is_set {
         view.delete(&key);
         return Ok(true);
@@ -162,4 +185,99 @@ fn pin(
     };
     cx.save(view, &key, &record);
     Ok(true)
+}
+
+/// Deletes the reactions of an erased user to a message.
+pub(super) fn erase_reactions(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    seq: Seq,
+    user: &UserId,
+) {
+    let keys = ConversationKeys::new(conversation);
+    let mut annotations = annotations_of(view, &keys, seq);
+    let mut is_changed = false;
+    annotations.reactions.retain_mut(|(reaction, members)| {
+        let key = keys.reaction(seq, reaction, user);
+        if view.get(&key).is_some() {
+            view.delete(&key);
+            *members -= 1;
+            is_changed = true;
+        }
+        *members > 0
+    });
+    if is_changed && let Some(mut head) = load_plain::<ConversationHead>(view, &keys.head()) {
+        let revision = revise(view, cx, &keys, &mut head, seq, annotations);
+        cx.save(view, &keys.head(), &head);
+        cx.side_effect = Some(SideEffect::Revised {
+            conversation: conversation.clone(),
+            revision,
+            reactor: None,
+        });
+    }
+}
+
+/// Deletes the annotations of a message that is deleted or trimmed. Returns their revision.
+pub(super) fn clear(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    seq: Seq,
+) -> Revision {
+    let annotations = annotations_of(view, keys, seq);
+    if annotations.revision > Revision(0) {
+        view.delete(&keys.annotations(seq));
+    }
+    if annotations.pinned {
+        view.delete(&keys.pin(seq));
+    }
+    if !annotations.reactions.is_empty() {
+        let from = keys.reactions_to(seq).from;
+        purge(view, cx, keys, seq, &from, PURGED_AT_ONCE_MAX);
+    }
+    annotations.revision
+}
+
+/// Runs the timer of the time `at` that deletes the reaction records of a message.
+pub(super) fn continue_purge(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    seq: Seq,
+    at: TimestampMs,
+) {
+    let keys = ConversationKeys::new(conversation);
+    let timer = keys.purging(at, seq);
+    if let Some(from) = view.get(&timer) {
+        view.delete(&timer);
+        purge(view, cx, &keys, seq, &from, PURGED_BY_TIMER_MAX);
+    }
+}
+
+/// Deletes at most `limit` reaction records from the key `from` on, and sets a timer for the rest.
+fn purge(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    seq: Seq,
+    from: &[u8],
+    limit: usize,
+) {
+    let (mut records, mut next) = (Vec::new(), None);
+    view.scan(from, &keys.reactions_to(seq).to, false, &mut |key, _| {
+        if records.len() == limit {
+            next = Some(key.to_vec());
+            return ControlFlow::Break(());
+        }
+        records.push(key.to_vec());
+        ControlFlow::Continue(())
+    });
+    records.iter().for_each(|key| view.delete(key));
+    if let Some(next) = next {
+        let timer = keys.purging(cx.at, seq);
+        cx.set_timer(view, cx.at, &timer);
+        // The timer continues at this key. A scan from the first one would pass all deleted keys.
+        view.put(&timer, &next);
+    }
 }

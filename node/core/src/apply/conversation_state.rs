@@ -8,13 +8,14 @@
 use super::inbox::append_state_entry;
 use super::unread::{check_position, clear_read_timeline_only, discount, read_through};
 use super::{Apply, ApplyContext, SideEffect};
-use crate::command::{NotifyHidden, UpdateConversationState};
-use crate::conversation_state::ConversationState;
+use crate::command::{MarkRead, NotifyHidden, UpdateConversationState};
+use crate::conversation_state::{ConversationState, ConversationStateChange};
 use crate::error::CommandError;
-use crate::ids::{ConversationId, TimestampMs};
+use crate::ids::ConversationId;
 use crate::keys::UserKeys;
 use crate::read;
 use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, Draft, DraftRecord, InboxEntry};
+use crate::reply::ReadMarked;
 use crate::view::{View, load, load_plain};
 
 /// The user's row of a conversation that the user has not left. A conversation that was removed
@@ -60,7 +61,7 @@ impl Apply for UpdateConversationState {
         }
         if let Some(hidden) = change.hidden {
             row.preferences.hidden_through = row.preferences.hidden_through.max(hidden.through);
-            row.preferences.hidden |= hidden.hides_conversation && hidden.through >= row.shown_seq;
+            row.preferences.hidden |= hidden.hides_conversation && hidden.through >= row.active_seq;
             if hidden.through > row.read_seq {
                 read_through(view, &keys, &conversation, &mut row, hidden.through);
             }
@@ -70,8 +71,8 @@ impl Apply for UpdateConversationState {
         set(&mut row.preferences.pinned, change.pinned);
         set(&mut row.preferences.archived, change.archived);
         set(&mut row.preferences.marked_unread, change.marked_unread);
-        if let Some(until) = change.muted_until {
-            row.preferences.muted_until = (until > TimestampMs(0)).then_some(until);
+        if let Some(notifications) = change.notifications {
+            row.preferences.notifications = notifications;
         }
         let draft_key = keys.draft(&conversation);
         let stored_draft = before
@@ -126,6 +127,29 @@ impl Apply for UpdateConversationState {
             });
         }
         Ok(state)
+    }
+}
+
+impl Apply for MarkRead {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<ReadMarked, CommandError> {
+        let hides_receipts = read::user_settings(view, &self.user).hides_receipts;
+        let update = UpdateConversationState {
+            user: self.user,
+            conversation: self.conversation,
+            change: ConversationStateChange {
+                read: Some(self.marker),
+                ..ConversationStateChange::default()
+            },
+        };
+        let state = update.apply(view, cx)?;
+        Ok(ReadMarked {
+            state,
+            hides_receipts,
+        })
     }
 }
 

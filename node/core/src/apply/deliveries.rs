@@ -15,6 +15,7 @@ use crate::records::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, InboxRecord, SKIP_STRIDES, Skips,
 };
 use crate::settings::GroupSize;
+use crate::user_settings::NotificationLevel;
 use crate::view::{View, load_plain};
 
 impl Apply for Deliver {
@@ -55,12 +56,13 @@ impl Apply for Deliver {
                     InboxSeq(0)
                 };
             }
+            let has_joined = row.last_delivered == Seq(0) || row.left;
             row.last_delivered = self.seq;
             row.last_inbox_seq = inbox_seq;
-            if !self.delivery_info.is_quiet || row.shown_seq == Seq(0) {
-                row.shown_seq = self.seq;
-                row.last_at = self.at;
-                row.preferences.hidden &= self.seq <= row.preferences.hidden_through;
+            if self.countable || has_joined || self.delivery_info.contact_link.is_some() {
+                row.activate(self.seq, self.at);
+            } else if let Some(last) = self.delivery_info.last_message {
+                row.activate(last.seq, last.at);
             }
             if let Some(size) = self.delivery_info.size {
                 row.timeline_only_through = match size {
@@ -74,7 +76,8 @@ impl Apply for Deliver {
             if row.left {
                 leave(view, &keys, &record.conversation, &mut row);
             } else if counts {
-                if !row.preferences.is_muted(self.at) {
+                let level = row.preferences.level(self.at);
+                if level.is_none_or(|level| level == NotificationLevel::All) {
                     row.preferences.archived = false;
                 }
                 if self.seq > row.read_seq {

@@ -62,6 +62,7 @@ impl Apply for CreateGroup {
         let mut head = ConversationHead {
             member_count: count(members.len()),
             is_room: kind == ConversationKind::Room,
+            is_channel: kind == ConversationKind::Channel,
             ..ConversationHead::default()
         };
         let mut info = ConversationInfo {

@@ -38,7 +38,7 @@ pub(super) fn resize(head: &mut ConversationHead, delivered_through: Seq) -> Opt
     }
     head.is_large = is_large;
     head.resized_seq = head.last_seq.next();
-    head.shown_seq = Seq(0);
+
     Some(head.size())
 }
 
@@ -47,13 +47,11 @@ pub(super) fn index(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
-    head: &mut ConversationHead,
+    head: &ConversationHead,
     message: &MessageRecord,
 ) {
     let seq = head.last_seq;
-    if !message.is_quiet() {
-        (head.shown_seq, head.shown_at) = (seq, message.at);
-    }
+
     // Rooms need no index, because visitors do not catch up on missed messages.
     if !message.countable || head.is_room {
         return;
@@ -75,7 +73,8 @@ pub(super) fn index(
     }
 }
 
-fn add(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key, seq: Seq) {
+/// Adds an entry to the block under `key`.
+pub(super) fn add(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key, seq: Seq) {
     let mut block = load_plain::<SeqBlock>(view, key).unwrap_or_default();
     block.add(seq);
     cx.save(view, key, &block);

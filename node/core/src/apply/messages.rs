@@ -1,8 +1,8 @@
 //! Edits and deletions of messages.
 //!
 //! A changed message keeps its position. Its former contents are stored beside it until it is
-//! deleted. Each change appends a system message to the timeline, which makes every device read the
-//! message again. A change that has no effect appends none.
+//! deleted. Each change gets a revision, and appends an unlisted system message, which updates
+//! previews and unread counts. A change that has no effect does neither.
 //!
 //! Invariants: a message has as many former contents as edits, and none once it is deleted; a
 //! deleted message has no reactions and no pin; system messages never change.
@@ -10,18 +10,20 @@
 use bytes::Bytes;
 
 use super::contacts::is_change_shadow_blocked;
-use super::timeline::{NewEntry, append, current_member, may_write};
-use super::{Apply, ApplyContext, large, offloading, support};
+use super::revisions::{annotations_of, next_revision, revise_record};
+use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
+use super::{Apply, ApplyContext, annotations, large, offloading, support};
 use crate::command::{ChangeMessage, EraseMessage};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::keys::ConversationKeys;
+use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
 use crate::records::{
-    ConversationHead, Deletion, EDITS_MAX, EditRecord, Expires, MemberRecord, MessageRecord,
+    ChangedMessage, ConversationHead, Deletion, EDITS_MAX, EditRecord, Expires, MemberRecord,
+    MessageRecord,
 };
 use crate::reply::MessageChanged;
-use crate::settings::{GroupRules, Role};
+use crate::settings::{HistoryVisibility, Role};
 use crate::system_message;
 use crate::view::{View, load, load_plain};
 
@@ -32,25 +34,6 @@ struct ChangeTarget {
     message: MessageRecord,
     /// Whether the sender may still change it.
     is_within_window: bool,
-}
-
-/// A message that the member can see. An error for system messages.
-pub(super) fn visible_message(
-    view: &impl View,
-    keys: &ConversationKeys<'_>,
-    (user, member): (&UserId, &MemberRecord),
-    rules: GroupRules,
-    seq: Seq,
-) -> Result<MessageRecord, CommandError> {
-    let message = load::<MessageRecord>(view, &keys.message(seq));
-    if message.is_none() && seq >= member.sees_from(rules) {
-        offloading::check_not_offloaded(view, keys, seq)?;
-    }
-    message
-        .filter(|message| seq >= member.sees_from(rules) && message.is_seen_by(user))
-        // System messages belong to no user.
-        .filter(|message| message.countable)
-        .ok_or(CommandError::MessageNotFound)
 }
 
 impl ChangeTarget {
@@ -88,11 +71,13 @@ impl Apply for ChangeMessage {
             None => (delete(view, cx, &self, &mut target)?, true),
             Some(content) => (edit(view, cx, &self, &mut target, content)?, false),
         };
-        let edits = target.message.changes().edits;
         if !is_changed {
+            let keys = ConversationKeys::new(&self.conversation);
+            let annotated = annotations_of(view, &keys, self.seq).revision;
+            let revision = annotated.max(target.message.changes().revision);
             return Ok(MessageChanged {
-                system_message_seq: None,
-                edits,
+                revision,
+                is_changed,
             });
         }
         let seq = self.seq;
@@ -102,17 +87,15 @@ impl Apply for ChangeMessage {
         });
         let (head, message) = (&mut target.head, &target.message);
         let changed = (seq, message, is_deletion);
-        let system_message_seq =
-            append_change_message(view, cx, self.conversation, head, changed, system_message);
+        append_change_message(view, cx, self.conversation, head, changed, system_message);
         Ok(MessageChanged {
-            system_message_seq: Some(system_message_seq),
-            edits,
+            revision: head.revision,
+            is_changed,
         })
     }
 }
 
-/// Stores a changed message, and appends the system message about the change. Returns the position
-/// of the system message.
+/// Stores a changed message, and appends the system message about the change.
 fn append_change_message(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -120,12 +103,17 @@ fn append_change_message(
     head: &mut ConversationHead,
     (seq, message, is_deleted): (Seq, &MessageRecord, bool),
     system_message: NewEntry,
-) -> Seq {
+) {
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.message(seq), message);
     let is_in_inboxes = is_deleted && !large::unindex(view, cx, &keys, seq) && !head.is_open();
     let entry = NewEntry {
         deletes: is_in_inboxes.then_some(seq),
+        changed: Some(ChangedMessage {
+            seq,
+            revision: head.revision,
+            is_history_visible: head.rules.history_visibility == HistoryVisibility::FromStart,
+        }),
         // A user who never got the message must not learn of the change.
         is_withheld: message.is_withheld,
         ..system_message
@@ -133,7 +121,6 @@ fn append_change_message(
     let message = append(view, cx, &keys, head, entry);
     cx.save(view, &keys.head(), head);
     cx.report_stored(conversation, head.last_seq, message);
-    head.last_seq
 }
 
 /// Deletes a message if it has expired. `at` is the time of its timer.
@@ -159,6 +146,7 @@ impl Apply for EraseMessage {
             seq,
         } = self;
         offloading::check_not_offloaded(view, &ConversationKeys::new(&conversation), seq)?;
+        annotations::erase_reactions(view, cx, &conversation, seq, &sender);
         let is_theirs = |message: &MessageRecord| message.countable && message.sender == sender;
         remove_content(view, cx, conversation, seq, &is_theirs);
         Ok(())
@@ -181,10 +169,11 @@ fn remove_content(
     let (Some(mut head), Some(mut message)) = (head, message) else {
         return;
     };
-    clear_content(view, &keys, &mut head, (seq, &mut message), None, cx.at);
+    clear_content(view, cx, &keys, &mut head, (seq, &mut message), None);
     if head.member_count == 0 {
         // No member is left to notify, and no entry may follow a group's deletion.
         cx.save(view, &keys.message(seq), &message);
+        cx.save(view, &keys.head(), &head);
         return;
     }
     let sender = message.sender.clone();
@@ -194,14 +183,14 @@ fn remove_content(
     append_change_message(view, cx, conversation, &mut head, changed, system_message);
 }
 
-/// Deletes the content and the former contents of a message.
+/// Deletes the content, the former contents and the annotations of a message.
 fn clear_content(
     view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
     (seq, message): (Seq, &mut MessageRecord),
     by: Option<UserId>,
-    at: TimestampMs,
 ) {
     if matches!(message.expires, Some(Expires::AfterRead(_))) {
         view.delete(&keys.awaiting_reader(seq));
@@ -211,17 +200,18 @@ fn clear_content(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_record(seq, edit));
     }
-    view.delete(&keys.pin(seq));
+    let before = annotations::clear(view, cx, keys, seq);
+    classify(view, cx, keys, EntryClass::Deleted, seq);
     message.content = Bytes::new();
     let changes = message.changes_mut();
-    changes.reactions.clear();
-    changes.deleted = Some(Deletion { by, at });
+    changes.revision = next_revision(view, cx, keys, head, seq, before);
+    changes.deleted = Some(Deletion { by, at: cx.at });
 }
 
 /// Deletes the message; false when it was already deleted.
 fn delete(
     view: &mut impl View,
-    cx: &ApplyContext<'_>,
+    cx: &mut ApplyContext<'_>,
     change: &ChangeMessage,
     target: &mut ChangeTarget,
 ) -> Result<bool, CommandError> {
@@ -249,7 +239,7 @@ fn delete(
     }
     let by = Some(change.actor.clone());
     let message = (change.seq, message);
-    clear_content(view, &keys, &mut target.head, message, by, cx.at);
+    clear_content(view, cx, &keys, &mut target.head, message, by);
     Ok(true)
 }
 
@@ -294,6 +284,7 @@ fn edit(
     let changes = message.changes_mut();
     changes.edits += 1;
     changes.edited_at = cx.at;
+    changes.revision = revise_record(view, cx, &keys, &mut target.head, change.seq);
     cx.save(view, &keys.edit_record(change.seq, edits), &former);
     Ok(true)
 }

@@ -5,8 +5,9 @@
 
 use std::ops::ControlFlow;
 
-use super::timeline::current_member;
-use super::{Apply, ApplyContext, HIDDEN_MAX};
+use super::revisions::revise_record;
+use super::timeline::{current_member, delivered_through};
+use super::{Apply, ApplyContext, HIDDEN_MAX, SideEffect};
 use crate::command::{HideMessages, UpdateReceipt};
 use crate::error::CommandError;
 use crate::ids::{Seq, UserId};
@@ -22,10 +23,11 @@ impl Apply for UpdateReceipt {
             conversation,
             user,
             seq,
+            is_private,
         } = self;
         let keys = ConversationKeys::new(&conversation);
         let mut head = load_plain::<ConversationHead>(view, &keys.head()).unwrap_or_default();
-        current_member(view, &keys, &head, &user)?;
+        let member = current_member(view, &keys, &head, &user)?;
         if head.is_open() {
             // Rooms and broadcasts store no read positions.
             return Ok(());
@@ -35,12 +37,18 @@ impl Apply for UpdateReceipt {
         }
         let key = keys.reader(&user);
         let mut reader = load_plain::<ReaderRecord>(view, &key).unwrap_or_default();
-        if seq > reader.read_seq {
-            let first = std::mem::replace(&mut reader.read_seq, seq).next();
-            cx.save(view, &key, &reader);
-            if head.awaiting_readers > 0 {
-                begin_expiry(view, cx, &keys, &mut head, &user, (first, seq));
-            }
+        let first = reader.read_seq.max(reader.private_read_seq).next();
+        // A member has not read the messages that they may not see.
+        let first = first.max(member.sees_from(head.rules));
+        let starts_expiries = head.awaiting_readers > 0 && first <= seq;
+        match is_private {
+            false if seq > reader.read_seq => reader.read_seq = seq,
+            true if starts_expiries => reader.private_read_seq = seq,
+            _ => return Ok(()),
+        }
+        cx.save(view, &key, &reader);
+        if starts_expiries {
+            begin_expiry(view, cx, &keys, &mut head, &user, (first, seq));
         }
         Ok(())
     }
@@ -78,6 +86,7 @@ fn begin_expiry(
         };
         let at = expiry.ends(cx.at);
         message.expires = Some(Expires::At(at));
+        message.changes_mut().revision = revise_record(view, cx, keys, head, seq);
         cx.save(view, &keys.message(seq), &message);
         cx.set_timer(view, at, &keys.expiring(at, seq));
         view.delete(&keys.awaiting_reader(seq));
@@ -85,6 +94,11 @@ fn begin_expiry(
     }
     if head.awaiting_readers != before {
         cx.save(view, &keys.head(), head);
+        cx.side_effect = Some(SideEffect::Revised {
+            conversation: keys.conversation(),
+            revision: head.revision,
+            reactor: None,
+        });
     }
 }
 
@@ -111,6 +125,13 @@ impl Apply for HideMessages {
         let exist = |seq: &Seq| (Seq(1)..=head.last_seq).contains(seq);
         if seqs.len() > HIDDEN_MAX || !seqs.iter().all(exist) {
             return Err(CommandError::MessageNotFound);
+        }
+        // Until the group's return to small is delivered, the user's row cannot tell that a later
+        // message will arrive in the inbox. That message would stay unread.
+        let is_for_inbox = |seq: &Seq| !head.is_large && *seq > head.resized_seq;
+        if seqs.iter().any(is_for_inbox) && delivered_through(view, &keys, &head) < head.resized_seq
+        {
+            return Err(CommandError::NotDeliveredYet);
         }
         seqs.sort_unstable();
         for seqs in seqs.chunk_by(|a, b| SeqBlock::of(*a) == SeqBlock::of(*b)) {

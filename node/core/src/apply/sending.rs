@@ -69,6 +69,7 @@ impl Apply for SendMessage {
             client_message_id: Some(client_message_id),
             content,
             deletes: None,
+            changed: None,
             reads: None,
             sent_at: None,
             is_withheld: recipient_policy.is_withheld,

@@ -4,19 +4,20 @@
 
 use bytes::Bytes;
 
-use super::{Apply, ApplyContext, large, retention, webhooks};
+use super::{Apply, ApplyContext, large, offloading, retention, webhooks};
 use crate::command::AdvanceOutbox;
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
-use crate::keys::ConversationKeys;
+use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, Expires, MemberRecord, MessageRecord,
-    OutboxRecord,
+    ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, Expires, LastMessage,
+    MemberRecord, MessageRecord, OutboxRecord, ReaderRecord, SeqBlock,
 };
 use crate::settings::{GroupRules, Retention, Role};
+use crate::system_message;
 use crate::timers::Expiry;
-use crate::view::{View, load_plain};
+use crate::view::{View, load, load_plain};
 
 /// A new timeline entry.
 pub(super) struct NewEntry {
@@ -26,6 +27,8 @@ pub(super) struct NewEntry {
     pub content: Bytes,
     /// For system messages about a deletion: the deleted message.
     pub deletes: Option<Seq>,
+    /// For system messages about an edit or a deletion: the change.
+    pub changed: Option<ChangedMessage>,
     /// Recipients have read everything through this entry.
     pub reads: Option<Seq>,
     /// For imported messages: when they were sent.
@@ -44,6 +47,7 @@ impl NewEntry {
             sender: actor,
             client_message_id: None,
             deletes: None,
+            changed: None,
             reads: None,
             sent_at: None,
             is_withheld: false,
@@ -64,10 +68,17 @@ pub(super) fn append(
     let (now, message_id) = cx.clock.stamp(cx.shard, cx.at);
     let at = entry.sent_at.unwrap_or(now);
     let seq = head.last_seq.next();
+    let countable = entry.client_message_id.is_some();
+    let is_resizing = head.resized_seq == seq;
     let message = MessageRecord {
+        is_unlisted: !countable
+            && !is_resizing
+            && system_message::is_unlisted(&entry.content, head.size()),
+        changed: entry.changed,
+        last_message: (is_resizing && !head.is_large).then_some(head.last_message),
         message_id,
         sender: entry.sender,
-        countable: entry.client_message_id.is_some(),
+        countable,
         client_message_id: entry.client_message_id,
         at,
         content: entry.content,
@@ -89,6 +100,15 @@ pub(super) fn append(
         }
     }
     cx.save(view, &keys.message(seq), &message);
+    match (countable, message.is_unlisted) {
+        (true, _) => head.last_message = LastMessage { seq, at },
+        (false, true) => classify(view, cx, keys, EntryClass::Unlisted, seq),
+        (false, false) => classify(view, cx, keys, EntryClass::System, seq),
+    }
+    if message.is_withheld {
+        head.has_withheld = true;
+        withhold(view, cx, keys, &message.sender, seq);
+    }
     let outbox = keys.outbox();
     if view.get(&outbox).is_none() {
         let marker = OutboxRecord {
@@ -111,6 +131,44 @@ pub(super) fn append(
     message
 }
 
+/// Adds an entry to the bitmap of a class.
+pub(super) fn classify(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    class: EntryClass,
+    seq: Seq,
+) {
+    large::add(view, cx, &keys.entry_class(class, SeqBlock::of(seq)), seq);
+}
+
+/// Hides an entry of a direct conversation from its recipient, so that pages skip it.
+fn withhold(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    sender: &UserId,
+    seq: Seq,
+) {
+    let Some((first, second)) = keys.conversation().direct_pair() else {
+        return;
+    };
+    let recipient = if first == *sender { second } else { first };
+    large::add(view, cx, &keys.hidden(&recipient, SeqBlock::of(seq)), seq);
+    let key = keys.reader(&recipient);
+    let reader = load_plain::<ReaderRecord>(view, &key).unwrap_or_default();
+    if !reader.hides {
+        cx.save(
+            view,
+            &key,
+            &ReaderRecord {
+                hides: true,
+                ..reader
+            },
+        );
+    }
+}
+
 /// The record of a user who is a member now.
 #[inline]
 pub(super) fn current_member(
@@ -121,6 +179,25 @@ pub(super) fn current_member(
 ) -> Result<MemberRecord, CommandError> {
     let stored = load_plain::<MemberRecord>(view, &keys.member(user));
     head.find_member(stored).ok_or(CommandError::NotAMember)
+}
+
+/// A message that the member can see. An error for system messages.
+pub(super) fn visible_message(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    (user, member): (&UserId, &MemberRecord),
+    rules: GroupRules,
+    seq: Seq,
+) -> Result<MessageRecord, CommandError> {
+    let message = load::<MessageRecord>(view, &keys.message(seq));
+    if message.is_none() && seq >= member.sees_from(rules) {
+        offloading::check_not_offloaded(view, keys, seq)?;
+    }
+    message
+        .filter(|message| seq >= member.sees_from(rules) && message.is_seen_by(user))
+        // System messages belong to no user.
+        .filter(|message| message.countable)
+        .ok_or(CommandError::MessageNotFound)
 }
 
 /// Returns an error unless the member may write now.

@@ -1,6 +1,6 @@
 //! Due timers.
 
-use super::{Apply, ApplyContext, expiry, messages, schedule, trimming};
+use super::{Apply, ApplyContext, annotations, expiry, messages, schedule, trimming};
 use crate::command::RunTimer;
 use crate::error::CommandError;
 use crate::records::ScheduledRecord;
@@ -21,6 +21,9 @@ impl Apply for RunTimer {
         match timer {
             Timer::Expire(conversation, seq) => messages::expire(view, cx, conversation, seq, at),
             Timer::Trim(conversation) => trimming::trim(view, cx, conversation, at)?,
+            Timer::PurgeReactions(conversation, seq) => {
+                annotations::continue_purge(view, cx, &conversation, seq, at)
+            }
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),
             Timer::ExpireInbox(user, before) => expiry::expire(view, cx, &user, at, before),
         }

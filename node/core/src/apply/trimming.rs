@@ -10,12 +10,13 @@ use std::ops::ControlFlow;
 
 use super::retention::TRIM_EVERY_MS;
 use super::timeline::{NewEntry, append};
-use super::{ApplyContext, DEDUP_WINDOW_MIN_MS, large, offloading, retention};
+use super::{ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, large, offloading, retention};
+use crate::annotations::Revision;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
-use crate::keys::{ConversationKeys, parse_message};
+use crate::keys::{ConversationKeys, EntryClass, parse_message};
 use crate::read::offloaded::processed_through;
-use crate::records::{ConversationHead, Expires, MessageRecord, Record as _};
+use crate::records::{ConversationHead, Expires, MessageRecord, Record as _, SeqBlock};
 use crate::system_message;
 use crate::view::{View, intact, load_plain};
 
@@ -129,17 +130,13 @@ fn delete(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_record(seq, edit));
     }
-    if message.countable && view.get(&keys.pin(seq)).is_some() {
-        view.delete(&keys.pin(seq));
+    if message.countable && head.revision > Revision(0) {
+        annotations::clear(view, cx, keys, seq);
     }
-    if !message.changes().reactions.is_empty() {
-        let mut reactions = Vec::new();
-        let range = keys.reactions_to(seq);
-        view.scan(&range.from, &range.to, false, &mut |key, _| {
-            reactions.push(key.to_vec());
-            ControlFlow::Continue(())
-        });
-        reactions.iter().for_each(|key| view.delete(key));
+    if SeqBlock::of(seq.next()) > SeqBlock::of(seq) {
+        for class in EntryClass::ALL {
+            view.delete(&keys.entry_class(class, SeqBlock::of(seq)));
+        }
     }
     if matches!(message.expires, Some(Expires::AfterRead(_))) {
         view.delete(&keys.awaiting_reader(seq));

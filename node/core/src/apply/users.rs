@@ -1,15 +1,16 @@
-//! Changes of profiles and accounts.
+//! Changes of profiles, settings and accounts.
 
 use std::ops::ControlFlow;
 
 use super::{Apply, ApplyContext, devices};
-use crate::command::{ChangeAccount, ChangeProfile};
+use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
 use crate::ids::{TimestampMs, UserId};
 use crate::keys::{UserKeys, parse_draft, parse_scheduled};
 use crate::read;
 use crate::records::{Record as _, ScheduledRecord, UserRecord};
 use crate::settings::{ATTRIBUTES_BYTES_MAX, attributes_bytes};
+use crate::user_settings::UserSettings;
 use crate::users::{Account, AccountChange};
 use crate::view::{View, intact};
 
@@ -34,6 +35,24 @@ impl Apply for ChangeProfile {
             devices::report_presence(cx, self.user);
         }
         Ok(Box::new(record))
+    }
+}
+
+impl Apply for ChangeUserSettings {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<UserSettings, CommandError> {
+        let before = read::user_settings(view, &self.user);
+        let settings = before.clone().changed(self.change);
+        if settings != before {
+            cx.save(view, &UserKeys::new(&self.user).settings(), &settings);
+        }
+        if settings.hides_presence != before.hides_presence {
+            devices::report_presence(cx, self.user);
+        }
+        Ok(settings)
     }
 }
 
@@ -74,7 +93,7 @@ impl Apply for ChangeAccount {
     }
 }
 
-/// Erases a user's profile, contacts, devices, drafts and scheduled messages. The conversation rows
+/// Erases a user's profile, settings, contacts, devices, drafts and scheduled messages. The conversation rows
 /// stay. They show only that the user was in these conversations, which the other members see, too.
 fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserRecord {
     let keys = UserKeys::new(&user);
@@ -107,6 +126,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
         ControlFlow::Continue(())
     });
     deleted_keys.iter().for_each(|key| view.delete(key));
+    view.delete(&keys.settings());
     let before = read::user(view, &user);
     let account = match &before.account {
         account @ Account::Deleted { .. } => account.clone(),

@@ -60,8 +60,8 @@ pub struct ChangeMessage {
     pub window_ms: u64,
 }
 
-/// Erases the content and former contents of a message, because its sender is being erased. Checks
-/// no permissions. Does nothing if another user sent the message, or if it is already deleted.
+/// Erases what a user has left in a message, because the user is being erased: the content and
+/// former contents if the user sent it, otherwise the user's reactions. Checks no permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct EraseMessage {
     /// The conversation of the message.
@@ -96,6 +96,8 @@ pub struct UpdateReceipt {
     pub user: UserId,
     /// Messages through this one are read.
     pub seq: Seq,
+    /// Only starts the expiry of messages that wait for a reader. Other members see no receipt.
+    pub is_private: bool,
 }
 
 /// Hides messages from one member.

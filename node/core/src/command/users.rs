@@ -3,10 +3,11 @@
 use carillon_codec::{Decode, Encode};
 
 use crate::contacts::{ContactChange, RelationChange};
-use crate::conversation_state::ConversationStateChange;
+use crate::conversation_state::{ConversationStateChange, ReadMarker};
 use crate::devices::DeviceEvent;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, UserId};
 use crate::timers::ScheduleChange;
+use crate::user_settings::UserSettingsChange;
 use crate::users::{AccountChange, ProfileChange};
 
 /// Changes the relation between two users. The shard of their direct conversation executes it.
@@ -113,4 +114,24 @@ pub struct AckCursor {
     pub device: DeviceId,
     /// The last inbox entry that the device has.
     pub inbox_seq: InboxSeq,
+}
+
+/// Moves a user's own read position in a conversation.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct MarkRead {
+    /// The user.
+    pub user: UserId,
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The new position.
+    pub marker: ReadMarker,
+}
+
+/// Changes a user's settings.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ChangeUserSettings {
+    /// The user.
+    pub user: UserId,
+    /// The change.
+    pub change: UserSettingsChange,
 }

@@ -3,14 +3,36 @@
 use bytes::Bytes;
 
 use super::{
-    AWAITING_READER, CONVERSATION_HEAD, CONVERSATION_INFO, DEDUP, EDIT_RECORD, HIDDEN,
-    JOIN_REQUEST, Key, KeyRange, MEMBER, MESSAGE, OFFLOADED, OUTBOX, PIN, QUEUED, REACTION, READER,
-    RELATION, SUPPORT, TIMELINE_ONLY, TIMELINE_ONLY_MENTIONS, TIMELINE_ONLY_SENT, WEBHOOK, timer,
+    ANNOTATIONS, AWAITING_READER, CONVERSATION_HEAD, CONVERSATION_INFO, DEDUP, EDIT_RECORD,
+    ENTRY_CLASS, HIDDEN, JOIN_REQUEST, Key, KeyRange, MEMBER, MESSAGE, OFFLOADED, OUTBOX, PIN,
+    QUEUED, REACTION, READER, RELATION, REVISION, SUPPORT, TIMELINE_ONLY, TIMELINE_ONLY_MENTIONS,
+    TIMELINE_ONLY_SENT, WEBHOOK, timer,
 };
-use crate::annotations::Reaction;
+use crate::annotations::{Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, Seq, Slot, TimestampMs, UserId};
 use crate::support::SupportState;
 use crate::timers::Timer;
+
+/// The entries that are not ordinary messages. Each class has a bitmap, so readers skip its entries
+/// without reading them, also in the cold tier. An entry is in one class at most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryClass {
+    /// System messages that pages leave out.
+    Unlisted = 1,
+    /// All other system messages.
+    System = 2,
+    /// Deleted messages.
+    Deleted = 3,
+}
+
+impl EntryClass {
+    /// All classes.
+    pub const ALL: [EntryClass; 3] = [
+        EntryClass::Unlisted,
+        EntryClass::System,
+        EntryClass::Deleted,
+    ];
+}
 
 /// The keys of one conversation. Hashes its id only once.
 pub struct ConversationKeys<'a> {
@@ -172,6 +194,36 @@ impl<'a> ConversationKeys<'a> {
             .with(&seq.0.to_be_bytes())
             .with(reaction.as_str().as_bytes())
             .with(&[0])
+    }
+
+    /// The key of a message's annotations.
+    pub fn annotations(&self, seq: Seq) -> Key {
+        Key::new(self.slot, ANNOTATIONS, self.id).with(&seq.0.to_be_bytes())
+    }
+
+    /// The key of a revision.
+    pub fn revision(&self, revision: Revision) -> Key {
+        Key::new(self.slot, REVISION, self.id).with(&revision.0.to_be_bytes())
+    }
+
+    /// The keys of the revisions after `after`.
+    pub fn revisions_after(&self, after: Revision) -> KeyRange {
+        KeyRange {
+            from: self.revision(after).successor(),
+            to: Key::new(self.slot, REVISION, self.id).after_prefix(),
+        }
+    }
+
+    /// The key of the entries of a class in a block.
+    pub fn entry_class(&self, class: EntryClass, block: u64) -> Key {
+        Key::new(self.slot, ENTRY_CLASS, self.id)
+            .with(&[class as u8])
+            .with(&block.to_be_bytes())
+    }
+
+    /// The timer key that deletes the reaction records of a message at this time.
+    pub fn purging(&self, at: TimestampMs, seq: Seq) -> Key {
+        timer(self.slot, at, Timer::PURGE_REACTIONS, self.id).with(&seq.0.to_be_bytes())
     }
 
     /// The key of a pin.

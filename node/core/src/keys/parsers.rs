@@ -6,9 +6,10 @@ use carillon_codec::DecodeError;
 use super::users::BlockKind;
 use super::{
     AWAITING_READER, CONTACT, CONVERSATION_HEAD, CONVERSATION_ROW, DEVICE, DRAFT, EDIT_RECORD,
-    ID_AT, INBOX, JOIN_REQUEST, LARGE, MEMBER, MESSAGE, OFFLOADED, OUTBOX, PIN, QUEUED, SCHEDULED,
-    TIMELINE_ONLY, TIMER, USER, WEBHOOK, WEBHOOK_INBOX, kind_of,
+    ID_AT, INBOX, JOIN_REQUEST, LARGE, MEMBER, MESSAGE, OFFLOADED, OUTBOX, PIN, QUEUED, REVISION,
+    SCHEDULED, TIMELINE_ONLY, TIMER, USER, WEBHOOK, WEBHOOK_INBOX, kind_of,
 };
+use crate::annotations::Revision;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, TimestampMs, UserId};
 use crate::timers::Timer;
 use crate::webhooks::TimelineId;
@@ -51,6 +52,14 @@ pub fn parse_block(key: &[u8], kind: BlockKind) -> Result<u64, DecodeError> {
 /// [`DecodeError`] for any other key.
 pub fn parse_pin(key: &[u8]) -> Result<Seq, DecodeError> {
     tail_number(key, PIN).map(Seq)
+}
+
+/// The revision in a [`REVISION`] key.
+///
+/// # Errors
+/// [`DecodeError`] for any other key.
+pub fn parse_revision(key: &[u8]) -> Result<Revision, DecodeError> {
+    tail_number(key, REVISION).map(Revision)
 }
 
 fn tail_number(key: &[u8], kind: u8) -> Result<u64, DecodeError> {
@@ -199,6 +208,7 @@ pub fn parse_timer(key: &[u8]) -> Result<(TimestampMs, Timer), DecodeError> {
     };
     let timer = match what {
         Timer::EXPIRE => Timer::Expire(conversation(id)?, Seq(number()?)),
+        Timer::PURGE_REACTIONS => Timer::PurgeReactions(conversation(id)?, Seq(number()?)),
         Timer::EXPIRE_INBOX => Timer::ExpireInbox(user(id)?, InboxSeq(number()?)),
         Timer::TRIM if more.is_empty() => Timer::Trim(conversation(id)?),
         Timer::SEND => Timer::Send(user(id)?, client_message_id(more)?),

@@ -17,6 +17,9 @@ pub fn timers_of_slot(slot: Slot, last: Option<&(TimestampMs, Timer)>) -> KeyRan
             Some((at, Timer::Expire(of, seq))) => {
                 ConversationKeys::new(of).expiring(*at, *seq).successor()
             }
+            Some((at, Timer::PurgeReactions(of, seq))) => {
+                ConversationKeys::new(of).purging(*at, *seq).successor()
+            }
             Some((at, Timer::Trim(of))) => ConversationKeys::new(of).trimming(*at).successor(),
             Some((at, Timer::Send(user, id))) => UserKeys::new(user).sending(*at, id).successor(),
             Some((at, Timer::ExpireInbox(user, before))) => {

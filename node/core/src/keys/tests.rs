@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::annotations::Reaction;
+use crate::annotations::{Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, UserId};
 use crate::support::SupportState;
 use crate::timers::Timer;
@@ -83,6 +83,13 @@ fn key_ranges_contain_exactly_their_keys() {
     let open = keys.messages(Seq(2), Seq(u64::MAX));
     assert!(within(&open, &keys.message(Seq(u64::MAX))));
 
+    let range = keys.revisions_after(Revision(255));
+    let revisions = [254, 255, 256, u64::MAX].map(Revision);
+    let inside = revisions.map(|revision| within(&range, &keys.revision(revision)));
+    assert_eq!(inside, [false, false, true, true]);
+    let other = ConversationKeys::new(&team2).revision(Revision(256));
+    assert!(!within(&range, &other));
+
     let user_keys = UserKeys::new(&al);
     let range = user_keys.inbox_after(InboxSeq(2));
     let inside = [1, 2, 3].map(|seq| within(&range, &user_keys.inbox(InboxSeq(seq))));
@@ -107,6 +114,8 @@ fn key_parsers_invert_key_builders() {
         assert_eq!(parse_message_position(&key), Ok((team.clone(), Seq(9))));
     }
     assert!(parse_message_position(&keys.head()).is_err());
+    assert_eq!(parse_revision(&keys.revision(Revision(9))), Ok(Revision(9)));
+    assert!(parse_revision(&keys.annotations(Seq(9))).is_err());
     assert_eq!(parse_head(&keys.head()), Ok(team.clone()));
     assert_eq!(parse_user(&UserKeys::new(&al).user()), Ok(al.clone()));
     assert_eq!(parse_member(&keys.member(&al)), Ok(al.clone()));
@@ -135,6 +144,10 @@ fn key_parsers_invert_key_builders() {
         (
             keys.expiring(at, Seq(9)),
             Timer::Expire(team.clone(), Seq(9)),
+        ),
+        (
+            keys.purging(at, Seq(9)),
+            Timer::PurgeReactions(team.clone(), Seq(9)),
         ),
         (keys.trimming(at), Timer::Trim(team.clone())),
         (

@@ -2,7 +2,8 @@
 
 use super::{
     CONTACT, CONVERSATION_ROW, CURSOR, DEVICE, DISCOUNTED, DRAFT, EXPIRED, EXPIRED_UNREAD, INBOX,
-    INBOX_HEAD, Key, KeyRange, LARGE, MENTIONED, SCHEDULED, USER, WEBHOOK_INBOX, timer,
+    INBOX_HEAD, Key, KeyRange, LARGE, MENTIONED, SCHEDULED, USER, USER_SETTINGS, WEBHOOK_INBOX,
+    timer,
 };
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Slot, TimestampMs, UserId};
 use crate::timers::Timer;
@@ -164,6 +165,11 @@ impl<'a> UserKeys<'a> {
     /// The key of the user record.
     pub fn user(&self) -> Key {
         Key::new(self.slot, USER, self.id)
+    }
+
+    /// The key of the settings.
+    pub fn settings(&self) -> Key {
+        Key::new(self.slot, USER_SETTINGS, self.id)
     }
 
     /// The key of a scheduled message.

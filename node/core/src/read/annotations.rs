@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use crate::annotations::Reaction;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, parse_pin};
-use crate::records::{AnnotationRecord, ReaderRecord, Record as _, SeqBlock};
+use crate::records::{AnnotationRecord, MessageAnnotations, ReaderRecord, Record as _, SeqBlock};
 use crate::view::{ReadView, intact, load};
 
 /// The messages that a reader has hidden.
@@ -37,6 +37,12 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
         self.reader.hidden_through.next()
     }
 
+    /// The individually hidden entries of a block.
+    pub(super) fn block(&self, number: u64) -> Option<SeqBlock> {
+        let key = ConversationKeys::new(&self.conversation).hidden(&self.user, number);
+        self.reader.hides.then(|| load(self.view, &key)).flatten()
+    }
+
     /// Whether the entry is hidden.
     pub fn contains(&mut self, seq: Seq) -> bool {
         if seq <= self.reader.hidden_through {
@@ -62,6 +68,15 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
 pub fn receipt(view: &impl ReadView, conversation: &ConversationId, user: &UserId) -> Seq {
     let key = ConversationKeys::new(conversation).reader(user);
     load::<ReaderRecord>(view, &key).map_or(Seq(0), |reader| reader.read_seq)
+}
+
+/// The annotations of a message; none if it has never changed, or is deleted.
+pub fn annotations(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    seq: Seq,
+) -> Option<MessageAnnotations> {
+    load(view, &ConversationKeys::new(conversation).annotations(seq))
 }
 
 /// Whether a member has added this reaction to a message.

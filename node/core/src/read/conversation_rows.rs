@@ -5,11 +5,12 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
 
-use super::{LargeGroupSummaries, UserRows, inbox_head, row};
+use super::{LargeGroupSummaries, UserRows, devices_have, row, user_settings};
 use crate::conversation_state::ConversationState;
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
 use crate::keys::{self, BlockKind, UserKeys, parse_block, parse_row};
-use crate::records::{ConversationRow, Record as _, SeqBlock};
+use crate::records::{ConversationRow, InboxRecord, Record as _, SeqBlock};
+use crate::user_settings::NotificationLevel;
 use crate::view::{ReadView, intact, load};
 
 /// A position in a conversation list: the last row of a page.
@@ -32,17 +33,18 @@ pub enum RowFilter {
     Archived,
     /// All listed conversations, archived or not.
     All,
-    /// Conversations that changed after this inbox entry, including those that left the list.
+    /// Conversations that changed after this inbox entry, including those that left the list, and
+    /// large groups with news.
     ChangedAfter(InboxSeq),
 }
 
 impl RowFilter {
-    fn includes(self, row: &ConversationRow) -> bool {
+    fn includes(self, row: &ConversationRow, has_news: bool) -> bool {
         match self {
             RowFilter::Inbox => row.is_listed() && !row.preferences.archived,
             RowFilter::Archived => row.is_listed() && row.preferences.archived,
             RowFilter::All => row.is_listed(),
-            RowFilter::ChangedAfter(version) => row.version() > version,
+            RowFilter::ChangedAfter(version) => row.version() > version || has_news,
         }
     }
 }
@@ -58,7 +60,7 @@ pub struct RowsQuery<'a> {
     pub limit: usize,
     /// The maximum size of the drafts, in bytes. A page has at least one row.
     pub bytes_max: usize,
-    /// The current time, to decide which conversations are muted.
+    /// The current time, to decide which choices of notifications apply.
     pub now: TimestampMs,
     /// The summaries of the user's large groups. Without them, only messages in the inbox count.
     pub large_group_summaries: &'a LargeGroupSummaries,
@@ -73,21 +75,23 @@ pub struct RowsPage {
     pub next: Option<RowCursor>,
     /// The number of unread messages in all conversations, not only on this page.
     pub unread_total: u64,
-    /// The number for the application's badge. A conversation counts its unread messages, or 1 if
-    /// it is only marked unread. A muted or archived one counts only unread messages that mention
-    /// the user.
+    /// The number for the application's badge. A conversation at [`NotificationLevel::All`] counts
+    /// its unread messages, or 1 if it is only marked unread. One at
+    /// [`NotificationLevel::Mentions`], or an archived one, counts those that mention the user.
     pub badge: u64,
     /// The end of the inbox when the page was read. Later changes have larger versions.
     pub version: InboxSeq,
 }
 
 impl RowsPage {
-    fn count(&mut self, row: &ConversationRow, now: TimestampMs) {
+    fn count(&mut self, row: &ConversationRow, level: NotificationLevel) {
         self.unread_total += u64::from(row.unread);
-        let is_muted = row.preferences.archived || row.preferences.is_muted(now);
-        self.badge += u64::from(match is_muted {
-            true => row.mentions,
-            false => row.unread.max(u32::from(row.preferences.marked_unread)),
+        self.badge += u64::from(match level {
+            NotificationLevel::None => 0,
+            NotificationLevel::All if !row.preferences.archived => {
+                row.unread.max(u32::from(row.preferences.marked_unread))
+            }
+            NotificationLevel::All | NotificationLevel::Mentions => row.mentions,
         });
     }
 }
@@ -95,12 +99,9 @@ impl RowsPage {
 /// The sort key of a row. The smallest comes first.
 type SortKey<'a> = (Reverse<bool>, Reverse<TimestampMs>, &'a ConversationId);
 
-/// Reads a page of a user's conversations, without those that the user has left.
-///
-/// Reads all rows of the user. If nothing changed after the given version, it reads none.
+/// Reads a page of a user's conversations. Reads all rows of the user.
 pub fn rows_page(view: &impl ReadView, user: &UserId, query: &RowsQuery<'_>) -> RowsPage {
-    unchanged_page(view, user, query)
-        .unwrap_or_else(|| page_of(view, user, &UserRows::read(view, user), query))
+    page_of(view, user, &UserRows::read(view, user), query)
 }
 
 /// At most `limit` conversations that the user is or was in.
@@ -116,21 +117,6 @@ pub fn row_ids(view: &impl ReadView, user: &UserId, limit: usize) -> Vec<Convers
         ControlFlow::Continue(())
     });
     found
-}
-
-/// An empty page if nothing changed after the requested version; otherwise none.
-pub fn unchanged_page(
-    view: &impl ReadView,
-    user: &UserId,
-    query: &RowsQuery<'_>,
-) -> Option<RowsPage> {
-    let RowFilter::ChangedAfter(version) = query.filter else {
-        return None;
-    };
-    (version == inbox_head(view, user)).then(|| RowsPage {
-        version,
-        ..RowsPage::default()
-    })
 }
 
 /// Like [`rows_page`], but with rows that were already read.
@@ -151,17 +137,27 @@ pub fn page_of(
     let limit = query.limit;
     // The top of the heap is the row that comes last on the page.
     let mut first: BinaryHeap<SortKey<'_>> = BinaryHeap::new();
+    let settings = user_settings(view, user);
     for (conversation, row) in rows.iter() {
         let mut row = Cow::Borrowed(row);
-        if row.timeline_only_through != Seq(0)
-            && let Some(large_group_summary) = query.large_group_summaries.get(conversation)
-        {
-            large_group_summary.complete(row.to_mut());
+        let (mut default_level, mut has_news) = (NotificationLevel::All, false);
+        if row.timeline_only_through != Seq(0) {
+            let summary = query.large_group_summaries.get(conversation);
+            if let Some(summary) = summary {
+                summary.complete(row.to_mut());
+                has_news = summary.has_news;
+            }
+            if row.is_large() && !summary.is_some_and(|summary| summary.notifies_all) {
+                default_level = NotificationLevel::Mentions;
+            }
         }
         if row.is_listed() {
-            page.count(&row, query.now);
+            page.count(
+                &row,
+                row.notification_level(&settings, default_level, query.now),
+            );
         }
-        if !query.filter.includes(&row) {
+        if !query.filter.includes(&row, has_news) {
             continue;
         }
         let sort_key = (
@@ -250,4 +246,37 @@ pub fn next_mention(
         }
     });
     next
+}
+
+/// The last entry of a conversation that a device of the user has acknowledged in the inbox.
+pub fn delivered_through(
+    view: &impl ReadView,
+    user: &UserId,
+    conversation: &ConversationId,
+) -> Seq {
+    let (keys, cursor) = (UserKeys::new(user), devices_have(view, user));
+    let row = row(view, user, conversation).unwrap_or_default();
+    let entry = |at| load::<InboxRecord>(view, &keys.inbox(at));
+    // Find the oldest entry after the cursor: along the skip links, then entry by entry.
+    let (mut at, mut skips) = (row.last_inbox_seq, row.skips);
+    for level in (0..skips.len()).rev() {
+        while skips[level] > cursor
+            && let Some(earlier) = entry(skips[level])
+        {
+            (at, skips) = (skips[level], earlier.skips);
+        }
+    }
+    let mut through = row.last_delivered;
+    while at > cursor {
+        // Whether a device got the entries before an expired one is not known.
+        let Some(unacknowledged) = entry(at) else {
+            return Seq(0);
+        };
+        (at, through) = (unacknowledged.previous, unacknowledged.seq.previous());
+    }
+    // The entries in between were not for this user.
+    match at {
+        InboxSeq(0) => Seq(0),
+        at => entry(at).map_or(through, |acknowledged| acknowledged.seq),
+    }
 }

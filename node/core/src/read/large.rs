@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::{each_member, message, row};
-use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, Key, UserKeys, parse_large, parse_timeline_only};
 use crate::records::{
-    ConversationHead, ConversationRow, MemberRecord, ReaderRecord, Record as _, SeqBlock,
+    ConversationHead, ConversationRow, LastMessage, MemberRecord, ReaderRecord, Record as _,
+    SeqBlock,
 };
 use crate::system_message::{self, AffectedUsers};
 use crate::view::{ReadView, intact, load};
@@ -16,7 +17,8 @@ use crate::view::{ReadView, intact, load};
 /// The users who get the entry `seq` in their inboxes, each with whether the entry removes them
 /// from the conversation.
 ///
-/// For a small group, these are all users with a membership period that includes the entry. For a
+/// For a small group, these are all users with a membership period that includes the entry, and
+/// the message whose edit or deletion it reports, unless the history is visible. For a
 /// large group, these are only the users whom the entry affects. Only its deletion and entries that
 /// remove counted messages need a list of all members.
 pub fn recipients(
@@ -26,19 +28,22 @@ pub fn recipients(
 ) -> Vec<(UserId, bool)> {
     let keys = ConversationKeys::new(conversation);
     let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
-    if conversation.is_direct()
-        && let Some(entry) = message(view, conversation, seq)
-        && entry.is_withheld
-    {
-        return vec![(entry.sender, false)];
+    let entry = message(view, conversation, seq);
+    if let Some(entry) = entry.as_ref().filter(|entry| entry.is_withheld) {
+        return vec![(entry.sender.clone(), false)];
     }
     if head.is_for_all_inboxes(seq) {
+        let changed = entry.and_then(|entry| entry.changed);
+        let earlier = changed
+            .filter(|changed| !changed.is_history_visible)
+            .map_or(seq, |changed| changed.seq);
         return each(view, conversation, |member| {
-            member.receives(seq).then(|| member.leaves_at(seq))
+            member
+                .receives_both(earlier, seq)
+                .then(|| member.leaves_at(seq))
         });
     }
-    let Some(system_message) = message(view, conversation, seq).filter(|entry| !entry.countable)
-    else {
+    let Some(system_message) = entry.filter(|entry| !entry.countable) else {
         return Vec::new();
     };
     // Members who got the deleted messages in their inboxes may count them as unread. Members who
@@ -94,10 +99,13 @@ pub struct LargeGroupSummary {
     pub is_large: bool,
     /// Its last entry.
     pub last_seq: Seq,
-    /// The entry that conversation lists show, while the group is large.
-    pub shown_seq: Seq,
-    /// When that entry was accepted.
-    pub shown_at: TimestampMs,
+    /// Its last message.
+    pub last_message: LastMessage,
+    /// It is a channel or a broadcast, whose messages all notify by default.
+    pub notifies_all: bool,
+    /// It has new entries since the list that [`super::RowFilter::ChangedAfter`] refers to. The
+    /// caller sets this.
+    pub has_news: bool,
     /// Unread messages from other users that are in no inbox.
     pub unread: u32,
     /// The number of these messages that mention the member.
@@ -121,12 +129,10 @@ pub fn large_group_summary(
     let mut large_group_summary = LargeGroupSummary {
         is_large: head.is_large,
         last_seq: head.last_seq,
+        last_message: head.last_message,
+        notifies_all: head.is_channel || head.is_broadcast,
         ..LargeGroupSummary::default()
     };
-    if head.is_large {
-        (large_group_summary.shown_seq, large_group_summary.shown_at) =
-            (head.shown_seq, head.shown_at);
-    }
     let reader = load::<ReaderRecord>(view, &keys.reader(user)).unwrap_or_default();
     let read = read_seq.max(member.joined_seq).max(reader.hidden_through);
     let read = read.max(head.trimmed_through).max(head.imported_through);
@@ -170,10 +176,9 @@ impl LargeGroupSummary {
     pub fn complete(&self, row: &mut ConversationRow) {
         row.unread += self.unread;
         row.mentions += self.mentions;
-        if self.is_large {
-            row.shown_seq = self.shown_seq;
-            row.last_at = self.shown_at;
-            row.preferences.hidden &= self.shown_seq <= row.preferences.hidden_through;
+        if row.is_large() {
+            row.last_delivered = row.last_delivered.max(self.last_seq);
+            row.activate(self.last_message.seq, self.last_message.at);
         }
     }
 

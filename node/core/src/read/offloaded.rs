@@ -149,6 +149,11 @@ pub fn next_offloadable(
         &head,
         which.webhooks_enabled,
     ));
+    // Conversation lists show the last message, however many system messages follow it.
+    let end = match head.last_message.seq {
+        Seq(0) => end,
+        seq => end.min(seq.previous()),
+    };
     let mut next = after.max(head.trimmed_through).next();
     loop {
         let (first, last) = run(

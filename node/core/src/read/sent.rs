@@ -1,8 +1,10 @@
-//! Finds all messages of a sender by reading every message, so no index is needed.
+//! Finds all messages and reactions of a user by reading every message, so no index is needed.
 
 use std::ops::ControlFlow;
 
 use super::offloaded::conversations;
+use super::{annotations, has_reacted};
+use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
 use crate::keys::{ConversationKeys, parse_message};
 use crate::records::{ConversationHead, MessageRecord, Record as _};
@@ -20,6 +22,8 @@ const BYTES_MAX: usize = 512 << 10;
 pub struct MessagesBySenderPage {
     /// The sender's messages that have content.
     pub messages: Vec<(ConversationId, Seq, MessageRecord)>,
+    /// The other messages to which the sender has reacted.
+    pub reacted: Vec<(ConversationId, Seq)>,
     /// The number of entries that were read.
     pub entries: u64,
     /// The start of the next page; none at the end.
@@ -68,6 +72,15 @@ pub fn messages_by_sender(
                     let message = intact(key, MessageRecord::decode_slice(value));
                     if message.countable && message.changes().deleted.is_none() {
                         page.messages.push((conversation.clone(), seq, message));
+                    }
+                } else if head.revision > Revision(0)
+                    && let Some(annotations) = annotations(view, &conversation, seq)
+                {
+                    let mut reactions = annotations.reactions.iter();
+                    if reactions.any(|(reaction, _)| {
+                        has_reacted(view, &conversation, seq, reaction, sender)
+                    }) {
+                        page.reacted.push((conversation.clone(), seq));
                     }
                 }
                 ControlFlow::Continue(())

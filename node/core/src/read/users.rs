@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use crate::ids::{Slot, UserId};
 use crate::keys::{UserKeys, parse_user, users_of_slot};
 use crate::records::{Record as _, UserRecord};
+use crate::user_settings::UserSettings;
 use crate::view::{ReadView, intact, load};
 
 /// The record of a user; the default if there is none.
@@ -25,4 +26,9 @@ pub fn each_user(
         let record = intact(key, UserRecord::decode_slice(value));
         visit(intact(key, parse_user(key)), record)
     });
+}
+
+/// The settings of a user; the default if there are none.
+pub fn user_settings(view: &impl ReadView, user: &UserId) -> UserSettings {
+    load(view, &UserKeys::new(user).settings()).unwrap_or_default()
 }

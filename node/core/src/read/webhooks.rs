@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use super::{devices_have, inbox_page, messages_page, user};
+use super::{devices_have, inbox_page, messages_page, user_settings};
 use crate::ids::{ConversationId, InboxSeq, Seq, SlotRange, TimestampMs, UserId};
 use crate::keys::{self, BlockKind, ConversationKeys, UserKeys};
 use crate::read::{Direction, MessagesPage, MessagesQuery};
 use crate::records::{ConversationRow, InboxEntry, Record as _, SeqBlock, WebhookRecord};
+use crate::user_settings::{NotificationLevel, UserSettings};
 use crate::view::{ReadView, intact, load};
 use crate::webhooks::TimelineId;
 
@@ -68,8 +69,8 @@ pub struct MissedMessagesPage {
     pub through: InboxSeq,
     /// No inbox entry follows it.
     pub is_end: bool,
-    /// The user has quiet hours now.
-    pub is_quiet: bool,
+    /// The user's settings, which have the quiet hours.
+    pub settings: UserSettings,
 }
 
 /// A message that no device of the user has.
@@ -87,7 +88,7 @@ pub struct MissedMessage {
 
 /// The next messages that the user has missed, after checking at most `entries_max` inbox entries;
 /// none if all events were sent. Leaves out the user's own messages, messages that were read,
-/// hidden or deleted, and messages of muted conversations that do not mention the user.
+/// hidden or deleted, and messages below the user's level of notifications.
 pub fn missed(
     view: &impl ReadView,
     user: &UserId,
@@ -102,7 +103,7 @@ pub fn missed(
         messages: Vec::new(),
         through: page.entries.last().map_or(after, |(seq, _)| *seq),
         is_end: false,
-        is_quiet: false,
+        settings: user_settings(view, user),
     };
     missed.is_end = missed.through >= page.head;
     let mut rows: HashMap<ConversationId, ConversationRow> = HashMap::new();
@@ -127,7 +128,11 @@ pub fn missed(
             continue;
         }
         let mentions_user = row.mentions > 0 && is_among(BlockKind::Mentioned);
-        if row.preferences.is_muted(now) && !mentions_user {
+        let needed = match mentions_user {
+            true => NotificationLevel::Mentions,
+            false => NotificationLevel::All,
+        };
+        if row.notification_level(&missed.settings, NotificationLevel::All, now) < needed {
             continue;
         }
         missed.messages.push(MissedMessage {
@@ -136,10 +141,6 @@ pub fn missed(
             seq,
             mentions_user,
         });
-    }
-    if !missed.messages.is_empty() {
-        let hours = self::user(view, user).quiet_hours;
-        missed.is_quiet = hours.is_some_and(|hours| hours.has(now));
     }
     Some(missed)
 }

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
-use crate::annotations::Reaction;
+use crate::annotations::Revision;
 use crate::ids::{
     ClientMessageId, ConversationId, ConversationName, MessageId, RequestId, Seq, TimestampMs,
     UserId,
@@ -89,12 +89,9 @@ pub struct ConversationHead {
     /// The system message that last changed the group's size; 0: none.
     #[codec(default)]
     pub resized_seq: Seq,
-    /// For large groups: the last entry that conversation lists show.
+    /// The last message of a user.
     #[codec(default)]
-    pub shown_seq: Seq,
-    /// When that entry was accepted.
-    #[codec(default)]
-    pub shown_at: TimestampMs,
+    pub last_message: LastMessage,
     /// For direct conversations: each message must be checked against [`super::Relation`].
     pub is_guarded: bool,
     /// The conversation is a [`ConversationKind::Room`].
@@ -122,6 +119,22 @@ pub struct ConversationHead {
     /// When the last entry whose dedup record is deleted was accepted; 0: there is none.
     #[codec(default)]
     pub dedup_pruned_at: TimestampMs,
+    /// The last change of any message.
+    #[codec(default)]
+    pub revision: Revision,
+    /// The conversation is a [`ConversationKind::Channel`].
+    pub is_channel: bool,
+    /// Some entry is withheld from its recipient.
+    pub has_withheld: bool,
+}
+
+/// The newest message of a user in a conversation; all 0: there is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct LastMessage {
+    /// Its position.
+    pub seq: Seq,
+    /// When it was sent.
+    pub at: TimestampMs,
 }
 
 /// The retention of broadcasts, in days.
@@ -303,6 +316,13 @@ impl MemberRecord {
         now || self.earlier.iter().any(before)
     }
 
+    /// True when one membership period includes both entries.
+    pub fn receives_both(&self, earlier: Seq, later: Seq) -> bool {
+        let now = self.joined_seq <= earlier && self.left_seq.is_none_or(|left| later <= left);
+        let before = |period: &MembershipPeriod| period.joined <= earlier && later <= period.left;
+        now || self.earlier.iter().any(before)
+    }
+
     /// True when the entry `seq` is the system message that removed the user.
     pub fn leaves_at(&self, seq: Seq) -> bool {
         self.left_seq == Some(seq) || self.earlier.iter().any(|period| period.left == seq)
@@ -322,7 +342,8 @@ pub struct MessageRecord {
     pub at: TimestampMs,
     /// True when the entry counts as unread; false for system messages.
     pub countable: bool,
-    /// The encoded protobuf `Content`; empty once the message is deleted.
+    /// The encoded protobuf `Content` if `countable`, otherwise `SystemMessage`. Empty once the
+    /// message is deleted.
     pub content: Bytes,
     /// The changes since the message was sent; none for most messages.
     pub changes: Option<Box<MessageChanges>>,
@@ -334,6 +355,23 @@ pub struct MessageRecord {
     pub expires: Option<Expires>,
     /// Recipients count everything through this entry as read, because it was trimmed or imported.
     pub reads: Option<Seq>,
+    /// Pages leave out the entry.
+    pub is_unlisted: bool,
+    /// For system messages about an edit or a deletion: the change.
+    pub changed: Option<ChangedMessage>,
+    /// For the system message that makes a group small: its last message, which moved no row yet.
+    pub last_message: Option<LastMessage>,
+}
+
+/// The change that a system message about an edit or a deletion reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ChangedMessage {
+    /// The changed message.
+    pub seq: Seq,
+    /// The revision of the change.
+    pub revision: Revision,
+    /// Members who joined after the message could see it, too.
+    pub is_history_visible: bool,
 }
 
 /// When a message expires.
@@ -359,8 +397,8 @@ pub struct MessageChanges {
     pub edited_at: TimestampMs,
     /// The deletion, after which the content is gone.
     pub deleted: Option<Deletion>,
-    /// The reactions in the order of their first use, each with its number of members.
-    pub reactions: Vec<(Reaction, u32)>,
+    /// The last change of this record. [`super::MessageAnnotations`] may have a later one.
+    pub revision: Revision,
 }
 
 impl MessageChanges {
@@ -368,7 +406,7 @@ impl MessageChanges {
         edits: 0,
         edited_at: TimestampMs(0),
         deleted: None,
-        reactions: Vec::new(),
+        revision: Revision(0),
     };
 }
 
@@ -382,12 +420,6 @@ pub struct Deletion {
 }
 
 impl MessageRecord {
-    /// Whether the entry only reports a change of an earlier message, so that conversation lists do
-    /// not show it.
-    pub fn is_quiet(&self) -> bool {
-        !self.countable && crate::system_message::is_about_message(&self.content)
-    }
-
     /// Whether a member can see the message: false for the recipient of a withheld message.
     pub fn is_seen_by(&self, user: &UserId) -> bool {
         !self.is_withheld || self.sender == *user
@@ -401,12 +433,6 @@ impl MessageRecord {
     pub(crate) fn changes_mut(&mut self) -> &mut MessageChanges {
         self.changes.get_or_insert_default()
     }
-
-    /// Removes the changes when they are empty again.
-    pub(crate) fn drop_empty_changes(&mut self) {
-        self.changes
-            .take_if(|changes| **changes == *MessageChanges::NONE);
-    }
 }
 
 /// A former content of an edited message.
@@ -416,15 +442,6 @@ pub struct EditRecord {
     pub until: TimestampMs,
     /// The encoded protobuf `Content`.
     pub content: Bytes,
-}
-
-/// An annotation by a member: a reaction or a pin.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct AnnotationRecord {
-    /// The member.
-    pub by: UserId,
-    /// When it was added.
-    pub at: TimestampMs,
 }
 
 /// The state that a conversation stores for one of its readers. It stays when the user leaves, so
@@ -437,6 +454,9 @@ pub struct ReaderRecord {
     pub hidden_through: Seq,
     /// True if there are blocks of individually hidden messages.
     pub hides: bool,
+    /// The reader has read through this entry without a receipt. Stored only to start expiries.
+    #[codec(default)]
+    pub private_read_seq: Seq,
 }
 
 /// The reply to a send, stored to answer retries.

@@ -5,6 +5,7 @@ use carillon_codec::{Decode, DecodeError, Encode, Reader, put_bytes};
 
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
 use crate::text::Text;
+use crate::user_settings::{NotificationLevel, NotificationSetting, UserSettings};
 
 /// A reference to a message in a user's inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -114,7 +115,7 @@ pub struct ConversationRow {
     pub unread: u32,
     /// Messages through this one are read.
     pub read_seq: Seq,
-    /// When the entry that conversation lists show was accepted.
+    /// When the entry `active_seq` was accepted. Conversation lists are sorted by it.
     pub last_at: TimestampMs,
     /// True once the user got the system message of their departure.
     pub left: bool,
@@ -125,9 +126,8 @@ pub struct ConversationRow {
     /// For each level of [`SKIP_STRIDES`]: the last entry on that level; 0: none.
     #[codec(default)]
     pub skips: Skips,
-    /// The entry that conversation lists show: the last one that does not only report a change of
-    /// an earlier message.
-    pub shown_seq: Seq,
+    /// The last entry that moved the row up: a message, a contact request, or the user's joining.
+    pub active_seq: Seq,
     /// The number of unread messages that mention the user.
     #[codec(default)]
     pub mentions: u32,
@@ -160,17 +160,17 @@ pub struct ConversationPreferences {
     pub hidden: bool,
     /// A [`DraftRecord`] exists.
     pub has_draft: bool,
-    /// Notifications are muted until this time.
-    pub muted_until: Option<TimestampMs>,
+    /// The choice of notifications.
+    pub notifications: Option<NotificationSetting>,
     /// Entries through this one are hidden from the user.
     #[codec(default)]
     pub hidden_through: Seq,
 }
 
 impl ConversationPreferences {
-    /// Whether notifications are muted now.
-    pub fn is_muted(&self, now: TimestampMs) -> bool {
-        self.muted_until.is_some_and(|until| now < until)
+    /// The level that the user has chosen for the conversation, if that applies now.
+    pub fn level(&self, now: TimestampMs) -> Option<NotificationLevel> {
+        self.notifications?.at(now)
     }
 }
 
@@ -178,6 +178,26 @@ impl ConversationRow {
     /// The inbox entry of the last change of the row.
     pub fn version(&self) -> InboxSeq {
         self.last_inbox_seq.max(self.changed)
+    }
+
+    /// Moves the row to its place for an entry, and back into the list unless the entry is hidden.
+    pub(crate) fn activate(&mut self, seq: Seq, at: TimestampMs) {
+        if seq > self.active_seq {
+            (self.active_seq, self.last_at) = (seq, at);
+            self.preferences.hidden &= seq <= self.preferences.hidden_through;
+        }
+    }
+
+    /// Which messages notify the user now. `default` is the level of this kind of conversation.
+    pub fn notification_level(
+        &self,
+        settings: &UserSettings,
+        default: NotificationLevel,
+        now: TimestampMs,
+    ) -> NotificationLevel {
+        let limit = settings.notifications.and_then(|setting| setting.at(now));
+        let inherited = limit.map_or(default, |limit| limit.min(default));
+        self.preferences.level(now).unwrap_or(inherited)
     }
 
     /// Whether the group is large.
@@ -242,6 +262,11 @@ impl SeqBlock {
     pub fn contains(&self, seq: Seq) -> bool {
         let (byte, bit) = SeqBlock::bit_position(seq);
         self.0[byte] & bit != 0
+    }
+
+    /// Whether the block contains all its positions.
+    pub(crate) fn is_full(&self) -> bool {
+        self.0 == [u8::MAX; SEQ_BLOCK_BYTES]
     }
 
     /// Adds a message; false when it was already in the block.

@@ -4,7 +4,7 @@ use carillon_codec::{Decode, Encode};
 
 use crate::ids::{TimestampMs, UserTag};
 use crate::settings::{Attributes, AvatarUrl, merge_attributes};
-use crate::users::{Account, ProfileChange, QuietHours, Status, UserName};
+use crate::users::{Account, ProfileChange, Status, UserName};
 
 /// A user's profile and account. Users without any such data have no record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
@@ -17,8 +17,7 @@ pub struct UserRecord {
     pub status: Status,
     /// The application's own values.
     pub attributes: Attributes,
-    /// The time of day without notifications.
-    pub quiet_hours: Option<QuietHours>,
+
     /// The tags for broadcasts that the application backend gives to the user; at most
     /// [`crate::users::USER_TAGS_MAX`].
     pub tags: Vec<UserTag>,
@@ -35,14 +34,13 @@ impl UserRecord {
             avatar_url,
             status,
             attributes,
-            quiet_hours,
             tags,
         } = change;
         self.name = name.unwrap_or_else(|| self.name.clone());
         self.avatar_url = avatar_url.unwrap_or_else(|| self.avatar_url.clone());
         self.status = status.unwrap_or_else(|| self.status.clone());
         merge_attributes(&mut self.attributes, &attributes);
-        self.quiet_hours = quiet_hours.unwrap_or(self.quiet_hours);
+
         self.tags = tags.unwrap_or_else(|| std::mem::take(&mut self.tags));
     }
 }

@@ -12,6 +12,7 @@ use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{ScheduleChange, Timer};
+use carillon_core::user_settings::UserSettingsChange;
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 use carillon_core::{
@@ -23,8 +24,9 @@ use proptest::prelude::*;
 use crate::values::{
     any_attributes, any_block, any_bytes, any_client_message_id, any_contact_status,
     any_conversation, any_device, any_draft, any_expiry, any_group_permission, any_history,
-    any_joining, any_name, any_quiet_hours, any_rating, any_reaction, any_request, any_role,
-    any_scheduled, any_status, any_tags, any_text, any_user, any_users,
+    any_joining, any_last_message, any_name, any_notifications, any_quiet_hours, any_rating,
+    any_reaction, any_request, any_role, any_scheduled, any_status, any_tags, any_text, any_user,
+    any_users,
 };
 
 fn any_settings() -> impl Strategy<Value = SettingsChange> {
@@ -71,6 +73,8 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
     let timer = prop_oneof![
         (any_conversation(), any::<u64>()).prop_map(|(of, seq)| Timer::Expire(of, Seq(seq))),
         any_conversation().prop_map(Timer::Trim),
+        (any_conversation(), any::<u64>())
+            .prop_map(|(of, seq)| Timer::PurgeReactions(of, Seq(seq))),
         (any_user(), any_client_message_id()).prop_map(|(user, id)| Timer::Send(user, id)),
         (any_user(), any::<u64>()).prop_map(|(of, seq)| Timer::ExpireInbox(of, InboxSeq(seq))),
     ];
@@ -185,16 +189,16 @@ fn any_delivery_info() -> impl Strategy<Value = DeliveryInfo> {
     (
         mentions,
         any::<[Option<u64>; 2]>(),
-        any::<bool>(),
+        prop::option::of(any_last_message()),
         size,
         contact_link,
     )
         .prop_map(
-            |(mentions, [deletes, reads], is_quiet, size, contact_link)| DeliveryInfo {
+            |(mentions, [deletes, reads], last_message, size, contact_link)| DeliveryInfo {
                 mentions,
                 deletes: deletes.map(Seq),
                 reads: reads.map(Seq),
-                is_quiet,
+                last_message,
                 size,
                 contact_link: contact_link.map(|(version, is_mutual)| ContactLink {
                     version: MessageId(version),
@@ -243,19 +247,14 @@ fn any_user_command() -> impl Strategy<Value = Command> {
         prop::option::of(any_text()),
         prop::option::of(any_status()),
         any_attributes(),
-        prop::option::of(any_quiet_hours()),
     );
-    let profile =
-        words.prop_map(
-            |(name, avatar_url, status, attributes, quiet_hours)| ProfileChange {
-                name,
-                avatar_url,
-                status,
-                attributes,
-                quiet_hours,
-                tags: Some(vec![UserTag::copied("vip").expect("a valid tag")]),
-            },
-        );
+    let profile = words.prop_map(|(name, avatar_url, status, attributes)| ProfileChange {
+        name,
+        avatar_url,
+        status,
+        attributes,
+        tags: Some(vec![UserTag::copied("vip").expect("a valid tag")]),
+    });
     let account = prop_oneof![
         Just(AccountChange::Reactivate),
         (any::<Option<i64>>(), any_text()).prop_map(|(until, reason)| AccountChange::Ban {
@@ -266,7 +265,28 @@ fn any_user_command() -> impl Strategy<Value = Command> {
         Just(AccountChange::SignOut),
         Just(AccountChange::Erase),
     ];
+    let choices = (
+        prop::option::of(any_notifications()),
+        prop::option::of(any_quiet_hours()),
+    );
+    let settings = (
+        any::<[Option<bool>; 2]>(),
+        choices,
+        prop::option::of(any_text()),
+    );
+    let settings = settings.prop_map(|(flags, (notifications, quiet_hours), time_zone)| {
+        let [hides_receipts, hides_presence] = flags;
+        UserSettingsChange {
+            hides_receipts,
+            hides_presence,
+            notifications,
+            quiet_hours,
+            time_zone,
+        }
+    });
     prop_oneof![
+        (any_user(), settings)
+            .prop_map(|(user, change)| Command::from(ChangeUserSettings { user, change })),
         (any_user(), profile).prop_map(|(user, change)| Command::from(ChangeProfile {
             user,
             change: Box::new(change),
@@ -314,25 +334,29 @@ fn any_contact_command() -> impl Strategy<Value = Command> {
     ]
 }
 
+fn any_read_marker() -> impl Strategy<Value = ReadMarker> {
+    any::<(u64, Option<u64>)>().prop_map(|(seq, end)| ReadMarker {
+        seq: Seq(seq),
+        verified_end: end.map(Seq),
+    })
+}
+
 fn any_row_change() -> impl Strategy<Value = ConversationStateChange> {
     (
-        any::<Option<(u64, Option<u64>)>>(),
+        prop::option::of(any_read_marker()),
         any::<[Option<bool>; 3]>(),
-        any::<Option<i64>>(),
+        prop::option::of(any_notifications()),
         prop::option::of(any_draft()),
         any::<Option<(u64, bool)>>(),
     )
-        .prop_map(|(read, flags, muted_until, draft, hidden)| {
+        .prop_map(|(read, flags, notifications, draft, hidden)| {
             let [pinned, archived, marked_unread] = flags;
             ConversationStateChange {
-                read: read.map(|(seq, end)| ReadMarker {
-                    seq: Seq(seq),
-                    verified_end: end.map(Seq),
-                }),
+                read,
                 pinned,
                 archived,
                 marked_unread,
-                muted_until: muted_until.map(TimestampMs),
+                notifications,
                 draft,
                 hidden: hidden.map(|(through, hides_conversation)| HideHistory {
                     through: Seq(through),
@@ -384,13 +408,21 @@ fn any_own_command() -> impl Strategy<Value = Command> {
                     is_set,
                 })
             }),
-        (any_conversation(), any_user(), any::<u64>()).prop_map(|(conversation, user, seq)| {
-            Command::from(UpdateReceipt {
+        (any_conversation(), any_user(), any::<(u64, bool)>()).prop_map(
+            |(conversation, user, (seq, is_private))| Command::from(UpdateReceipt {
                 conversation,
                 user,
                 seq: Seq(seq),
+                is_private,
             })
-        }),
+        ),
+        (any_user(), any_conversation(), any_read_marker()).prop_map(
+            |(user, conversation, marker)| Command::from(MarkRead {
+                user,
+                conversation,
+                marker
+            })
+        ),
     ]
 }
 

@@ -6,20 +6,23 @@ mod values;
 
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Encode as _, Reader};
+use carillon_core::annotations::Revision;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::*;
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::offloading::{SegmentId, SegmentLocation};
 use carillon_core::records::*;
 use carillon_core::text::Text;
+use carillon_core::user_settings::UserSettings;
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
 use commands::any_command;
 use proptest::prelude::*;
 use replies::{any_reply, any_summary};
 use values::{
-    any_block, any_bytes, any_client_message_id, any_contact, any_conversation, any_reaction,
-    any_request, any_role, any_row_state, any_scheduled_record, any_user, any_user_record,
+    any_block, any_bytes, any_client_message_id, any_contact, any_conversation, any_last_message,
+    any_reaction, any_request, any_role, any_row_state, any_scheduled_record, any_user,
+    any_user_record, any_user_settings,
 };
 
 fn round_trip<R: Record + PartialEq + std::fmt::Debug>(record: &R) -> Result<(), TestCaseError> {
@@ -120,6 +123,7 @@ proptest! {
         earlier in prop::collection::vec(any::<(u64, u64)>(), 0..8),
         role in any_role(),
         muted_until: Option<i64>,
+        last_message in any_last_message(),
     ) {
         round_trip(&ConversationInfo {
             kind: summary.kind,
@@ -138,8 +142,7 @@ proptest! {
             rules: summary.rules,
             is_large: summary.is_large,
             resized_seq: Seq(numbers[3].max(1)),
-            shown_seq: Seq(numbers[4]),
-            shown_at: TimestampMs(at),
+            last_message,
             is_guarded: at % 2 == 0,
             is_room: at % 5 == 0,
             is_broadcast: at % 7 == 0,
@@ -150,6 +153,9 @@ proptest! {
             retained_through: summary.trimmed_through,
             imported_through: Seq(numbers[2] % 2),
             dedup_pruned_at: TimestampMs(at % 4),
+            revision: Revision(numbers[4]),
+            is_channel: at % 11 == 0,
+            has_withheld: at % 13 == 0,
         })?;
         round_trip(&JoinRecord {
             at: TimestampMs(at),
@@ -196,6 +202,7 @@ proptest! {
         deletes: Option<u64>,
         changed: Option<(u32, i64, bool)>,
         reactions in prop::collection::vec((any_reaction(), any::<u32>()), 0..3),
+        last_message in prop::option::of(any_last_message()),
     ) {
         let changes = changed.map(|(edits, edited_at, deleted)| Box::new(MessageChanges {
             edits,
@@ -204,8 +211,11 @@ proptest! {
                 by: on_level.then(|| sender.clone()),
                 at: TimestampMs(at),
             }),
-            reactions,
+            revision: Revision(numbers[5]),
         }));
+        let (revision, record_revision) = (Revision(numbers[4]), Revision(numbers[5] % 3));
+        round_trip(&MessageAnnotations { revision, record_revision, pinned: flags[0], reactions })?;
+        round_trip(&RevisionRecord { seq: Seq(numbers[0]) })?;
         round_trip(&EditRecord { until: TimestampMs(at), content: content.clone() })?;
         round_trip(&MessageRecord {
             message_id: MessageId(numbers[0]),
@@ -223,6 +233,13 @@ proptest! {
                 _ => None,
             },
             reads: deletes.map(Seq),
+            is_unlisted: flags[1],
+            changed: deletes.map(|seq| ChangedMessage {
+                seq: Seq(seq),
+                revision,
+                is_history_visible: flags[0],
+            }),
+            last_message,
         })?;
         round_trip(&CursorRecord { inbox_seq: InboxSeq(numbers[0]) })?;
         round_trip(&ExpiredRecord { through: InboxSeq(numbers[0]) })?;
@@ -264,12 +281,13 @@ proptest! {
         hides: bool,
         at: i64,
         contact in any_contact(),
-        user in any_user_record(),
+        (user, settings) in (any_user_record(), any_user_settings()),
         scheduled in any_scheduled_record(),
         blocks in [any_block(), any_block()],
     ) {
         round_trip(&contact)?;
         round_trip(&user)?;
+        round_trip(&settings)?;
         round_trip(&scheduled)?;
         round_trip(&DeviceRecord {
             platform: Text::parse("web").expect("a valid text"),
@@ -296,6 +314,7 @@ proptest! {
             read_seq: Seq(numbers[0]),
             hidden_through: Seq(numbers[1]),
             hides,
+            private_read_seq: Seq(numbers[0] % 3),
         })?;
     }
 
@@ -331,6 +350,9 @@ proptest! {
             let _ = InboxEntry::decode(&versioned);
             let _ = DraftRecord::decode(&versioned);
             let _ = AnnotationRecord::decode(&versioned);
+            let _ = MessageAnnotations::decode(&versioned);
+            let _ = RevisionRecord::decode(&versioned);
+            let _ = UserSettings::decode(&versioned);
             let _ = ReaderRecord::decode(&versioned);
             let _ = Relation::decode(&versioned);
             let _ = ContactRecord::decode(&versioned);
@@ -344,6 +366,7 @@ proptest! {
         let _ = keys::parse_inbox(&bytes);
         let _ = keys::parse_member(&bytes);
         let _ = keys::parse_contact(&bytes);
+        let _ = keys::parse_revision(&bytes);
         let _ = keys::parse_row(&bytes);
         let _ = keys::parse_outbox(&bytes);
         let _ = keys::parse_timer(&bytes);

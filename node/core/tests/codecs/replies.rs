@@ -1,9 +1,10 @@
 //! Generators of replies and errors.
 
+use carillon_core::annotations::Revision;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{
     ConversationSummary, GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden,
-    RelationChanged,
+    ReadMarked, RelationChanged,
 };
 use carillon_core::{CommandError, MessageId, Reply, Seq, TimestampMs};
 use proptest::prelude::*;
@@ -11,7 +12,7 @@ use proptest::prelude::*;
 use crate::values::{
     any_bytes, any_contact, any_contact_status, any_conversation, any_name, any_profile,
     any_row_state, any_rules, any_scheduled_record, any_support, any_text, any_user,
-    any_user_record, any_users,
+    any_user_record, any_user_settings, any_users,
 };
 
 pub fn any_summary() -> impl Strategy<Value = ConversationSummary> {
@@ -117,12 +118,19 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
             .prop_map(|(summary, existed)| Reply::GroupCreated(GroupCreated { summary, existed })),
         (any_users(), any_summary())
             .prop_map(|(changed, summary)| Reply::GroupChanged(GroupChanged { changed, summary })),
-        any::<(Option<u64>, u32)>().prop_map(|(seq, edits)| Reply::MessageChanged(
-            MessageChanged {
-                system_message_seq: seq.map(Seq),
-                edits,
-            }
-        )),
+        any::<(u64, bool)>().prop_map(|(revision, is_changed)| {
+            Reply::MessageChanged(MessageChanged {
+                revision: Revision(revision),
+                is_changed,
+            })
+        }),
+        (any_row_state(), any::<bool>()).prop_map(|(state, hides_receipts)| {
+            Reply::ReadMarked(ReadMarked {
+                state: Box::new(state),
+                hides_receipts,
+            })
+        }),
+        any_user_settings().prop_map(Reply::UserSettings),
         any_row_state().prop_map(|state| Reply::ConversationState(Box::new(state))),
         any::<u64>().prop_map(|through| Reply::MessagesHidden(MessagesHidden {
             through: Seq(through)

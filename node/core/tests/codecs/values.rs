@@ -5,8 +5,8 @@ use carillon_core::annotations::Reaction;
 use carillon_core::contacts::{BlockMode, ContactState, ContactStatus, Tag};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::records::{
-    ContactRecord, ConversationPreferences, ConversationRow, Draft, DraftRecord, ScheduledRecord,
-    SupportRecord, UserRecord,
+    ContactRecord, ConversationPreferences, ConversationRow, Draft, DraftRecord, LastMessage,
+    ScheduledRecord, SupportRecord, UserRecord,
 };
 use carillon_core::settings::{
     Attributes, GroupPermission, GroupRules, HistoryVisibility, JoinRule, LARGE_GROUP_THRESHOLD,
@@ -15,7 +15,10 @@ use carillon_core::settings::{
 use carillon_core::support::{Rating, STARS_MAX, SupportState};
 use carillon_core::text::Text;
 use carillon_core::timers::{Expiry, ScheduledMessage};
-use carillon_core::users::{Account, QuietHours, Status};
+use carillon_core::user_settings::{
+    NotificationLevel, NotificationSetting, QuietHours, UserSettings,
+};
+use carillon_core::users::{Account, Status};
 use carillon_core::{
     ClientMessageId, CommandError, ConversationId, ConversationName, DeviceId, InboxSeq, MessageId,
     RequestId, Seq, TimestampMs, UserId, UserTag,
@@ -226,9 +229,48 @@ pub fn any_status() -> impl Strategy<Value = Status> {
     })
 }
 
+pub fn any_last_message() -> impl Strategy<Value = LastMessage> {
+    any::<(u64, i64)>().prop_map(|(seq, at)| LastMessage {
+        seq: Seq(seq),
+        at: TimestampMs(at),
+    })
+}
+
 pub fn any_quiet_hours() -> impl Strategy<Value = Option<QuietHours>> {
-    (0u16..1_440, 0u16..1_440, -1_439i16..1_440)
-        .prop_map(|(from, to, offset)| QuietHours::new(from, to, offset))
+    (0u16..1_440, 0u16..1_440).prop_map(|(from, to)| QuietHours::new(from, to))
+}
+
+pub fn any_notifications() -> impl Strategy<Value = Option<NotificationSetting>> {
+    let level = prop_oneof![
+        Just(NotificationLevel::None),
+        Just(NotificationLevel::Mentions),
+        Just(NotificationLevel::All),
+    ];
+    let setting = (level, any::<Option<i64>>()).prop_map(|(level, until)| NotificationSetting {
+        level,
+        until: until.map(TimestampMs),
+    });
+    prop::option::of(setting)
+}
+
+pub fn any_user_settings() -> impl Strategy<Value = UserSettings> {
+    (
+        any::<[bool; 2]>(),
+        any_notifications(),
+        any_quiet_hours(),
+        any_text(),
+    )
+        .prop_map(
+            |([hides_receipts, hides_presence], notifications, quiet_hours, time_zone)| {
+                UserSettings {
+                    hides_receipts,
+                    hides_presence,
+                    notifications,
+                    quiet_hours,
+                    time_zone,
+                }
+            },
+        )
 }
 
 pub fn any_user_record() -> impl Strategy<Value = UserRecord> {
@@ -243,13 +285,12 @@ pub fn any_user_record() -> impl Strategy<Value = UserRecord> {
         }),
     ];
     let words = (any_text(), any_text(), any_status(), any_attributes());
-    (words, any_quiet_hours(), account, any::<i64>()).prop_map(
-        |((name, avatar_url, status, attributes), quiet_hours, account, at)| UserRecord {
+    (words, account, any::<i64>()).prop_map(
+        |((name, avatar_url, status, attributes), account, at)| UserRecord {
             name,
             avatar_url,
             status,
             attributes,
-            quiet_hours,
             account,
             changed_at: TimestampMs(at),
             tags: vec![UserTag::copied("vip").expect("a valid tag")],
@@ -268,12 +309,13 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
     (
         any::<(u64, u64, u32, u64, i64, bool)>(),
         any::<(u64, u64, [u64; 2])>(),
-        any::<(Option<u64>, u32, u64, [bool; 5], Option<i64>, u64)>(),
+        any::<(Option<u64>, u32, u64, [bool; 5], u64)>(),
+        any_notifications(),
     )
-        .prop_map(|(first, counts, more)| {
+        .prop_map(|(first, counts, more, notifications)| {
             let (last_delivered, last_inbox_seq, unread, read_seq, last_at, left) = first;
             let (delivered, counted, skips) = counts;
-            let (shown, mentions, changed, flags, muted_until, hidden_through) = more;
+            let (active, mentions, changed, flags, hidden_through) = more;
             let [pinned, archived, marked_unread, hidden, has_draft] = flags;
             ConversationRow {
                 last_delivered: Seq(last_delivered),
@@ -285,7 +327,7 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
                 delivered,
                 counted,
                 skips: skips.map(InboxSeq),
-                shown_seq: Seq(shown.unwrap_or(last_delivered)),
+                active_seq: Seq(active.unwrap_or(last_delivered)),
                 mentions,
                 changed: InboxSeq(changed),
                 timeline_only_through: Seq(last_inbox_seq),
@@ -295,7 +337,7 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
                     marked_unread,
                     hidden,
                     has_draft,
-                    muted_until: muted_until.map(TimestampMs),
+                    notifications,
                     hidden_through: Seq(hidden_through),
                 },
             }

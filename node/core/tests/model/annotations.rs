@@ -1,19 +1,24 @@
 //! Reactions, pins and receipts, in the core and in the model.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_core::annotations::{Annotation, Reaction};
+use carillon_core::annotations::{Annotation, Reaction, Revision};
 use carillon_core::command::{AnnotateMessage, UpdateReceipt};
 use carillon_core::records::Expires;
-use carillon_core::reply::MessageChanged;
-use carillon_core::{CommandError, ConversationId, Reply, Seq, TimestampMs, UserId, read};
+use carillon_core::{
+    CommandError, ConversationId, Reply, Seq, SideEffect, TimestampMs, UserId, read,
+};
 
 use crate::driver::Driver;
 use crate::oracle::Conversation;
 
+fn reactions() -> [Reaction; 3] {
+    ["👍", "<3", "🎉"].map(|text| Reaction::parse(text).expect("a valid reaction"))
+}
+
 impl Driver {
     /// Sets or removes the reaction with this number, or a pin without a number. Before that, the
-    /// actor reads the message.
+    /// actor reads the message, sometimes in private.
     pub fn annotate(
         &mut self,
         actor: UserId,
@@ -22,11 +27,8 @@ impl Driver {
         reaction: Option<u8>,
         is_set: bool,
     ) {
-        self.update_receipt(&actor, &of, seq);
-        let reaction = reaction.map(|number| {
-            let text = ["👍", "<3", "🎉"][usize::from(number)];
-            Reaction::parse(text).expect("a valid reaction")
-        });
+        self.update_receipt(&actor, &of, seq, reaction == Some(1));
+        let reaction = reaction.map(|number| reactions()[usize::from(number)].clone());
         let effects = self.apply(AnnotateMessage {
             conversation: of.clone(),
             actor: actor.clone(),
@@ -49,39 +51,27 @@ impl Driver {
         }
         let is_shadow_blocked = self.shadow_blocked(&of, &actor) == Ok(true);
         let timeline = self.chat.conversation_mut(&of);
-        let is_changed = match reaction {
-            _ if is_shadow_blocked && !timeline.entry(seq).is_withheld => false,
-            None if timeline.entry(seq).is_withheld => false,
-            Some(reaction) => {
-                let users = timeline.reactions.entry((seq, reaction)).or_default();
-                match is_set {
-                    true => users.insert(actor),
-                    false => users.remove(&actor),
-                }
-            }
-            None if is_set => timeline.pins.insert(seq),
-            None => timeline.pins.remove(&seq),
+        let entry = timeline.entry_mut(seq);
+        let is_changed = match &reaction {
+            _ if is_shadow_blocked && !entry.is_withheld => false,
+            None if entry.is_withheld => false,
+            Some(reaction) => entry.react(&actor, reaction, is_set),
+            None => std::mem::replace(&mut entry.is_pinned, is_set) != is_set,
         };
-        let Reply::MessageChanged(MessageChanged {
-            system_message_seq, ..
-        }) = effects.reply
-        else {
-            panic!("unexpected reply to an annotation: {effects:?}");
-        };
-        assert_eq!(
-            system_message_seq.is_some(),
-            is_changed,
-            "only a change has a system message"
-        );
         if is_changed {
-            let system_message = self.stored(&of, &effects);
-            assert_eq!(system_message_seq, Some(system_message));
-            let timeline = &self.chat.conversations[&of];
-            let system_message = timeline.entry(system_message);
-            assert!(
-                system_message.is_quiet
-                    && system_message.is_withheld == timeline.entry(seq).is_withheld
-            );
+            timeline.revise(seq);
+        }
+        assert_eq!(effects.reply, self.changed_reply(&of, seq, is_changed));
+        let revised = is_changed.then(|| self.revised(&of, reaction.map(|_| actor)));
+        assert_eq!(effects.side_effect, revised);
+    }
+
+    /// Returns the expected side effect of the last change, which has no timeline entry.
+    pub fn revised(&self, of: &ConversationId, reactor: Option<UserId>) -> SideEffect {
+        SideEffect::Revised {
+            conversation: of.clone(),
+            revision: Revision(self.chat.conversations[of].revision),
+            reactor,
         }
     }
 
@@ -93,7 +83,7 @@ impl Driver {
         seq: Seq,
         is_pin: bool,
     ) -> Option<CommandError> {
-        if !timeline.is_member(actor) || !self.reads(of, actor) {
+        if !timeline.is_member(actor) || !self.chat.reads(of, actor) {
             return Some(CommandError::NotAMember);
         }
         if !timeline.shows(actor, seq) || timeline.entry(seq).client_message_id.is_none() {
@@ -117,11 +107,12 @@ impl Driver {
         (!may).then_some(CommandError::InsufficientRole)
     }
 
-    fn update_receipt(&mut self, of: &UserId, to: &ConversationId, seq: Seq) {
+    fn update_receipt(&mut self, of: &UserId, to: &ConversationId, seq: Seq, is_private: bool) {
         let effects = self.apply(UpdateReceipt {
             conversation: to.clone(),
             user: of.clone(),
             seq,
+            is_private,
         });
         let timeline = self.chat.conversations.get_mut(to);
         let Some(timeline) = timeline.filter(|timeline| timeline.is_member(of)) else {
@@ -135,55 +126,56 @@ impl Driver {
             return;
         }
         assert_eq!(effects.reply, Reply::Done);
-        let read = timeline.receipts.entry(of.clone()).or_default();
-        if seq <= *read {
-            return;
+        if !is_private {
+            let read = timeline.receipts.entry(of.clone()).or_default();
+            *read = seq.max(*read);
         }
-        *read = seq;
-        for entry in &mut timeline.entries[..seq.0 as usize] {
-            if entry.sender != *of
+        let before = timeline.revision;
+        let read = timeline.reads.get(of).copied().unwrap_or_default();
+        if !is_private || timeline.shows(of, seq) {
+            timeline.reads.insert(of.clone(), read.max(seq));
+        }
+        for seq in (timeline.trimmed.max(read).0 + 1..=seq.0).map(Seq) {
+            let is_visible = timeline.shows(of, seq);
+            let entry = timeline.entry_mut(seq);
+            if is_visible
+                && entry.sender != *of
                 && entry.content.is_some()
                 && let Some(Expires::AfterRead(after_s)) = entry.expires
             {
                 let at = self.now.0 + i64::from(after_s) * 1_000;
                 entry.expires = Some(Expires::At(TimestampMs(at)));
+                timeline.revise(seq);
             }
         }
+        let is_revised = timeline.revision > before;
+        assert_eq!(
+            effects.side_effect,
+            is_revised.then(|| self.revised(to, None))
+        );
     }
 
-    /// Checks that messages count their reactions, and that pins equal the model's.
+    /// Checks that reaction counts equal their records, and that both and the pins equal the
+    /// model's. Deleted and trimmed messages have none.
     pub fn check_annotations(&self, id: &ConversationId, timeline: &Conversation) {
         self.check_hidden(id, timeline);
-        for seq in (timeline.trimmed.0 + 1..=timeline.end().0).map(Seq) {
-            let message = read::message(&self.tiered(), id, seq).expect("the message is stored");
-            let mut counted = BTreeSet::new();
-            for (reaction, members) in &message.changes().reactions {
-                let (annotations, more) =
-                    read::reactions_page(&self.view, id, seq, reaction, None, usize::MAX);
-                assert!(!more && annotations.len() == *members as usize);
-                let users: BTreeSet<_> = annotations
-                    .into_iter()
-                    .map(|annotation| annotation.by)
-                    .collect();
-                assert_eq!(timeline.reactions[&(seq, reaction.clone())], users);
-                counted.insert(reaction.clone());
+        assert_eq!(read::revision(&self.view, id).0, timeline.revision);
+        let seqs = (1..=timeline.end().0).map(Seq);
+        for seq in seqs.clone() {
+            let counts = read::annotations(&self.view, id, seq).unwrap_or_default();
+            assert_eq!(counts.reactions, timeline.shown(seq).reactions);
+            let mut records = BTreeMap::new();
+            for reaction in reactions() {
+                let (page, _) = read::reactions_page(&self.view, id, seq, &reaction, None, 99);
+                let users: BTreeSet<_> = page.into_iter().map(|record| record.by).collect();
+                records.extend((!users.is_empty()).then_some((reaction, users)));
             }
-            let is_deleted = message.changes().deleted.is_some();
-            let of_message = timeline
-                .reactions
-                .iter()
-                .filter(|((of, _), users)| *of == seq && !users.is_empty() && !is_deleted);
-            let expected: BTreeSet<_> = of_message
-                .map(|((_, reaction), _)| reaction.clone())
-                .collect();
-            assert_eq!(counted, expected);
+            let expected = BTreeMap::from_iter(timeline.entry(seq).reactions.clone());
+            assert_eq!(records, expected, "reactions to {seq} in {id}");
         }
         let pins = read::pins(&self.view, id).into_iter();
-        let pins: BTreeSet<_> = pins.map(|(seq, _)| seq).collect();
-        let expected = timeline.pins.iter().copied();
-        let is_there = |seq: &Seq| *seq > timeline.trimmed;
-        let expected =
-            expected.filter(|seq| is_there(seq) && timeline.entry(*seq).content.is_some());
-        assert_eq!(pins, expected.collect());
+        let pins: Vec<_> = pins.map(|(seq, _)| seq).collect();
+        let expected = seqs.rev().filter(|seq| timeline.entry(*seq).is_pinned);
+        assert_eq!(pins, expected.collect::<Vec<_>>());
     }
 }

@@ -12,8 +12,14 @@ use crate::driver::{Driver, SHARD, user};
 use crate::oracle::ExpectedEntry;
 
 impl Driver {
+    /// Checks the state after a step.
+    pub fn check_step(&mut self) {
+        self.check_users();
+        self.check_readers();
+    }
+
     /// Checks that inboxes, conversation lists and contact lists equal the model's.
-    pub fn check_users(&self) {
+    fn check_users(&mut self) {
         for of in (0..crate::USERS).map(user) {
             let inbox = self.chat.inbox(&of);
             let page = inbox_page(&self.view, &of, InboxSeq(0), usize::MAX);
@@ -50,6 +56,7 @@ impl Driver {
                 }
             }
             self.check_list(&of);
+            self.check_delivered_positions(&of);
             self.check_contacts(&of);
         }
     }
@@ -57,7 +64,11 @@ impl Driver {
     /// Delivers all entries, and checks the final state.
     pub fn check_end(&mut self, boundaries: &[usize]) {
         self.drain();
-        self.check_users();
+        self.check_step();
+        for of in (0..crate::USERS).map(user) {
+            self.check_final_list(&of);
+        }
+        self.check_final_readers();
         self.check_conversations();
         self.check_deliveries();
         self.check_replay(boundaries);
@@ -86,6 +97,7 @@ impl Driver {
                 assert_eq!(seq.0 as usize, gone + index + 1, "seqs have no gaps");
                 let entry = timeline.entry(*seq);
                 assert_eq!(message.sender, entry.sender);
+                assert_eq!(message.is_unlisted, entry.is_unlisted);
                 assert_eq!(message.client_message_id, entry.client_message_id);
                 assert_eq!(message.content, entry.content.clone().unwrap_or_default());
                 if entry.content.is_some() {
@@ -130,7 +142,7 @@ impl Driver {
                 assert!(unread.iter().all(|(seq, _)| *seq > timeline.trimmed));
                 let membership = read::membership(&self.view, id, &user);
                 let is_member = matches!(membership, Membership::Member(_));
-                assert_eq!(is_member, self.reads(id, &user));
+                assert_eq!(is_member, self.chat.reads(id, &user));
             }
         }
     }

@@ -1,34 +1,36 @@
-//! Per-user conversation state and conversation lists, in the core and in the model.
+//! Per-user conversation state, in the core and in the model.
 
-use std::collections::BTreeSet;
-
-use carillon_core::command::{HideMessages, NotifyHidden, UpdateConversationState};
+use carillon_core::command::{
+    ChangeUserSettings, HideMessages, NotifyHidden, UpdateConversationState,
+};
 use carillon_core::conversation_state::{
     ConversationState, ConversationStateChange, HideHistory, ReadMarker,
 };
-use carillon_core::read::{
-    self, HiddenMessages, LargeGroupSummaries, RowFilter, RowsQuery, UserRows, page_of,
-};
-use carillon_core::records::{ConversationRow, Draft};
+use carillon_core::read::{self, HiddenMessages};
+use carillon_core::records::Draft;
 use carillon_core::reply::MessagesHidden;
 use carillon_core::text::Text;
+use carillon_core::user_settings::{NotificationLevel, NotificationSetting, UserSettingsChange};
 use carillon_core::{
     CommandError, ConversationId, InboxSeq, Reply, Seq, SideEffect, TimestampMs, UserId,
 };
 
 use crate::driver::Driver;
-use crate::oracle::{Conversation, ExpectedEntry, ListRow, Preferences};
+use crate::oracle::{Conversation, ExpectedEntry, Preferences};
+
+/// A choice of notifications: a level, and its duration in milliseconds if it ends.
+pub type Choice = Option<(NotificationLevel, Option<i64>)>;
 
 #[derive(Clone, Debug)]
 pub enum PreferenceChange {
     Pinned(bool),
     Archived(bool),
     MarkedUnread(bool),
-    MutedFor(Option<i64>),
+    Notifications(Choice),
     Draft(Option<u8>),
 }
 
-fn as_preferences(state: &ConversationState) -> Preferences {
+pub fn as_preferences(state: &ConversationState) -> Preferences {
     let preferences = &state.row.preferences;
     let draft = state.draft.as_ref();
     assert_eq!(preferences.has_draft, draft.is_some());
@@ -37,31 +39,11 @@ fn as_preferences(state: &ConversationState) -> Preferences {
         archived: preferences.archived,
         marked_unread: preferences.marked_unread,
         hidden: preferences.hidden,
-        muted_until: preferences.muted_until,
+        notifications: preferences.notifications,
         hidden_through: preferences.hidden_through,
         draft: draft
             .map(|preferences| preferences.draft.clone())
             .unwrap_or_default(),
-    }
-}
-
-fn as_row((conversation, state): (ConversationId, ConversationState)) -> ListRow {
-    let preferences = as_preferences(&state);
-    let ConversationRow {
-        shown_seq,
-        unread,
-        mentions,
-        read_seq,
-        ..
-    } = state.row;
-    ListRow {
-        conversation,
-        shown: shown_seq,
-        unread,
-        mentions,
-        next_mention: state.next_mention,
-        read: read_seq,
-        preferences,
     }
 }
 
@@ -163,17 +145,35 @@ impl Driver {
         assert_eq!(effects.side_effect, Some(event));
     }
 
+    fn setting(&self, choice: Choice) -> Option<NotificationSetting> {
+        choice.map(|(level, for_ms)| NotificationSetting {
+            level,
+            until: for_ms.map(|ms| TimestampMs(self.now.0 + ms)),
+        })
+    }
+
+    pub fn limit_notifications(&mut self, of: UserId, choice: Choice) {
+        let notifications = self.setting(choice);
+        self.apply(ChangeUserSettings {
+            user: of.clone(),
+            change: UserSettingsChange {
+                notifications: Some(notifications),
+                ..UserSettingsChange::default()
+            },
+        });
+        self.chat.inboxes.entry(of).or_default().notifications = notifications;
+    }
+
     pub fn set_preference(&mut self, of: UserId, to: ConversationId, what: &PreferenceChange) {
         let mut change = ConversationStateChange::default();
-        let now = self.now;
-        let (mut muted_until, mut draft) = (None, Draft::default());
+        let (mut notifications, mut draft) = (None, Draft::default());
         match what {
             PreferenceChange::Pinned(new) => change.pinned = Some(*new),
             PreferenceChange::Archived(new) => change.archived = Some(*new),
             PreferenceChange::MarkedUnread(new) => change.marked_unread = Some(*new),
-            PreferenceChange::MutedFor(ms) => {
-                muted_until = ms.map(|ms| TimestampMs(now.0 + ms));
-                change.muted_until = Some(muted_until.unwrap_or_default());
+            PreferenceChange::Notifications(choice) => {
+                notifications = self.setting(*choice);
+                change.notifications = Some(notifications);
             }
             PreferenceChange::Draft(number) => {
                 if let Some(number) = number {
@@ -193,7 +193,7 @@ impl Driver {
                 PreferenceChange::Pinned(new) => preferences.pinned = *new,
                 PreferenceChange::Archived(new) => preferences.archived = *new,
                 PreferenceChange::MarkedUnread(new) => preferences.marked_unread = *new,
-                PreferenceChange::MutedFor(_) => preferences.muted_until = muted_until,
+                PreferenceChange::Notifications(_) => preferences.notifications = notifications,
                 PreferenceChange::Draft(_) => preferences.draft = draft,
             }
         });
@@ -226,6 +226,10 @@ impl Driver {
         let timeline = self.chat.conversation_mut(&to);
         let known = timeline.hidden.entry(of.clone()).or_default();
         known.extend((1..=through.0).map(Seq));
+        let is_listed = self.last_in_list(&of, &to).is_some();
+        if crash || !is_listed {
+            self.failed_hides.insert((of.clone(), to.clone()));
+        }
         if crash {
             return;
         }
@@ -236,7 +240,6 @@ impl Driver {
             }),
             ..ConversationStateChange::default()
         };
-        let is_listed = self.last_in_list(&of, &to).is_some();
         let error = (!is_listed).then_some(CommandError::ConversationNotFound);
         self.change_row(&of, &to, change, error, |inbox| {
             let read = inbox.read.entry(to.clone()).or_default();
@@ -274,6 +277,14 @@ impl Driver {
             return;
         }
         let through = seqs.iter().copied().max().unwrap_or_default();
+        let timeline = &self.chat.conversations[&to];
+        let delivered = read::outbox_marker(&self.view, &to).unwrap_or(end);
+        let is_shrinking = !timeline.is_large && delivered < timeline.resized;
+        if is_shrinking && through > timeline.resized {
+            let error = CommandError::NotDeliveredYet;
+            assert_eq!(effects.reply, Reply::Rejected(error));
+            return;
+        }
         assert_eq!(
             effects.reply,
             Reply::MessagesHidden(MessagesHidden { through })
@@ -282,6 +293,7 @@ impl Driver {
         let known = timeline.hidden.entry(of.clone()).or_default();
         known.extend(seqs.iter().copied());
         if crash {
+            self.failed_hides.insert((of, to));
             return;
         }
         let last = self.last_in_list(&of, &to);
@@ -300,6 +312,7 @@ impl Driver {
         };
         if let Some(error) = error {
             assert_eq!(effects.reply, Reply::Rejected(error));
+            self.failed_hides.insert((of, to));
             return;
         }
         let inbox = self
@@ -327,105 +340,13 @@ impl Driver {
         assert_eq!(effects.side_effect, Some(event));
     }
 
-    /// Returns the summaries of the user's large groups, as a node collects them from the shards.
-    fn large_group_summaries(&self, of: &UserId) -> LargeGroupSummaries {
-        let rows = read::large_rows(&self.view, of, usize::MAX);
-        let groups: Vec<_> = rows.iter().map(|(group, _)| group.clone()).collect();
-        let expected: Vec<_> = self.chat.inbox(of).timeline_only.into_keys().collect();
-        assert_eq!(groups, expected);
-        let mut large_group_summaries = LargeGroupSummaries::new();
-        for (group, row) in rows {
-            let large_group_summary =
-                read::large_group_summary(&self.view, &group, of, row.read_seq);
-            large_group_summaries.extend(
-                large_group_summary.map(|large_group_summary| (group, large_group_summary)),
-            );
-        }
-        large_group_summaries
-    }
-
-    fn rows(&self, of: &UserId, filter: RowFilter) -> Vec<ListRow> {
-        let list = self.chat.list(of);
-        let total: u64 = list.iter().map(|row| u64::from(row.unread)).sum();
-        let badge = list.iter().map(|row| {
-            let is_muted = row
-                .preferences
-                .muted_until
-                .is_some_and(|until| self.now < until);
-            match is_muted || row.preferences.archived {
-                true => u64::from(row.mentions),
-                false if row.unread == 0 => u64::from(row.preferences.marked_unread),
-                false => u64::from(row.unread),
-            }
-        });
-        let badge: u64 = badge.sum();
-        let large_group_summaries = self.large_group_summaries(of);
-        let mut preferences = self.rows.borrow_mut();
-        let known = preferences.remove(of).unwrap_or_default();
-        let known = preferences
-            .entry(of.clone())
-            .or_insert(known.refreshed(&self.view, of));
-        assert_eq!(
-            *known,
-            UserRows::read(&self.view, of),
-            "the refreshed rows of {of} differ from the stored rows"
-        );
-        let (mut rows, mut after) = (Vec::new(), None);
-        loop {
-            let query = RowsQuery {
-                filter,
-                after: after.as_ref(),
-                limit: 2,
-                bytes_max: 8,
-                now: self.now,
-                large_group_summaries: &large_group_summaries,
-            };
-            let page = page_of(&self.view, of, known, &query);
-            assert_eq!((page.unread_total, page.badge), (total, badge));
-            assert_eq!(page.version.0 as usize, self.chat.inbox(of).entries.len());
-            rows.extend(page.rows.into_iter().map(as_row));
-            after = page.next;
-            if after.is_none() {
-                return rows;
-            }
-        }
-    }
-
-    /// Checks that the user's conversation list equals the model's, with each filter.
-    pub fn check_list(&self, of: &UserId) {
-        let list = self.chat.list(of);
-        assert_eq!(self.rows(of, RowFilter::All), list);
-        for (filter, archived) in [(RowFilter::Inbox, false), (RowFilter::Archived, true)] {
-            let mut expected = list.clone();
-            expected.retain(|row| row.preferences.archived == archived);
-            assert_eq!(self.rows(of, filter), expected);
-        }
-        let entries = self.chat.inbox(of).entries;
-        let known = entries.len().saturating_sub(3);
-        if known == entries.len() {
-            return;
-        }
-        let changed = entries[known..]
-            .iter()
-            .filter_map(ExpectedEntry::conversation);
-        let changed: BTreeSet<_> = changed.cloned().collect();
-        let rows = self.rows(of, RowFilter::ChangedAfter(InboxSeq(known as u64)));
-        let ids: BTreeSet<_> = rows.iter().map(|row| row.conversation.clone()).collect();
-        assert_eq!(ids, changed);
-        for row in rows {
-            let listed = list.iter().find(|one| one.conversation == row.conversation);
-            assert!(listed.is_none_or(|listed| *listed == row));
-        }
-    }
-
     /// Checks that users do not see exactly the messages that they have hidden, and that receipts
     /// equal the model's.
     pub fn check_hidden(&self, id: &ConversationId, timeline: &Conversation) {
         for of in (0..crate::USERS).map(crate::driver::user) {
             let mut hidden = HiddenMessages::of(&self.view, id, &of);
-            let expected = timeline.hidden.get(&of).cloned().unwrap_or_default();
             for seq in (1..=timeline.end().0).map(Seq) {
-                assert_eq!(hidden.contains(seq), expected.contains(&seq));
+                assert_eq!(hidden.contains(seq), timeline.hides(&of, seq));
             }
             let receipt = timeline.receipts.get(&of).copied().unwrap_or_default();
             assert_eq!(read::receipt(&self.view, id, &of), receipt);

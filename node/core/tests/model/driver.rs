@@ -23,9 +23,11 @@ use carillon_core::{
     apply,
 };
 
-pub use self::operations::Op;
+pub use self::operations::{Op, SENDER};
+use crate::lists::DeviceList;
 use crate::offloading::ColdTier;
 use crate::oracle::{Chat, Conversation, DAY_MS, Entry, WEEK_MS, dedup_window_ms};
+use crate::pages::Readers;
 
 pub const SHARD: ShardId = ShardId(3);
 
@@ -44,16 +46,15 @@ fn users(mask: u8) -> Vec<UserId> {
 /// the text. No length in it is an ASCII digit.
 pub fn words(text: &str) -> Bytes {
     let field = |tag: u8, bytes: &[u8]| [&[tag, bytes.len() as u8], bytes].concat();
-    let text = field(0x0a, &field(0x0a, text.as_bytes()));
-    let context = match mentions(&text) {
-        Mentions::Nobody => return text.into(),
-        Mentions::Everyone => vec![0x18, 1],
+    let mentioned = match mentions(text.as_bytes()) {
+        Mentions::Nobody => Vec::new(),
+        Mentions::Everyone => vec![0x30, 1],
         Mentions::Users(users) => {
-            let ids = users.iter().flat_map(|user| field(0x12, user.as_bytes()));
+            let ids = users.iter().flat_map(|user| field(0x2a, user.as_bytes()));
             ids.collect()
         }
     };
-    [text, field(0x7a, &context)].concat().into()
+    [field(0x0a, text.as_bytes()), mentioned].concat().into()
 }
 
 /// Returns the users that a message mentions. Here the first digit of its text defines them.
@@ -100,6 +101,11 @@ pub struct Driver {
     /// The conversation rows of each user at the last check.
     pub rows: RefCell<BTreeMap<UserId, UserRows>>,
     pub cold: ColdTier,
+    pub readers: Readers,
+    /// The conversation list on a device of each user.
+    pub lists: BTreeMap<UserId, DeviceList>,
+    /// The users who hid messages of a conversation in a call that failed halfway.
+    pub failed_hides: BTreeSet<(UserId, ConversationId)>,
 }
 
 impl Driver {
@@ -118,6 +124,9 @@ impl Driver {
             statuses: Vec::new(),
             rows: RefCell::default(),
             cold: ColdTier::default(),
+            readers: Readers::default(),
+            lists: BTreeMap::new(),
+            failed_hides: BTreeSet::new(),
         }
     }
 
@@ -193,7 +202,11 @@ impl Driver {
             deletes: message.deletes,
             reads: message.reads,
             expires: message.expires,
-            is_quiet: message.is_quiet(),
+            is_unlisted: false,
+            needs: None,
+            revision: 0,
+            reactions: Vec::new(),
+            is_pinned: false,
             to,
             size: None,
             names: match is_message {
@@ -206,8 +219,8 @@ impl Driver {
         *seq
     }
 
-    /// Sets the members that the last entry of a group affects, and updates whether the group is
-    /// large.
+    /// Sets the members who join or leave with the last entry of a group, and updates whether the
+    /// group is large.
     pub fn set_affected_members(&mut self, to: &ConversationId, members: &[UserId]) {
         let before = read::outbox_marker(&self.view, to).expect("some entries are undelivered");
         let timeline = self.chat.conversation_mut(to);
@@ -221,7 +234,9 @@ impl Driver {
             entry.to = None;
             entry.size = Some(is_large);
         } else if was_large {
-            timeline.last_mut().to = Some(members.iter().cloned().collect());
+            let entry = timeline.last_mut();
+            entry.to = Some(members.iter().cloned().collect());
+            entry.is_unlisted = !members.is_empty();
         }
     }
 
@@ -367,6 +382,12 @@ impl Driver {
             Some(timeline) if timeline.direct => Some(CommandError::NotAGroup),
             Some(_) => None,
         }
+    }
+
+    /// Returns the last inbox entry that any device of the user has acknowledged.
+    pub fn acknowledged(&self, of: &UserId) -> InboxSeq {
+        let cursors = self.cursors.iter().filter(|((user, _), _)| user == of);
+        cursors.map(|(_, seq)| *seq).max().unwrap_or_default()
     }
 
     fn ack(&mut self, of: UserId, device: u8, inbox_seq: InboxSeq) {

@@ -2,7 +2,9 @@
 
 use carillon_core::command::ChangeGroup;
 use carillon_core::reply::GroupChanged;
-use carillon_core::settings::{GroupChange, GroupPermission, Role, SettingsChange};
+use carillon_core::settings::{
+    GroupChange, GroupPermission, HistoryVisibility, Role, SettingsChange,
+};
 use carillon_core::{CommandError, ConversationId, Effects, Reply, TimestampMs, UserId};
 
 use crate::driver::Driver;
@@ -160,6 +162,23 @@ impl Driver {
             let group = self.chat.conversation_mut(&to);
             (group.send_permission, group.add_members_permission) =
                 (send_permission, add_members_permission);
+            self.set_affected_members(&to, &[]);
+        }
+    }
+
+    pub fn change_history(&mut self, actor: UserId, to: ConversationId, from_start: bool) {
+        let group = self.chat.conversation(&to);
+        let error = (!group.is_admin(&actor)).then_some(CommandError::InsufficientRole);
+        let change = GroupChange::Settings(SettingsChange {
+            history_visibility: Some(match from_start {
+                true => HistoryVisibility::FromStart,
+                false => HistoryVisibility::FromJoin,
+            }),
+            ..SettingsChange::default()
+        });
+        let is_so = group.history_from_start == from_start;
+        if self.change(&actor, &to, change, error, is_so) {
+            self.chat.conversation_mut(&to).history_from_start = from_start;
             self.set_affected_members(&to, &[]);
         }
     }

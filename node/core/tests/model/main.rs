@@ -1,7 +1,8 @@
 //! Compares the core with a model: a simple chat in memory. Each test applies random commands of a
 //! few users in a few conversations, and compares both after every command. A simulated fan-out
-//! crashes, restarts from the outbox and repeats deliveries. Support conversations have their own
-//! test, and so have rooms and broadcasts.
+//! crashes, restarts from the outbox and repeats deliveries. Simulated devices apply the changes of
+//! messages and of conversation lists. A busy group has its own test, and so have support
+//! conversations, rooms and broadcasts.
 //!
 //! If a test fails, proptest prints the smallest failing case and its seed.
 
@@ -11,9 +12,11 @@ mod contacts;
 mod conversation_state;
 mod driver;
 mod groups;
+mod lists;
 mod messages;
 mod offloading;
 mod oracle;
+mod pages;
 mod rooms_and_broadcasts;
 mod support;
 mod timers;
@@ -21,9 +24,10 @@ mod timers;
 use std::ops::Range;
 
 use carillon_core::contacts::BlockMode;
+use carillon_core::user_settings::NotificationLevel;
 use contacts::Relate;
-use conversation_state::PreferenceChange;
-use driver::{Driver, Op};
+use conversation_state::{Choice, PreferenceChange};
+use driver::{Driver, Op, SENDER};
 use proptest::prelude::*;
 use rooms_and_broadcasts::PublicDriver;
 use support::{CUSTOMERS, Help, Step, TEAM};
@@ -34,12 +38,21 @@ const CONVERSATIONS: u8 = 6;
 /// The owner of the support team.
 const TEAM_LEAD: u8 = 2;
 
+fn any_choice() -> impl Strategy<Value = Choice> {
+    let level = prop_oneof![
+        Just(NotificationLevel::None),
+        Just(NotificationLevel::Mentions),
+        Just(NotificationLevel::All),
+    ];
+    prop::option::weighted(0.8, (level, prop::option::of(1i64..100_000)))
+}
+
 fn any_preference_change() -> impl Strategy<Value = PreferenceChange> {
     prop_oneof![
         any::<bool>().prop_map(PreferenceChange::Pinned),
         any::<bool>().prop_map(PreferenceChange::Archived),
         any::<bool>().prop_map(PreferenceChange::MarkedUnread),
-        prop::option::of(1i64..100_000).prop_map(PreferenceChange::MutedFor),
+        any_choice().prop_map(PreferenceChange::Notifications),
         prop::option::of(0u8..3).prop_map(PreferenceChange::Draft),
     ]
 }
@@ -125,12 +138,51 @@ fn any_op(conversation: Range<u8>) -> impl Strategy<Value = Op> {
             .prop_map(|(actor, conversation, send_permission, add_members_permission)| Op::Rules { actor, conversation, send_permission, add_members_permission }),
         3 => (user.clone(), conversation.clone(), 0u8..6)
             .prop_map(|(actor, conversation, large_group_threshold)| Op::Resize { actor, conversation, large_group_threshold }),
+        1 => (user.clone(), conversation.clone(), any::<bool>())
+            .prop_map(|(actor, conversation, from_start)| Op::History { actor, conversation, from_start }),
+        1 => (user.clone(), any_choice()).prop_map(|(user, choice)| Op::LimitNotifications { user, choice }),
         // Deletions are rare, so that most runs keep both groups.
         1 => (user.clone(), conversation.clone(), 0u8..6)
             .prop_map(|(actor, conversation, die)| match die {
                 0 => Op::DeleteGroup { actor, conversation },
                 _ => Op::Leave { actor, conversation },
             }),
+    ]
+}
+
+/// Generates steps in the first group, most of which are allowed: its owner changes members and
+/// settings, and senders change their recent messages.
+fn any_op_of_busy_group() -> impl Strategy<Value = Op> {
+    let (actor, conversation) = (0, 0);
+    let (user, other, recent) = (0..USERS, 1..USERS, 8u8..14);
+    let reaction = prop::option::weighted(0.8, 0u8..3);
+    prop_oneof![
+        8 => any_op(0..1),
+        12 => (user.clone(), 0u8..30)
+            .prop_map(move |(sender, message)| Op::Send { sender, conversation, message }),
+        8 => (recent.clone(), prop::option::weighted(0.6, 0u8..3))
+            .prop_map(move |(seq, content)| Op::Change { actor: SENDER, conversation, seq, content }),
+        12 => (user.clone(), recent.clone(), reaction, prop::bool::weighted(0.8))
+            .prop_map(move |(actor, seq, reaction, is_set)| {
+                Op::Annotation { actor, conversation, seq, reaction, is_set }
+            }),
+        2 => (prop_oneof![Just(SENDER), user.clone()], recent.clone())
+            .prop_map(move |(sender, seq)| Op::Erase { sender, conversation, seq }),
+        2 => (user, recent).prop_map(move |(user, seq)| {
+            Op::Hide { user, conversation, seqs: vec![seq], crash: false }
+        }),
+        2 => other.clone().prop_map(move |actor| Op::Leave { actor, conversation }),
+        4 => other.prop_map(move |member| Op::Add { actor, conversation, members: 1 << member }),
+        1 => (2u8..6).prop_map(move |large_group_threshold| {
+            Op::Resize { actor, conversation, large_group_threshold }
+        }),
+        1 => any::<bool>().prop_map(move |from_start| Op::History { actor, conversation, from_start }),
+        1 => (0u8..2, prop_oneof![Just(0), 4u8..12])
+            .prop_map(move |(days, entries)| Op::Retain { actor, conversation, days, entries }),
+        8 => Just(Op::FanOut { conversation, entries: 9, crash: false }),
+        4 => Just(Op::Advance { conversation }),
+        2 => prop_oneof![3 => 0i64..70_000, 1 => Just(25 * 3_600_000)].prop_map(|ms| Op::Tick { ms }),
+        3 => Just(Op::RunTimers),
     ]
 }
 
@@ -201,7 +253,7 @@ proptest! {
         driver.step(&Op::Resize { actor: 1, conversation: 1, large_group_threshold });
         for op in &ops {
             driver.step(op);
-            driver.check_users();
+            driver.check_step();
         }
         driver.check_end(&boundaries);
     }
@@ -209,6 +261,22 @@ proptest! {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn busy_group_matches_model(
+        ops in prop::collection::vec(any_op_of_busy_group(), 1..160),
+        boundaries in prop::collection::vec(1usize..9, 1..20),
+        large_group_threshold in 2u8..7,
+    ) {
+        let mut driver = Driver::new();
+        driver.step(&Op::Create { creator: 0, group: 0, members: 0b01110, request: 0 });
+        driver.step(&Op::Resize { actor: 0, conversation: 0, large_group_threshold });
+        for op in &ops {
+            driver.step(op);
+            driver.check_step();
+        }
+        driver.check_end(&boundaries);
+    }
 
     #[test]
     fn support_conversations_match_model(
@@ -219,7 +287,7 @@ proptest! {
         driver.step(&Op::Create { creator: TEAM_LEAD, group: TEAM, members: 0b11000, request: 0 });
         for step in &steps {
             driver.step_of_team(step);
-            driver.check_users();
+            driver.check_step();
             driver.check_queue();
         }
         driver.check_end(&boundaries);

@@ -1,13 +1,14 @@
 //! Edits and deletions of messages, in the core and in the model.
 
 use bytes::Bytes;
+use carillon_core::annotations::Revision;
 use carillon_core::command::{ChangeMessage, EraseMessage};
 use carillon_core::records::EDITS_MAX;
 use carillon_core::reply::MessageChanged;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, UserId};
 
 use crate::driver::Driver;
-use crate::oracle::{Conversation, Entry};
+use crate::oracle::Conversation;
 
 /// The change window. Most steps of the clock are longer.
 const WINDOW_MS: i64 = 60_000;
@@ -31,59 +32,63 @@ impl Driver {
         match self.outcome(&of, known.as_ref(), &actor, seq, content.as_ref()) {
             Err(error) => assert_eq!(effects.reply, Reply::Rejected(error)),
             Ok(false) => {
-                let is_unchanged = matches!(
-                    effects.reply,
-                    Reply::MessageChanged(MessageChanged {
-                        system_message_seq: None,
-                        ..
-                    })
-                );
-                assert!(is_unchanged && effects.side_effect.is_none(), "{effects:?}");
+                assert_eq!(effects.reply, self.changed_reply(&of, seq, false));
+                assert_eq!(effects.side_effect, None);
             }
             Ok(true) => {
                 let system_message = self.stored(&of, &effects);
                 let timeline = self.chat.conversation_mut(&of);
-                let entry = &mut timeline.entries[seq.0 as usize - 1];
-                match &content {
-                    None => entry.former.clear(),
-                    Some(_) => entry.former.extend(entry.content.take()),
+                timeline.report_change(seq);
+                let entry = timeline.entry_mut(seq);
+                match content {
+                    None => entry.delete(),
+                    Some(content) => entry.former.extend(entry.content.replace(content)),
                 }
-                entry.content = content;
-                let Reply::MessageChanged(MessageChanged {
-                    system_message_seq,
-                    edits,
-                }) = effects.reply
-                else {
-                    panic!("unexpected reply to a change of a message: {effects:?}");
-                };
-                assert_eq!(system_message_seq, Some(system_message));
-                let deleted = entry.content.is_none();
-                assert!(deleted || edits as usize == entry.former.len());
-                let is_told = deleted && !entry.is_timeline_only();
+                let is_told = entry.content.is_none() && !entry.is_timeline_only();
                 let system_message = timeline.entry(system_message);
                 assert_eq!(system_message.deletes, is_told.then_some(seq));
                 assert_eq!(system_message.is_withheld, timeline.entry(seq).is_withheld);
+                assert_eq!(effects.reply, self.changed_reply(&of, seq, true));
             }
         }
     }
 
+    /// Returns the expected reply to a change of a message, once the model has the change.
+    pub fn changed_reply(&self, of: &ConversationId, seq: Seq, is_changed: bool) -> Reply {
+        Reply::MessageChanged(MessageChanged {
+            revision: Revision(self.chat.conversations[of].entry(seq).revision),
+            is_changed,
+        })
+    }
+
     pub fn erase_message(&mut self, sender: UserId, of: ConversationId, seq: Seq) {
-        let effects = self.apply(EraseMessage {
+        let mut effects = self.apply(EraseMessage {
             conversation: of.clone(),
             sender: sender.clone(),
             seq,
         });
-        let is_theirs = self.chat.conversations.get(&of).is_some_and(|timeline| {
-            let mut places = timeline.trimmed.0 + 1..=timeline.end().0;
-            let is_theirs =
-                |message: &Entry| message.client_message_id.is_some() && message.sender == sender;
-            places.any(|place| place == seq.0) && is_theirs(timeline.entry(seq))
-        });
+        assert_eq!(effects.reply, Reply::Done);
+        let timeline = self.chat.conversations.get_mut(&of);
+        let Some(timeline) = timeline.filter(|one| one.trimmed < seq && seq <= one.end()) else {
+            assert_eq!(effects.side_effect, None);
+            return;
+        };
+        let entry = timeline.entry_mut(seq);
+        let is_theirs = entry.client_message_id.is_some() && entry.sender == sender;
+        let mut has_reacted = false;
+        for (reaction, _) in entry.reactions.clone() {
+            has_reacted |= entry.react(&sender, &reaction, false);
+        }
+        if has_reacted {
+            timeline.revise(seq);
+        }
+        if has_reacted && (!is_theirs || timeline.members().is_empty()) {
+            assert_eq!(effects.side_effect.take(), Some(self.revised(&of, None)));
+        }
         match is_theirs {
             true => self.expect_content_removed(&effects, &of, seq),
             false => assert_eq!(effects.side_effect, None),
         }
-        assert_eq!(effects.reply, Reply::Done);
     }
 
     /// Returns whether the message changes, or the expected error.
@@ -96,7 +101,7 @@ impl Driver {
         content: Option<&Bytes>,
     ) -> Result<bool, CommandError> {
         let timeline = timeline.ok_or(CommandError::ConversationNotFound)?;
-        if !timeline.is_member(actor) || !self.reads(of, actor) {
+        if !timeline.is_member(actor) || !self.chat.reads(of, actor) {
             return Err(CommandError::NotAMember);
         }
         if !timeline.shows(actor, seq) || timeline.entry(seq).client_message_id.is_none() {

@@ -1,6 +1,9 @@
 //! The model: a simple chat in memory. It is slow, since it calculates all counts and searches from
 //! the whole history each time.
 
+mod pages;
+mod rows;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
@@ -9,10 +12,13 @@ use carillon_core::contacts::ContactState;
 use carillon_core::delivery::Mentions;
 use carillon_core::records::{Draft, Expires, SupportRecord};
 use carillon_core::settings::{GroupPermission, Retention};
+use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{
     ClientMessageId, ConversationId, MessageId, RequestId, Seq, TimestampMs, UserId,
 };
 
+pub use self::pages::{PageOptions, Shown, Start};
+pub use self::rows::ListRow;
 use crate::contacts::{ContactUpdates, Pair};
 
 pub const DAY_MS: i64 = 24 * 3_600_000;
@@ -43,8 +49,15 @@ pub struct Entry {
     /// Recipients count everything through this entry as read, since it was trimmed.
     pub reads: Option<Seq>,
     pub expires: Option<Expires>,
-    /// Whether the entry only reports a change of an earlier entry.
-    pub is_quiet: bool,
+    /// Whether pages leave out the entry.
+    pub is_unlisted: bool,
+    /// Only members whose membership includes this earlier message get the entry.
+    pub needs: Option<Seq>,
+    /// The revision of the last change; 0 if there was none.
+    pub revision: u64,
+    /// The reactions in the order of their first use, each with its users.
+    pub reactions: Vec<(Reaction, BTreeSet<UserId>)>,
+    pub is_pinned: bool,
     /// The users who get the entry in their inbox. None if all members at this time get it.
     pub to: Option<BTreeSet<UserId>>,
     /// Tells the recipients whether the group is large from this entry on.
@@ -61,6 +74,30 @@ impl Entry {
     /// Returns whether this is a message that is delivered to no inbox.
     pub fn is_timeline_only(&self) -> bool {
         self.to.is_some() && self.client_message_id.is_some() && !self.is_withheld
+    }
+
+    /// Adds or deletes the reaction of a user. Returns false if there was nothing to change.
+    pub fn react(&mut self, user: &UserId, reaction: &Reaction, is_set: bool) -> bool {
+        let known = self.reactions.iter().position(|(one, _)| one == reaction);
+        let index = known.unwrap_or(self.reactions.len());
+        if known.is_none() {
+            self.reactions.push((reaction.clone(), BTreeSet::new()));
+        }
+        let users = &mut self.reactions[index].1;
+        let is_changed = match is_set {
+            true => users.insert(user.clone()),
+            false => users.remove(user),
+        };
+        self.reactions.retain(|(_, users)| !users.is_empty());
+        is_changed
+    }
+
+    /// Deletes the message with everything that belongs to it.
+    pub fn delete(&mut self) {
+        self.content = None;
+        self.former.clear();
+        self.reactions.clear();
+        self.is_pinned = false;
     }
 
     pub fn counts_for(&self, user: &UserId) -> bool {
@@ -91,10 +128,14 @@ pub struct Conversation {
     pub had_retention: bool,
     /// The last entry that retention has trimmed.
     pub trimmed: Seq,
-    pub reactions: BTreeMap<(Seq, Reaction), BTreeSet<UserId>>,
-    pub pins: BTreeSet<Seq>,
+    /// The number of changes of messages.
+    pub revision: u64,
+    /// Whether members of a group see the entries from before they joined.
+    pub history_from_start: bool,
     /// The last message that each user has read, by the user's receipts.
     pub receipts: BTreeMap<UserId, Seq>,
+    /// The same, including private reads.
+    pub reads: BTreeMap<UserId, Seq>,
     /// The messages that each user has hidden.
     pub hidden: BTreeMap<UserId, BTreeSet<Seq>>,
 }
@@ -171,7 +212,7 @@ impl Conversation {
     /// Returns whether a member sees this entry. Members of direct and support conversations see
     /// all entries.
     pub fn shows(&self, user: &UserId, seq: Seq) -> bool {
-        let first = match self.direct {
+        let first = match self.direct || self.history_from_start {
             true => Some(Seq(1)),
             false => self.joined_seq(user),
         };
@@ -183,11 +224,12 @@ impl Conversation {
         let seqs = (1..=self.end().0).map(Seq);
         let periods = self.periods.get(user).cloned().unwrap_or_default();
         seqs.filter(|seq| {
-            let to = self.entry(*seq).to.as_ref();
-            to.is_none_or(|to| to.contains(user))
+            let entry = self.entry(*seq);
+            let first = entry.needs.unwrap_or(*seq);
+            entry.to.as_ref().is_none_or(|to| to.contains(user))
                 && periods
                     .iter()
-                    .any(|(joined, left)| joined <= seq && left.is_none_or(|left| *seq <= left))
+                    .any(|(joined, left)| *joined <= first && left.is_none_or(|left| *seq <= left))
         })
         .collect()
     }
@@ -217,6 +259,10 @@ impl Conversation {
 
     pub fn entry(&self, seq: Seq) -> &Entry {
         &self.entries[seq.0 as usize - 1]
+    }
+
+    pub fn entry_mut(&mut self, seq: Seq) -> &mut Entry {
+        &mut self.entries[seq.0 as usize - 1]
     }
 }
 
@@ -252,7 +298,7 @@ pub struct Preferences {
     pub archived: bool,
     pub marked_unread: bool,
     pub hidden: bool,
-    pub muted_until: Option<TimestampMs>,
+    pub notifications: Option<NotificationSetting>,
     pub hidden_through: Seq,
     pub draft: Draft,
 }
@@ -271,6 +317,8 @@ pub struct Inbox {
     /// The last message of each group that may be in no inbox, as far as the user's inbox says.
     pub timeline_only: BTreeMap<ConversationId, Seq>,
     pub contacts: BTreeMap<UserId, ContactUpdates>,
+    /// The user's limit for conversations without a choice of their own.
+    pub notifications: Option<NotificationSetting>,
 }
 
 impl Inbox {
@@ -280,18 +328,6 @@ impl Inbox {
         self.timeline_only
             .retain(|group, through| read.get(group).is_none_or(|read| read < through));
     }
-}
-
-/// A row of a conversation list.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListRow {
-    pub conversation: ConversationId,
-    pub shown: Seq,
-    pub unread: u32,
-    pub mentions: u32,
-    pub next_mention: Seq,
-    pub read: Seq,
-    pub preferences: Preferences,
 }
 
 #[derive(Debug, Default)]
@@ -324,6 +360,19 @@ impl Chat {
     pub fn end(&self, id: &ConversationId) -> Seq {
         let conversation = self.conversations.get(id);
         conversation.map_or(Seq(0), Conversation::end)
+    }
+
+    /// Returns whether the user may read a conversation. Its members may. A support conversation is
+    /// readable by the customer and all members of the team.
+    pub fn reads(&self, of: &ConversationId, who: &UserId) -> bool {
+        let is_in = |of| {
+            let group = self.conversations.get(of);
+            group.is_some_and(|group| group.is_member(who))
+        };
+        match of.support_pair() {
+            Some((team, customer)) => customer == *who || is_in(&team),
+            None => is_in(of),
+        }
     }
 
     pub fn inbox(&self, user: &UserId) -> Inbox {
@@ -392,7 +441,8 @@ impl Chat {
         (unread.len() as u32, mentions as u32)
     }
 
-    /// Delivers the entry to the user's inbox. Returns false if the inbox already has it.
+    /// Delivers the entry to the user's inbox. Returns false if the inbox already has it, or a
+    /// later one.
     pub fn deliver(
         &mut self,
         user: &UserId,
@@ -400,7 +450,7 @@ impl Chat {
         seq: Seq,
         mentions: bool,
     ) -> bool {
-        if self.delivered(user, conversation).contains(&seq) {
+        if self.delivered(user, conversation).last() >= Some(&seq) {
             return false;
         }
         let timeline = &self.conversations[conversation];
@@ -445,70 +495,12 @@ impl Chat {
             return true;
         }
         inbox.left.remove(conversation);
-        if !entry.is_quiet && seq > preferences.hidden_through {
-            preferences.hidden = false;
-        }
-        let is_muted = preferences
-            .muted_until
-            .is_some_and(|until| entry.at < until);
-        if entry.counts_for(user) && !is_muted {
+        let level = rows::chosen(preferences.notifications, entry.at);
+        if entry.counts_for(user) && level.is_none_or(|level| level == NotificationLevel::All) {
             preferences.archived = false;
         }
+        let moved = timeline.row_moved_by(user, seq);
+        preferences.hidden &= moved <= preferences.hidden_through;
         true
-    }
-
-    /// Returns the user's conversation list: all conversations with delivered entries that the user
-    /// has neither left nor hidden.
-    pub fn list(&self, user: &UserId) -> Vec<ListRow> {
-        let inbox = self.inbox(user);
-        let mut list = Vec::new();
-        for (conversation, timeline) in &self.conversations {
-            let delivered = self.delivered(user, conversation);
-            let mut preferences = inbox
-                .preferences
-                .get(conversation)
-                .cloned()
-                .unwrap_or_default();
-            let is_shown = |seq: &&Seq| !timeline.entry(**seq).is_quiet;
-            let last = delivered.iter().rfind(is_shown).or(delivered.first());
-            let Some(mut shown) = last.copied() else {
-                continue;
-            };
-            let mut unread = self.unread_messages(user, conversation);
-            if inbox.timeline_only.contains_key(conversation) && timeline.is_member(user) {
-                let read = self.read_seq(user, conversation);
-                unread.extend(timeline.unread_timeline_only(user, read));
-                unread.sort_unstable();
-                if timeline.is_large {
-                    let since: Vec<Seq> =
-                        (timeline.resized.0..=timeline.end().0).map(Seq).collect();
-                    shown = *since
-                        .iter()
-                        .rfind(is_shown)
-                        .expect("an entry made the group large");
-                    preferences.hidden &= shown <= preferences.hidden_through;
-                }
-            }
-            if inbox.left.contains(conversation) || preferences.hidden {
-                continue;
-            }
-            let mut mentions = unread.iter().filter(|(_, mentions)| *mentions);
-            let row = ListRow {
-                conversation: conversation.clone(),
-                shown,
-                unread: unread.len() as u32,
-                mentions: mentions.clone().count() as u32,
-                next_mention: mentions.next().map(|(seq, _)| *seq).unwrap_or_default(),
-                read: self.read_seq(user, conversation),
-                preferences,
-            };
-            list.push((timeline.entry(shown).at, row));
-        }
-        list.sort_by(|(a_at, a), (b_at, b)| {
-            let key = |row: &ListRow| (!row.preferences.pinned, row.conversation.clone());
-            let (a_key, b_key) = (key(a), key(b));
-            (a_key.0, b_at, &a_key.1).cmp(&(b_key.0, a_at, &b_key.1))
-        });
-        list.into_iter().map(|(_, row)| row).collect()
     }
 }

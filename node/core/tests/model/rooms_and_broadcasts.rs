@@ -180,14 +180,11 @@ impl PublicDriver {
             return;
         };
         let message = timeline.messages.get(&seq);
-        if let Reply::MessageChanged(MessageChanged {
-            system_message_seq, ..
-        }) = reply.reply
-        {
+        if let Reply::MessageChanged(MessageChanged { is_changed, .. }) = reply.reply {
             let (sender, _) = message.expect("the deleted message exists");
             let may = *sender == who || (!of.is_broadcast() && who == user(OWNER));
-            assert!(may || system_message_seq.is_none());
-            assert_eq!(timeline.deleted.insert(seq), system_message_seq.is_some());
+            assert!(may || !is_changed);
+            assert_eq!(timeline.deleted.insert(seq), is_changed);
         } else {
             let is_young = |at: TimestampMs| self.driver.now.0 - at.0 <= DAY_MS;
             let is_theirs = message.is_some_and(|(sender, at)| *sender == who && is_young(*at));
@@ -200,6 +197,7 @@ impl PublicDriver {
             conversation: of.clone(),
             user: who.clone(),
             seq,
+            is_private: false,
         });
         if !of.is_broadcast() || seq == Seq(0) {
             return;

@@ -57,19 +57,6 @@ impl Driver {
         }
     }
 
-    /// Returns whether the user may read a conversation. Its members may. A support conversation is
-    /// readable by the customer and all members of the team.
-    pub fn reads(&self, of: &ConversationId, who: &UserId) -> bool {
-        let is_in = |of| {
-            let group = self.chat.conversations.get(of);
-            group.is_some_and(|group| group.is_member(who))
-        };
-        match of.support_pair() {
-            Some((team, customer)) => customer == *who || is_in(&team),
-            None => is_in(of),
-        }
-    }
-
     /// Returns the error that a user gets for a message in a support conversation, if any. Only the
     /// customer and the assigned agent may write.
     pub fn expected_request_error(
@@ -88,7 +75,7 @@ impl Driver {
         if team.is_none_or(|team| team.members().is_empty()) {
             return Some(CommandError::ConversationNotFound);
         }
-        let may = is_theirs && self.reads(of, sender);
+        let may = is_theirs && self.chat.reads(of, sender);
         (!may).then_some(CommandError::NotAMember)
     }
 
@@ -98,7 +85,7 @@ impl Driver {
     pub fn take_agent(&mut self, of: &ConversationId, effects: Effects) -> Effects {
         let known = self.chat.customers.get(of);
         let agent = known.and_then(|known| known.agent.as_ref());
-        if agent.is_none_or(|agent| self.reads(of, agent)) {
+        if agent.is_none_or(|agent| self.chat.reads(of, agent)) {
             return effects;
         }
         let Some(SideEffect::StoredAfterSystemMessage {
@@ -141,7 +128,7 @@ impl Driver {
         }
         for (who, _) in read::recipients(&self.view, of, seq) {
             assert!(
-                self.reads(of, &who),
+                self.chat.reads(of, &who),
                 "{who} gets messages of {customer} without access"
             );
         }
@@ -231,7 +218,7 @@ impl Driver {
     ) -> Option<CommandError> {
         let (team, customer) = of.support_pair().expect("a support conversation");
         let team = &self.chat.conversations[&team];
-        if !self.reads(of, actor) {
+        if !self.chat.reads(of, actor) {
             return Some(CommandError::NotAMember);
         }
         let (is_customer, is_admin) = (*actor == customer, team.is_admin(actor));

@@ -26,7 +26,7 @@ impl Driver {
                 match timer {
                     Timer::Expire(of, seq) => self.expire(command, of, *seq, *at),
                     Timer::Trim(of) => self.trim(command, of),
-                    Timer::Send(..) | Timer::ExpireInbox(..) => {
+                    Timer::Send(..) | Timer::ExpireInbox(..) | Timer::PurgeReactions(..) => {
                         panic!("no operation sets this timer: {command:?}")
                     }
                 }
@@ -67,15 +67,20 @@ impl Driver {
         let timeline = self.chat.conversation_mut(of);
         let is_left = !timeline.members().is_empty();
         let is_there = seq > timeline.trimmed;
-        let entry = &mut timeline.entries[seq.0 as usize - 1];
-        let is_over = is_there && entry.content.take().is_some();
-        entry.former.clear();
+        let is_over = is_there && timeline.entry(seq).content.is_some();
+        if is_over {
+            timeline.entry_mut(seq).delete();
+        }
         if !is_over || !is_left {
+            if is_over {
+                timeline.revise(seq);
+            }
             assert_eq!(effects.side_effect, None);
             return;
         }
         let system_message = self.stored(of, effects);
-        let timeline = &self.chat.conversations[of];
+        let timeline = self.chat.conversation_mut(of);
+        timeline.report_change(seq);
         let (entry, system_message) = (timeline.entry(seq), timeline.entry(system_message));
         assert_eq!(
             system_message.deletes,
@@ -110,8 +115,15 @@ impl Driver {
         let is_message = |seq: &Seq| timeline.entry(*seq).client_message_id.is_some();
         let is_told = gone.iter().any(is_message) && !timeline.members().is_empty();
         timeline.trimmed = gone.last().copied().unwrap_or(timeline.trimmed);
+        for seq in gone {
+            let entry = timeline.entry_mut(seq);
+            (entry.reactions, entry.is_pinned) = (Vec::new(), false);
+        }
         match is_told {
-            true => drop(self.stored(of, &effects)),
+            true => {
+                self.stored(of, &effects);
+                self.chat.conversation_mut(of).last_mut().is_unlisted = true;
+            }
             false => assert_eq!(effects.side_effect, None),
         }
     }

@@ -1,9 +1,12 @@
 //! The fixture of these tests: one shard with its clock, and short methods that apply commands.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
+use carillon_core::annotations::Revision;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
-    AddMembers, AdvanceOutbox, CreateGroup, Deliver, RemoveMembers, SendMessage,
+    AddMembers, AdvanceOutbox, ChangeGroup, CreateGroup, Deliver, RemoveMembers, SendMessage,
     UpdateConversationState,
 };
 use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
@@ -14,10 +17,13 @@ use carillon_core::read::{
     large_group_summary, large_rows, recipients, rows_page,
 };
 use carillon_core::records::{ConversationKind, InboxEntry, ShardClock};
-use carillon_core::reply::MessageSent;
+use carillon_core::reply::{MessageChanged, MessageSent};
+use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::view::{ReadView, ScanCallback};
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
+
+use crate::counting::{Cost, CountingView};
 
 pub const START: TimestampMs = TimestampMs(MESSAGE_ID_EPOCH_MS + 1_000);
 
@@ -68,13 +74,19 @@ impl Chat {
     }
 
     pub fn apply(&mut self, command: impl Into<Command>) -> Effects {
+        self.apply_counted(command).0
+    }
+
+    /// Applies a command, and counts its reads and writes.
+    pub fn apply_counted(&mut self, command: impl Into<Command>) -> (Effects, Cost) {
         let batch_context = BatchContext {
             webhooks: self.webhooks,
             inbox_ttl_s: self.inbox_ttl_s,
         };
         let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, self.now, &mut self.clock)
             .with_batch_context(batch_context);
-        apply(&mut self.view, &mut cx, command.into())
+        let mut view = CountingView::new(&mut self.view);
+        (apply(&mut view, &mut cx, command.into()), view.cost())
     }
 
     pub fn send(&mut self, to: &str, sender: &str, id: &str) -> Reply {
@@ -117,6 +129,19 @@ impl Chat {
             members: users(members),
         };
         self.apply(command).reply
+    }
+
+    /// Changes the settings of a group whose owner is `al`.
+    pub fn change_settings(&mut self, of: &str, change: SettingsChange) {
+        let effects = self.apply(ChangeGroup {
+            conversation: conversation(of),
+            actor: user("al"),
+            change: GroupChange::Settings(change),
+        });
+        assert!(
+            matches!(effects.reply, Reply::GroupChanged(_)),
+            "{effects:?}"
+        );
     }
 
     /// Moves a user's read position. Returns the new position and the number of unread messages.
@@ -224,13 +249,29 @@ pub fn rejected(error: CommandError) -> Reply {
     Reply::Rejected(error)
 }
 
+/// The reply to a change of a message that got this revision.
+pub fn changed(revision: u64) -> Reply {
+    Reply::MessageChanged(MessageChanged {
+        revision: Revision(revision),
+        is_changed: true,
+    })
+}
+
+/// The reply to a change without an effect on a message that has this revision.
+pub fn unchanged(revision: u64) -> Reply {
+    Reply::MessageChanged(MessageChanged {
+        revision: Revision(revision),
+        is_changed: false,
+    })
+}
+
 /// A view whose state changes after some reads, as for a query that runs while commands are
 /// applied.
 pub struct ChangingView<'a> {
     pub before: &'a MemoryView,
     pub after: &'a MemoryView,
     /// The number of reads that still see the state `before`.
-    pub reads_left: std::cell::Cell<u32>,
+    pub reads_left: Cell<u32>,
 }
 
 impl ChangingView<'_> {

@@ -70,10 +70,10 @@ fn contact_request_and_acceptance_reach_both_users() {
     chat.ask("bo");
     chat.deliver_all(BOTH);
     assert_eq!(chat.states(), [Contact, Contact]);
-    // The two system messages do not count as unread, but the list shows the last one.
+    // The two system messages do not count as unread, but each moves the row.
     let list = chat.list("bo", None, 9);
     assert_eq!((list.rows.len(), list.unread_total), (1, 0));
-    assert_eq!(list.rows[0].1.row.shown_seq, Seq(2));
+    assert_eq!(list.rows[0].1.row.active_seq, Seq(2));
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn blocked_user_gets_an_error_and_may_only_delete_messages() {
     assert!(matches!(
         deleted,
         Reply::MessageChanged(MessageChanged {
-            system_message_seq: Some(_),
+            is_changed: true,
             ..
         })
     ));
@@ -172,7 +172,7 @@ fn shadow_blocked_messages_are_accepted_but_not_delivered() {
     assert!(matches!(
         on_theirs,
         Reply::MessageChanged(MessageChanged {
-            system_message_seq: None,
+            is_changed: false,
             ..
         })
     ));
@@ -180,22 +180,22 @@ fn shadow_blocked_messages_are_accepted_but_not_delivered() {
     assert!(matches!(
         on_own,
         Reply::MessageChanged(MessageChanged {
-            system_message_seq: Some(Seq(3)),
+            is_changed: true,
             ..
         })
     ));
     chat.ask("al");
     chat.deliver_all(BOTH);
-    assert_eq!(chat.delivered(BOTH, "al"), [1, 2, 3, 4]);
+    assert_eq!(chat.delivered(BOTH, "al"), [1, 2, 3]);
     assert_eq!(chat.delivered(BOTH, "bo"), [1]);
     let record = read::contact(&chat.view, &user("bo"), &user("al"));
     assert_eq!(record.state, ContactState::Stranger);
 
     // After the block is removed, new messages are delivered. Withheld messages stay withheld.
     chat.relate("bo", RelationChange::Block(None));
-    chat.sent(BOTH, "al", "m5");
+    chat.sent(BOTH, "al", "m4");
     chat.deliver_all(BOTH);
-    assert_eq!(chat.delivered(BOTH, "bo"), [1, 5]);
+    assert_eq!(chat.delivered(BOTH, "bo"), [1, 4]);
     assert_eq!(chat.list("bo", None, 1).unread_total, 1);
     let heart = AnnotateMessage {
         conversation: conversation(BOTH),

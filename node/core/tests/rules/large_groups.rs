@@ -1,7 +1,7 @@
 //! Large groups: their messages are in no inbox, but all members see them and count them exactly.
 
 use carillon_core::apply::MEMBERS_CHANGED_MAX;
-use carillon_core::command::{ChangeGroup, ChangeMessage};
+use carillon_core::command::{ChangeGroup, ChangeMessage, HideMessages, NotifyHidden};
 use carillon_core::read::{self, LargeGroupSummary, Membership, recipients};
 use carillon_core::reply::GroupChanged;
 use carillon_core::settings::{GroupChange, LARGE_GROUP_THRESHOLD, Role, SettingsChange};
@@ -80,7 +80,7 @@ fn group_size_changes_keep_unread_counts_exact() {
     assert_eq!(chat.summary("cy", 5).unread, 1);
     let page = chat.list("cy", None, 10);
     assert_eq!(page.unread_total, 3);
-    assert_eq!(page.rows[0].1.row.shown_seq, Seq(6));
+    assert_eq!(page.rows[0].1.row.active_seq, Seq(6));
 
     chat.size("team", 4);
     chat.sent("team", "al", "after");
@@ -108,6 +108,31 @@ fn deleted_message_is_not_unread_in_inbox_or_timeline() {
         "all members who have the deleted message"
     );
     chat.deliver_all("team");
+    assert_eq!(chat.unread_in_list("bo"), (0, 0));
+}
+
+#[test]
+fn hiding_waits_until_the_return_to_small_is_delivered() {
+    let mut chat = team(0);
+    chat.size("team", 4);
+    assert_eq!(chat.sent("team", "al", "m"), (4, false));
+    let hide = HideMessages {
+        conversation: conversation("team"),
+        user: user("bo"),
+        seqs: vec![Seq(4)],
+        through: Seq(0),
+    };
+    assert_eq!(
+        chat.apply(hide.clone()).reply,
+        rejected(CommandError::NotDeliveredYet)
+    );
+    chat.deliver_all("team");
+    assert!(matches!(chat.apply(hide).reply, Reply::MessagesHidden(_)));
+    chat.apply(NotifyHidden {
+        user: user("bo"),
+        conversation: conversation("team"),
+        seqs: vec![Seq(4)],
+    });
     assert_eq!(chat.unread_in_list("bo"), (0, 0));
 }
 

@@ -1,8 +1,10 @@
 //! Tests of single commands and queries, one file for each feature.
 
+mod annotations;
 mod broadcasts;
 mod chat;
 mod contacts;
+mod counting;
 mod dead_letters;
 mod devices;
 mod expiry;
@@ -13,9 +15,12 @@ mod members;
 mod merges;
 mod messages;
 mod notes;
+mod notifications;
 mod offloading;
 mod pages;
 mod permissions;
+mod receipts;
+mod revisions;
 mod rooms;
 mod splits;
 mod support;

@@ -6,11 +6,10 @@ use bytes::Bytes;
 use carillon_core::command::{ChangeGroup, ChangeMessage, EraseMessage};
 use carillon_core::read::{self, edit_records};
 use carillon_core::records::EDITS_MAX;
-use carillon_core::reply::MessageChanged;
 use carillon_core::settings::{GroupChange, HistoryVisibility, Role, SettingsChange};
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::chat::{Chat, changed, conversation, rejected, unchanged, user, users};
 
 const WINDOW: Duration = Duration::from_secs(3_600);
 
@@ -26,11 +25,11 @@ impl Chat {
         self.apply(command).reply
     }
 
-    fn delete(&mut self, of: &str, actor: &str, seq: u64) -> Reply {
+    pub fn delete(&mut self, of: &str, actor: &str, seq: u64) -> Reply {
         self.change_message(of, actor, seq, None)
     }
 
-    fn edit(&mut self, of: &str, actor: &str, seq: u64, content: &str) -> Reply {
+    pub fn edit(&mut self, of: &str, actor: &str, seq: u64, content: &str) -> Reply {
         self.change_message(of, actor, seq, Some(content))
     }
 
@@ -57,13 +56,6 @@ impl Chat {
     }
 }
 
-fn changed(system_message_seq: impl Into<Option<u64>>, edits: u32) -> Reply {
-    Reply::MessageChanged(MessageChanged {
-        system_message_seq: system_message_seq.into().map(Seq),
-        edits,
-    })
-}
-
 /// Creates a group with the owner `al`, the members `bo`, `cy` and `di`, and a message of `bo` as
 /// entry 2.
 fn team() -> Chat {
@@ -77,9 +69,9 @@ fn team() -> Chat {
 fn edit_records_are_retained_until_message_is_deleted() {
     let mut chat = team();
     let team = conversation("team");
-    assert_eq!(chat.edit("team", "bo", 2, "hallo"), changed(3, 1));
-    assert_eq!(chat.edit("team", "bo", 2, "hallo"), changed(None, 1));
-    assert_eq!(chat.edit("team", "bo", 2, "hullo"), changed(4, 2));
+    assert_eq!(chat.edit("team", "bo", 2, "hallo"), changed(1));
+    assert_eq!(chat.edit("team", "bo", 2, "hallo"), unchanged(1));
+    assert_eq!(chat.edit("team", "bo", 2, "hullo"), changed(2));
     assert_eq!(chat.says("team", 2), "hullo");
     let former = edit_records(&chat.view, &team, Seq(2)).into_iter();
     let former: Vec<Bytes> = former.map(|former| former.content).collect();
@@ -87,8 +79,8 @@ fn edit_records_are_retained_until_message_is_deleted() {
     // A retry of the original send is still recognised.
     assert_eq!(chat.sent("team", "bo", "m"), (2, true));
 
-    assert_eq!(chat.delete("team", "bo", 2), changed(5, 2));
-    assert_eq!(chat.delete("team", "bo", 2), changed(None, 2));
+    assert_eq!(chat.delete("team", "bo", 2), changed(3));
+    assert_eq!(chat.delete("team", "bo", 2), unchanged(3));
     assert_eq!(chat.says("team", 2), "");
     assert_eq!(edit_records(&chat.view, &team, Seq(2)), []);
     let message = read::message(&chat.view, &team, Seq(2)).expect("the message is stored");
@@ -128,24 +120,24 @@ fn message_changes_respect_role_and_window() {
     assert_eq!(chat.delete("team", "al", 0), nothing());
 
     chat.now.0 += WINDOW.as_millis() as i64;
-    assert_eq!(chat.edit("team", "bo", 2, "in time"), changed(3, 1));
+    assert_eq!(chat.edit("team", "bo", 2, "in time"), changed(1));
     chat.now.0 += 1;
     let change_window_expired = || rejected(CommandError::ChangeWindowExpired);
     assert_eq!(chat.edit("team", "bo", 2, "x"), change_window_expired());
     assert_eq!(chat.delete("team", "bo", 2), change_window_expired());
     chat.make_admin("team", "cy");
-    assert_eq!(chat.delete("team", "cy", 2), changed(5, 1));
+    assert_eq!(chat.delete("team", "cy", 2), changed(2));
 
     // Admins may delete messages of members, and their own messages, at any time.
     assert_eq!(chat.sent("team", "al", "m"), (6, false));
     assert_eq!(chat.sent("team", "cy", "m"), (7, false));
     chat.now.0 += 2 * WINDOW.as_millis() as i64;
     assert_eq!(chat.delete("team", "cy", 6), insufficient_role());
-    assert_eq!(chat.delete("team", "cy", 7), changed(8, 0));
+    assert_eq!(chat.delete("team", "cy", 7), changed(3));
 
     assert_eq!(chat.sent("direct:al,bo", "al", "m"), (1, false));
     assert_eq!(chat.delete("direct:al,bo", "bo", 1), insufficient_role());
-    assert_eq!(chat.delete("direct:al,bo", "al", 1), changed(2, 0));
+    assert_eq!(chat.delete("direct:al,bo", "al", 1), changed(1));
 }
 
 #[test]
@@ -238,17 +230,36 @@ fn rejects_changes_of_invisible_messages() {
         actor: user("al"),
         change,
     });
-    assert_eq!(chat.delete("team", "ed", 2), changed(6, 0));
+    assert_eq!(chat.delete("team", "ed", 2), changed(1));
+}
+
+#[test]
+fn edit_is_delivered_to_members_who_see_the_message() {
+    let mut chat = team();
+    chat.remove("team", "di", &["di"]); // 3
+    chat.add("team", "al", users(&["di", "ed"])); // 4
+    chat.edit("team", "bo", 2, "hallo"); // 5
+    chat.change_settings(
+        "team",
+        SettingsChange {
+            history_visibility: Some(HistoryVisibility::FromStart),
+            ..SettingsChange::default()
+        },
+    ); // 6
+    chat.edit("team", "bo", 2, "hullo"); // 7
+    chat.deliver_all("team");
+    assert_eq!(chat.delivered("team", "cy"), [1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(chat.delivered("team", "di"), [1, 2, 3, 4, 6, 7]);
+    assert_eq!(chat.delivered("team", "ed"), [4, 6, 7]);
 }
 
 #[test]
 fn edits_max_is_respected() {
     let mut chat = team();
     for edit in 1..=EDITS_MAX {
-        let seq = 2 + u64::from(edit);
         assert_eq!(
             chat.edit("team", "bo", 2, &edit.to_string()),
-            changed(seq, edit)
+            changed(edit.into())
         );
     }
     assert_eq!(

@@ -20,7 +20,7 @@ fn notes_are_delivered_once_and_never_unread() {
     assert_eq!(chat.delivered(NOTES, "al"), [1, 2]);
     let list = chat.list("al", None, 9);
     assert_eq!((list.rows.len(), list.unread_total), (1, 0));
-    assert_eq!(list.rows[0].1.row.shown_seq, Seq(2));
+    assert_eq!(list.rows[0].1.row.active_seq, Seq(2));
     assert_eq!(chat.read(NOTES, "al", 2, None), Ok((2, 0)));
     let summary = read::conversation(&chat.view, &conversation(NOTES));
     assert_eq!(summary.expect("it exists").member_count, 1);

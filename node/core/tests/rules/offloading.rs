@@ -3,10 +3,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use carillon_core::annotations::Annotation;
 use carillon_core::command::{
-    AnnotateMessage, ChangeGroup, ChangeMessage, ImportMessage, Offload, Rehydrate, RunTimer,
-    SendMessage,
+    ChangeGroup, ChangeMessage, ImportMessage, Offload, Rehydrate, RunTimer, SendMessage,
 };
 use carillon_core::offloading::{
     BlockSize, MESSAGE_RANGE_MESSAGES_MAX, MessageRange, OffloadedRange, SegmentId, SegmentLocation,
@@ -14,13 +12,14 @@ use carillon_core::offloading::{
 use carillon_core::read::{
     self, Direction, MessagesQuery, OffloadCriteria, RehydratedRanges, TieredView,
 };
-use carillon_core::reply::MessageChanged;
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::timers::{Expiry, Timer};
 use carillon_core::view::ReadView;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, hello, user};
+use crate::annotations::pin;
+use crate::chat::{Chat, changed, conversation, hello, rejected, user};
+use crate::revisions::changes;
 
 /// Slightly longer than the window in which a retried send is recognised.
 const WEEK_MS: i64 = 7 * 24 * 3_600_000 + 1;
@@ -202,19 +201,19 @@ fn changes_of_offloaded_messages_require_rehydration() {
         .next_offloadable(DIRECT, 0)
         .expect("five messages are old enough");
     assert!(chat.offload(DIRECT, &message_range, 1));
-    let pin = AnnotateMessage {
+    let edit = ChangeMessage {
         conversation: conversation(DIRECT),
-        actor: user("bo"),
+        actor: user("al"),
         seq: Seq(2),
-        annotation: Annotation::Pin,
-        is_set: true,
+        content: Some(Bytes::from_static(b"hallo")),
+        window_ms: u64::MAX,
     };
     let before = chat.view.clone();
     let error = CommandError::Offloaded {
         conversation: conversation(DIRECT),
         last: Seq(5),
     };
-    assert_eq!(chat.apply(pin.clone()).reply, Reply::Rejected(error));
+    assert_eq!(chat.apply(edit.clone()).reply, Reply::Rejected(error));
     assert_eq!(chat.view, before);
     // A command with corrupt values changes nothing. Stored, they would crash all replicas.
     let mut damaged = message_range.clone();
@@ -223,18 +222,50 @@ fn changes_of_offloaded_messages_require_rehydration() {
     assert_eq!(chat.view, before);
     chat.come_back(DIRECT, Seq(5), &message_range);
     assert!(!chat.is_cold(DIRECT, 2));
-    assert!(matches!(
-        chat.apply(pin).reply,
-        Reply::MessageChanged(MessageChanged {
-            system_message_seq: Some(_),
-            ..
-        })
-    ));
+    assert_eq!(chat.apply(edit).reply, changed(1));
     let all = page(&chat.view, DIRECT, Direction::Forward, 0, usize::MAX);
     assert_eq!(all, (1..=KEPT + 6).collect::<Vec<_>>());
     // The rehydrated range may be offloaded again.
     chat.deliver_all(DIRECT);
     assert!(chat.next_offloadable(DIRECT, 0).is_some());
+}
+
+#[test]
+fn annotation_of_offloaded_message_brings_no_range_back() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["bo"]);
+    chat.write("team", 2);
+    chat.delete("team", "al", 3);
+    chat.write("team", KEPT);
+    chat.now.0 += WEEK_MS;
+    let rehydrated = chat.offload_all("team");
+    assert_eq!(chat.react("team", "bo", 2, "👍"), changed(2));
+    assert_eq!(chat.apply(pin("team", "al", 2)).reply, changed(3));
+    let not_found = rejected(CommandError::MessageNotFound);
+    assert_eq!(chat.react("team", "bo", 1, "👍"), not_found);
+    assert_eq!(
+        chat.react("team", "bo", 3, "👍"),
+        rejected(CommandError::MessageDeleted)
+    );
+    assert_eq!(chat.react("team", "bo", 4, "👍"), not_found);
+    assert!((1..=4).all(|seq| chat.is_cold("team", seq)));
+    let view = TieredView::new(&chat.view, &rehydrated);
+    assert_eq!(changes(&view, "team", 0), Some(vec![3, 2]));
+    assert_eq!(view.missing(), []);
+}
+
+#[test]
+fn last_message_is_not_offloaded_when_system_messages_follow() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["bo"]);
+    chat.write("team", 2);
+    for number in 0..2 * KEPT {
+        chat.add("team", "al", vec![user(&format!("u{number}"))]);
+    }
+    chat.deliver_all("team");
+    chat.now.0 += WEEK_MS;
+    chat.offload_all("team");
+    assert!(chat.is_cold("team", 2) && !chat.is_cold("team", 3));
 }
 
 #[test]

@@ -1,11 +1,8 @@
 //! Timelines: retried sends, message times and ids, the outbox marker, and imports.
 
 use bytes::Bytes;
-use carillon_core::annotations::Annotation;
 use carillon_core::apply::{DEDUP_PRUNE_ENTRIES_MAX, DEDUP_WINDOW_MS};
-use carillon_core::command::{
-    AdvanceOutbox, AnnotateMessage, ChangeGroup, Checksum, ImportMessage, SendMessage,
-};
+use carillon_core::command::{AdvanceOutbox, ChangeGroup, Checksum, ImportMessage, SendMessage};
 use carillon_core::reply::MessageSent;
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::*;
@@ -185,14 +182,7 @@ fn imported_messages_are_in_order_and_read() {
         import(&mut chat, DIRECT, 5),
         rejected(CommandError::ConversationNotEmpty)
     );
-    let react = AnnotateMessage {
-        conversation: conversation(DIRECT),
-        actor: user("bo"),
-        seq: Seq(4),
-        annotation: Annotation::Pin,
-        is_set: true,
-    };
-    chat.apply(react);
+    chat.edit(DIRECT, "al", 4, "hallo");
     assert_eq!(
         import(&mut chat, DIRECT, 6),
         rejected(CommandError::ConversationNotEmpty)

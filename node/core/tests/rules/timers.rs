@@ -20,7 +20,7 @@ fn id(id: &str) -> ClientMessageId {
 }
 
 impl Chat {
-    fn send_for(&mut self, to: &str, message: &str, expiry: Expiry) -> Reply {
+    pub fn send_for(&mut self, to: &str, message: &str, expiry: Expiry) -> Reply {
         self.apply(SendMessage {
             expiry: Some(expiry),
             ..hello(to, "al", message)
@@ -33,6 +33,7 @@ impl Chat {
             conversation: conversation(to),
             user: user(of),
             seq: Seq(seq),
+            is_private: false,
         });
         assert_eq!(kept.reply, Reply::Done);
     }
@@ -42,7 +43,7 @@ impl Chat {
     }
 
     /// Runs all due timers. Returns their number.
-    fn run_timers(&mut self) -> usize {
+    pub fn run_timers(&mut self) -> usize {
         let due = self.due().timers;
         for (at, timer) in &due {
             let timer = timer.clone();
@@ -294,8 +295,8 @@ fn retention_trims_old_messages() {
     let unread = 301 - group.trimmed_through.0;
     assert_eq!(list.unread_total, unread, "trimmed messages are not unread");
     assert!(
-        list.rows[0].1.row.shown_seq < group.last_seq,
-        "lists do not show the system message"
+        list.rows[0].1.row.active_seq == Seq(301),
+        "only messages move the row"
     );
     // The remaining entries stay, even if no messages are sent for a long time.
     let first = group.trimmed_through;

@@ -9,8 +9,8 @@ use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::records::{Draft, UserRecord};
 use carillon_core::text::Text;
 use carillon_core::timers::{ScheduleChange, ScheduledMessage};
-use carillon_core::users::{Account, AccountChange, ProfileChange, QuietHours};
-use carillon_core::webhooks::WebhookPolicy;
+use carillon_core::user_settings::{UserSettings, UserSettingsChange};
+use carillon_core::users::{Account, AccountChange, ProfileChange};
 use carillon_core::{read, *};
 
 use crate::chat::{Chat, conversation, user};
@@ -177,6 +177,13 @@ fn erased_user_leaves_no_records() {
         attributes: [(text("team"), text("red"))].into(),
         ..ProfileChange::default()
     });
+    chat.change_user_settings(
+        "al",
+        UserSettingsChange {
+            time_zone: Some(text("Europe/Berlin")),
+            ..UserSettingsChange::default()
+        },
+    );
     chat.phone(true);
     chat.sent("direct:al,bo", "al", "m");
     chat.deliver_all("direct:al,bo");
@@ -214,6 +221,10 @@ fn erased_user_leaves_no_records() {
         ..UserRecord::default()
     };
     assert_eq!(read::user(&chat.view, &user("al")), left);
+    assert_eq!(
+        read::user_settings(&chat.view, &user("al")),
+        UserSettings::default()
+    );
     assert_eq!(read::devices(&chat.view, &user("al")), []);
     chat.now.0 += 2_000;
     let due = read::due_timers(&chat.view, SlotRange::ALL, chat.now, None, 10);
@@ -249,30 +260,4 @@ fn deleted_user_stays_deleted_until_reactivated() {
     assert_eq!(chat.account(AccountChange::Reactivate).0, Account::Active);
     let after = read::user(&chat.view, &user("al"));
     assert_eq!(after.name, before.name);
-}
-
-#[test]
-fn missed_messages_in_quiet_hours_are_flagged() {
-    let mut chat = Chat {
-        webhooks: WebhookPolicy {
-            entries: false,
-            missed: true,
-        },
-        ..Chat::new()
-    };
-    chat.sent("direct:al,bo", "bo", "m1");
-    chat.deliver_all("direct:al,bo");
-    let is_quiet = |chat: &Chat| {
-        let missed = read::missed(&chat.view, &user("al"), chat.now, 10);
-        missed.expect("a message is missed").is_quiet
-    };
-    assert!(!is_quiet(&chat));
-    let minute = (chat.now.0 / 60_000 % 1_440) as u16;
-    chat.profile(ProfileChange {
-        quiet_hours: Some(QuietHours::new(minute, (minute + 1) % 1_440, 0)),
-        ..ProfileChange::default()
-    });
-    assert!(is_quiet(&chat));
-    chat.now.0 += 60_000;
-    assert!(!is_quiet(&chat));
 }

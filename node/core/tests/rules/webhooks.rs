@@ -1,9 +1,9 @@
 //! Webhooks: which entries and missed messages are pending, until the application backend has
 //! accepted them.
 
-use carillon_core::command::{AckCursor, AdvanceWebhooks, ChangeMessage, UpdateConversationState};
-use carillon_core::conversation_state::ConversationStateChange;
+use carillon_core::command::{AckCursor, AdvanceWebhooks, ChangeMessage};
 use carillon_core::read::{self, MissedMessagesPage};
+use carillon_core::user_settings::NotificationLevel;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
@@ -65,25 +65,13 @@ impl Chat {
     }
 
     /// Returns the seqs of a user's missed messages, each with whether it mentions the user.
-    fn missed_seqs(&self, of: &str) -> Vec<(u64, bool)> {
+    pub fn missed_seqs(&self, of: &str) -> Vec<(u64, bool)> {
         let missed = self.missed(of).expect("the inbox has pending entries");
         assert!(missed.is_end);
         let messages = missed.messages.into_iter();
         messages
             .map(|message| (message.seq.0, message.mentions_user))
             .collect()
-    }
-
-    fn mute(&mut self, of: &str, until: TimestampMs) {
-        let muted = self.apply(UpdateConversationState {
-            user: user(of),
-            conversation: conversation("team"),
-            change: ConversationStateChange {
-                muted_until: Some(until),
-                ..ConversationStateChange::default()
-            },
-        });
-        assert!(!matches!(muted.reply, Reply::Rejected(_)), "{muted:?}");
     }
 }
 
@@ -159,13 +147,12 @@ fn message_without_device_receipt_is_missed() {
 fn muted_or_deleted_message_is_not_missed() {
     let mut chat = chat_with_webhooks();
     chat.create("team", "ann", &["bob"]);
-    let until = TimestampMs(chat.now.0 + 60_000);
     chat.deliver_all("team");
-    chat.mute("bob", until);
+    chat.choose_level("team", "bob", Some(NotificationLevel::Mentions));
     chat.sent("team", "ann", "m1");
     chat.deliver_all("team");
     assert_eq!(chat.missed_seqs("bob"), []);
-    chat.mute("bob", TimestampMs(0));
+    chat.choose_level("team", "bob", None);
     assert_eq!(chat.missed_seqs("bob"), [(2, false)]);
     let delete = ChangeMessage {
         conversation: conversation("team"),

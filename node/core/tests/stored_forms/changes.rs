@@ -15,6 +15,7 @@ use carillon_core::settings::{
 };
 use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
+use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
 use carillon_core::users::{Account, AccountChange};
 use carillon_core::webhooks::{DeadLetterChange, TimelineId};
 
@@ -32,6 +33,11 @@ pub const RULES: GroupRules = GroupRules {
         days: 0,
         entries: 0,
     },
+};
+
+pub const NOTIFICATIONS: NotificationSetting = NotificationSetting {
+    level: NotificationLevel::Mentions,
+    until: Some(TimestampMs(400)),
 };
 
 pub fn rating() -> Rating {
@@ -193,6 +199,12 @@ fn add_states(forms: &mut Forms) {
         Timer::Trim(id("team")),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
+        Timer::PurgeReactions(id("team"), Seq(300)),
+    ]);
+    forms.add_variants(&[
+        NotificationLevel::None,
+        NotificationLevel::Mentions,
+        NotificationLevel::All,
     ]);
     forms.add_variants(&[
         ConversationKind::Direct,

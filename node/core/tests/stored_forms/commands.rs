@@ -11,13 +11,15 @@ use carillon_core::ids::{
 };
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
-use carillon_core::records::{ConversationKind, Draft};
+use carillon_core::records::{ConversationKind, Draft, LastMessage};
 use carillon_core::settings::{GroupChange, GroupSize};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{Expiry, ScheduleChange, Timer};
-use carillon_core::users::{AccountChange, ProfileChange, QuietHours, Status};
+use carillon_core::user_settings::{QuietHours, UserSettingsChange};
+use carillon_core::users::{AccountChange, ProfileChange, Status};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 
+use crate::changes::NOTIFICATIONS;
 use crate::fixture::Forms;
 use crate::records::location;
 use crate::{id, name, text};
@@ -77,6 +79,7 @@ fn message_commands() -> Vec<Command> {
             conversation: id("team"),
             user: id("ann"),
             seq: Seq(300),
+            is_private: true,
         }),
         Command::from(HideMessages {
             conversation: id("team"),
@@ -165,7 +168,6 @@ fn user_commands() -> Vec<Command> {
                     until: Some(TimestampMs(300)),
                 }),
                 attributes: [(text("size"), text("XL"))].into(),
-                quiet_hours: Some(QuietHours::new(1_320, 420, 60)),
                 tags: Some(vec![id("vip")]),
             }),
         }),
@@ -189,7 +191,7 @@ fn user_commands() -> Vec<Command> {
                 pinned: Some(true),
                 archived: Some(false),
                 marked_unread: None,
-                muted_until: Some(TimestampMs(400)),
+                notifications: Some(Some(NOTIFICATIONS)),
                 draft: Some(Draft {
                     text: text("hi"),
                     reply_to: Seq(302),
@@ -198,6 +200,24 @@ fn user_commands() -> Vec<Command> {
                     through: Seq(303),
                     hides_conversation: true,
                 }),
+            },
+        }),
+        Command::from(MarkRead {
+            user: id("ann"),
+            conversation: id("team"),
+            marker: ReadMarker {
+                seq: Seq(300),
+                verified_end: Some(Seq(301)),
+            },
+        }),
+        Command::from(ChangeUserSettings {
+            user: id("ann"),
+            change: UserSettingsChange {
+                hides_receipts: Some(true),
+                hides_presence: Some(false),
+                notifications: Some(Some(NOTIFICATIONS)),
+                quiet_hours: Some(QuietHours::new(1_320, 420)),
+                time_zone: Some(text("Europe/Berlin")),
             },
         }),
         Command::from(NotifyHidden {
@@ -226,7 +246,10 @@ fn shard_commands() -> Vec<Command> {
                 mentions: Mentions::Users(vec![id("dan")]),
                 deletes: Some(Seq(301)),
                 reads: Some(Seq(302)),
-                is_quiet: false,
+                last_message: Some(LastMessage {
+                    seq: Seq(299),
+                    at: TimestampMs(399),
+                }),
                 size: Some(GroupSize::Large),
                 contact_link: Some(ContactLink {
                     version: MessageId(303),

@@ -1,6 +1,6 @@
 //! All records of the state.
 
-use carillon_core::annotations::Reaction;
+use carillon_core::annotations::{Reaction, Revision};
 use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::error::CommandError;
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
@@ -9,9 +9,10 @@ use carillon_core::offloading::{BlockSize, SegmentId, SegmentLocation};
 use carillon_core::records::*;
 use carillon_core::settings::{Profile, Role};
 use carillon_core::support::SupportState;
-use carillon_core::users::{Account, QuietHours, Status};
+use carillon_core::user_settings::{QuietHours, UserSettings};
+use carillon_core::users::{Account, Status};
 
-use crate::changes::{RULES, rating, scheduled};
+use crate::changes::{NOTIFICATIONS, RULES, rating, scheduled};
 use crate::fixture::{Forms, Value};
 use crate::{id, name, text};
 
@@ -103,8 +104,10 @@ fn add_conversation_records(forms: &mut Forms) {
         rules: RULES,
         is_large: false,
         resized_seq: Seq(303),
-        shown_seq: Seq(304),
-        shown_at: TimestampMs(401),
+        last_message: LastMessage {
+            seq: Seq(304),
+            at: TimestampMs(401),
+        },
         is_guarded: false,
         is_room: false,
         is_broadcast: false,
@@ -115,6 +118,9 @@ fn add_conversation_records(forms: &mut Forms) {
         retained_through: Seq(308),
         imported_through: Seq(309),
         dedup_pruned_at: TimestampMs(403),
+        revision: Revision(310),
+        is_channel: false,
+        has_withheld: false,
     };
     add_with_flags(
         forms,
@@ -124,6 +130,8 @@ fn add_conversation_records(forms: &mut Forms) {
             |head| &mut head.is_guarded,
             |head| &mut head.is_room,
             |head| &mut head.is_broadcast,
+            |head| &mut head.is_channel,
+            |head| &mut head.has_withheld,
         ],
     );
     let mut rules = RULES;
@@ -143,6 +151,7 @@ fn add_conversation_records(forms: &mut Forms) {
         read_seq: Seq(300),
         hidden_through: Seq(299),
         hides: true,
+        private_read_seq: Seq(301),
     });
     forms.add(&OutboxRecord {
         delivered_through: Seq(300),
@@ -164,7 +173,7 @@ fn add_message_records(forms: &mut Forms) {
             by: Some(id("bob")),
             at: TimestampMs(401),
         }),
-        reactions: vec![(reaction, 3)],
+        revision: Revision(303),
     };
     let message = MessageRecord {
         message_id: MessageId(300),
@@ -178,6 +187,16 @@ fn add_message_records(forms: &mut Forms) {
         is_withheld: false,
         expires: Some(Expires::AfterRead(60)),
         reads: Some(Seq(302)),
+        is_unlisted: false,
+        changed: Some(ChangedMessage {
+            seq: Seq(304),
+            revision: Revision(305),
+            is_history_visible: true,
+        }),
+        last_message: Some(LastMessage {
+            seq: Seq(306),
+            at: TimestampMs(403),
+        }),
     };
     add_with_flags(
         forms,
@@ -185,12 +204,20 @@ fn add_message_records(forms: &mut Forms) {
         [
             |message| &mut message.countable,
             |message| &mut message.is_withheld,
+            |message| &mut message.is_unlisted,
         ],
     );
     forms.add(&EditRecord {
         until: TimestampMs(400),
         content: "hi".into(),
     });
+    forms.add(&MessageAnnotations {
+        revision: Revision(300),
+        record_revision: Revision(299),
+        pinned: true,
+        reactions: vec![(reaction, 3)],
+    });
+    forms.add(&RevisionRecord { seq: Seq(300) });
     forms.add(&AnnotationRecord {
         by: id("ann"),
         at: TimestampMs(400),
@@ -242,7 +269,7 @@ fn add_inbox_records(forms: &mut Forms) {
         marked_unread: false,
         hidden: false,
         has_draft: false,
-        muted_until: Some(TimestampMs(400)),
+        notifications: Some(NOTIFICATIONS),
         hidden_through: Seq(300),
     };
     add_with_flags(
@@ -266,7 +293,7 @@ fn add_inbox_records(forms: &mut Forms) {
         delivered: 304,
         counted: 305,
         skips: [InboxSeq(306), InboxSeq(307)],
-        shown_seq: Seq(308),
+        active_seq: Seq(308),
         mentions: 309,
         changed: InboxSeq(310),
         timeline_only_through: Seq(311),
@@ -290,11 +317,25 @@ fn add_user_records(forms: &mut Forms) {
             until: Some(TimestampMs(400)),
         },
         attributes: [(text("size"), text("XL"))].into(),
-        quiet_hours: QuietHours::new(1_320, 420, 60),
         tags: vec![id("vip")],
         account: Account::Active,
         changed_at: TimestampMs(401),
     });
+    let settings = UserSettings {
+        hides_receipts: false,
+        hides_presence: false,
+        notifications: Some(NOTIFICATIONS),
+        quiet_hours: QuietHours::new(1_320, 420),
+        time_zone: text("Europe/Berlin"),
+    };
+    add_with_flags(
+        forms,
+        &settings,
+        [
+            |settings| &mut settings.hides_receipts,
+            |settings| &mut settings.hides_presence,
+        ],
+    );
     forms.add(&Relation {
         version: MessageId(300),
         requested: [true, false],

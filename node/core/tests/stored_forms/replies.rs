@@ -1,5 +1,6 @@
 //! All replies to commands, and the errors in them.
 
+use carillon_core::annotations::Revision;
 use carillon_core::contacts::{BlockMode, ContactState, ContactStatus};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::error::CommandError;
@@ -7,8 +8,9 @@ use carillon_core::ids::{MessageId, Seq, TimestampMs};
 use carillon_core::records::{ConversationKind, ConversationRow};
 use carillon_core::reply::{
     ConversationSummary, GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden,
-    RelationChanged, Reply,
+    ReadMarked, RelationChanged, Reply,
 };
+use carillon_core::user_settings::UserSettings;
 
 use crate::changes::RULES;
 use crate::fixture::Forms;
@@ -35,6 +37,11 @@ fn replies() -> Vec<Reply> {
         trimmed_through: Seq(299),
         join_requests: 302,
     };
+    let state = Box::new(ConversationState {
+        row: ConversationRow::default(),
+        draft: Some(draft()),
+        next_mention: Seq(300),
+    });
     vec![
         Reply::Sent(MessageSent {
             seq: Seq(300),
@@ -50,11 +57,7 @@ fn replies() -> Vec<Reply> {
             changed: vec![id("bob")],
             summary,
         }),
-        Reply::ConversationState(Box::new(ConversationState {
-            row: ConversationRow::default(),
-            draft: Some(draft()),
-            next_mention: Seq(300),
-        })),
+        Reply::ConversationState(state.clone()),
         Reply::RelationChanged(RelationChanged {
             status: ContactStatus {
                 version: MessageId(300),
@@ -70,9 +73,14 @@ fn replies() -> Vec<Reply> {
         Reply::JoinRequested,
         Reply::MessagesHidden(MessagesHidden { through: Seq(300) }),
         Reply::MessageChanged(MessageChanged {
-            system_message_seq: Some(Seq(300)),
-            edits: 2,
+            revision: Revision(300),
+            is_changed: true,
         }),
+        Reply::ReadMarked(ReadMarked {
+            state,
+            hides_receipts: true,
+        }),
+        Reply::UserSettings(UserSettings::default()),
         Reply::Done,
         Reply::Rejected(CommandError::NotAMember),
         Reply::Meta("hi".into()),

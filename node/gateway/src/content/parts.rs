@@ -1,17 +1,18 @@
 //! The parts of a `Content` that clients may send, with their limits. They mirror chat.proto;
 //! `tests.rs` checks each of them against the generated types.
 
+use carillon_proto::v1::Emphasis;
 use prost::encoding::WireType;
 
 use carillon_base::limits::{
-    ATTRIBUTES_MAX, CAPTION_BYTES_MAX, CONTENT_BYTES_MAX, CUSTOM_TYPE_BYTES_MAX, FORWARDS_MAX,
-    LABEL_BYTES_MAX, MENTIONS_MAX, THUMBNAIL_BYTES_MAX, URL_BYTES_MAX,
+    ATTACHMENTS_MAX, ATTRIBUTES_MAX, CONTENT_BYTES_MAX, CUSTOM_TYPE_BYTES_MAX,
+    DESCRIPTION_BYTES_MAX, FORWARDS_MAX, LABEL_BYTES_MAX, MENTIONS_MAX, NUMBER_MAX, STYLES_MAX,
+    THUMBNAIL_BYTES_MAX, TIME_MS_MAX, URL_BYTES_MAX,
 };
 
 /// Maximum depth of forwarded messages that contain forwarded messages.
 pub const FORWARDS_DEPTH_MAX: u32 = 3;
-/// `Content.system`, which only the server may write.
-pub const SYSTEM_MESSAGE: u32 = 3;
+
 /// Maximum number of fields in a part.
 pub const FIELDS_MAX: usize = 12;
 
@@ -19,8 +20,7 @@ pub const FIELDS_MAX: usize = 12;
 pub struct Part {
     /// Human-readable name, for errors.
     pub name: &'static str,
-    /// True for `Content` itself.
-    pub is_content: bool,
+
     pub fields: &'static [Field],
 }
 
@@ -39,7 +39,7 @@ pub enum Times {
     Perhaps,
     /// Required, and not empty.
     Once,
-    /// One of the alternatives of a `Content`; exactly one of them must be set.
+    /// One of the alternatives of a part; exactly one of them must be set.
     OneOf,
     /// At most this many times.
     Many(u32),
@@ -109,11 +109,7 @@ const fn field(number: u32, name: &'static str, times: Times, kind: Kind) -> Fie
 }
 
 const fn part(name: &'static str, fields: &'static [Field]) -> Part {
-    Part {
-        name,
-        is_content: false,
-        fields,
-    }
+    Part { name, fields }
 }
 
 const LABEL: Kind = Kind::Text {
@@ -122,45 +118,99 @@ const LABEL: Kind = Kind::Text {
 const URL: Kind = Kind::Text {
     bytes_max: URL_BYTES_MAX,
 };
-const CAPTION: Kind = Kind::Text {
-    bytes_max: CAPTION_BYTES_MAX,
+const DESCRIPTION: Kind = Kind::Text {
+    bytes_max: DESCRIPTION_BYTES_MAX,
 };
 const U32: Kind = Kind::Number {
     max: u32::MAX as u64,
 };
-const U64: Kind = Kind::Number { max: u64::MAX };
+const U64: Kind = Kind::Number { max: NUMBER_MAX };
 
 use Times::{Many, Once, OneOf, Perhaps, Several};
 
-pub static CONTENT: Part = Part {
-    name: "content",
-    is_content: true,
-    fields: &[
-        field(1, "text", OneOf, Kind::Part(&TEXT)),
-        field(2, "custom content", OneOf, Kind::Part(&CUSTOM)),
-        field(4, "image", OneOf, Kind::Part(&IMAGE)),
-        field(5, "audio", OneOf, Kind::Part(&AUDIO)),
-        field(6, "video", OneOf, Kind::Part(&VIDEO)),
-        field(7, "file", OneOf, Kind::Part(&FILE)),
-        field(8, "sticker", OneOf, Kind::Part(&STICKER)),
-        field(9, "location", OneOf, Kind::Part(&LOCATION)),
-        field(10, "contact", OneOf, Kind::Part(&CONTACT)),
-        field(11, "forwarded part", OneOf, Kind::Part(&FORWARDED)),
-        field(12, "encrypted part", OneOf, Kind::Part(&ENCRYPTED)),
-        field(15, "context", Perhaps, Kind::Part(&CONTEXT)),
+pub static CONTENT: Part = part(
+    "content",
+    &[
+        field(
+            1,
+            "text",
+            Perhaps,
+            Kind::Text {
+                bytes_max: CONTENT_BYTES_MAX,
+            },
+        ),
+        field(2, "styles", Many(STYLES_MAX), Kind::Part(&STYLE)),
+        field(
+            3,
+            "attachments",
+            Many(ATTACHMENTS_MAX),
+            Kind::Part(&ATTACHMENT),
+        ),
+        field(4, "reply to", Perhaps, U64),
+        field(5, "mentioned users", Many(MENTIONS_MAX), Kind::User),
+        field(6, "mention of all", Perhaps, Kind::Number { max: 1 }),
+        field(
+            7,
+            "attributes",
+            Many(ATTRIBUTES_MAX),
+            Kind::Part(&ATTRIBUTE),
+        ),
     ],
-};
+);
 
-static TEXT: Part = part(
-    "text",
-    &[field(
-        1,
-        "body",
-        Once,
-        Kind::Text {
-            bytes_max: CONTENT_BYTES_MAX,
-        },
-    )],
+static STYLE: Part = part(
+    "style",
+    &[
+        field(1, "start", Perhaps, U32),
+        field(2, "length", Perhaps, U32),
+        field(
+            3,
+            "emphasis",
+            OneOf,
+            Kind::Number {
+                max: Emphasis::Quote as u64,
+            },
+        ),
+        field(4, "link", OneOf, URL),
+        field(5, "user id", OneOf, Kind::User),
+        field(
+            6,
+            "code language",
+            OneOf,
+            Kind::Text {
+                bytes_max: CUSTOM_TYPE_BYTES_MAX,
+            },
+        ),
+    ],
+);
+
+static ATTACHMENT: Part = part(
+    "attachment",
+    &[
+        field(1, "fallback", Perhaps, DESCRIPTION),
+        field(2, "image", OneOf, Kind::Part(&IMAGE)),
+        field(3, "file", OneOf, Kind::Part(&FILE)),
+        field(4, "link preview", OneOf, Kind::Part(&LINK)),
+        field(7, "encrypted part", OneOf, Kind::Part(&ENCRYPTED)),
+        field(8, "custom content", OneOf, Kind::Part(&CUSTOM)),
+        field(9, "audio", OneOf, Kind::Part(&AUDIO)),
+        field(10, "video", OneOf, Kind::Part(&VIDEO)),
+        field(11, "sticker", OneOf, Kind::Part(&STICKER)),
+        field(12, "location", OneOf, Kind::Part(&LOCATION)),
+        field(13, "contact", OneOf, Kind::Part(&CONTACT)),
+        field(14, "forwarded part", OneOf, Kind::Part(&FORWARDED)),
+    ],
+);
+
+static LINK: Part = part(
+    "link preview",
+    &[
+        field(1, "url", Once, URL),
+        field(2, "title", Perhaps, LABEL),
+        field(3, "description", Perhaps, DESCRIPTION),
+        field(4, "site name", Perhaps, LABEL),
+        field(5, "image", Perhaps, Kind::Part(&IMAGE)),
+    ],
 );
 
 static CUSTOM: Part = part(
@@ -210,7 +260,6 @@ static IMAGE: Part = part(
         field(1, "media", Once, Kind::Part(&MEDIA)),
         field(2, "width", Perhaps, U32),
         field(3, "height", Perhaps, U32),
-        field(4, "caption", Perhaps, CAPTION),
     ],
 );
 
@@ -229,17 +278,10 @@ static VIDEO: Part = part(
         field(2, "width", Perhaps, U32),
         field(3, "height", Perhaps, U32),
         field(4, "duration", Perhaps, U32),
-        field(5, "caption", Perhaps, CAPTION),
     ],
 );
 
-static FILE: Part = part(
-    "file",
-    &[
-        field(1, "media", Once, Kind::Part(&MEDIA)),
-        field(2, "caption", Perhaps, CAPTION),
-    ],
-);
+static FILE: Part = part("file", &[field(1, "media", Once, Kind::Part(&MEDIA))]);
 
 static STICKER: Part = part(
     "sticker",
@@ -256,7 +298,7 @@ static LOCATION: Part = part(
         field(1, "latitude", Perhaps, Kind::Degrees { max: 90.0 }),
         field(2, "longitude", Perhaps, Kind::Degrees { max: 180.0 }),
         field(3, "name", Perhaps, LABEL),
-        field(4, "address", Perhaps, CAPTION),
+        field(4, "address", Perhaps, DESCRIPTION),
     ],
 );
 
@@ -285,7 +327,14 @@ static FORWARDED_MESSAGE: Part = part(
     "forwarded message",
     &[
         field(1, "sender id", Once, Kind::User),
-        field(2, "time", Perhaps, U64),
+        field(
+            2,
+            "time",
+            Perhaps,
+            Kind::Number {
+                max: TIME_MS_MAX as u64,
+            },
+        ),
         field(3, "content", Once, Kind::Content),
     ],
 );
@@ -312,25 +361,10 @@ static ENCRYPTED: Part = part(
     ],
 );
 
-static CONTEXT: Part = part(
-    "context",
-    &[
-        field(1, "reply to", Perhaps, U64),
-        field(2, "mentioned users", Many(MENTIONS_MAX), Kind::User),
-        field(3, "mention of everyone", Perhaps, Kind::Number { max: 1 }),
-        field(
-            4,
-            "attributes",
-            Many(ATTRIBUTES_MAX),
-            Kind::Part(&ATTRIBUTE),
-        ),
-    ],
-);
-
 static ATTRIBUTE: Part = part(
     "attribute",
     &[
         field(1, "name", Once, LABEL),
-        field(2, "value", Perhaps, CAPTION),
+        field(2, "value", Perhaps, DESCRIPTION),
     ],
 );

@@ -1,19 +1,23 @@
 //! Tests which contents are accepted, as the generated encoder writes them, and which are rejected.
 
-use carillon_proto::v1::{self, content::Kind};
-use prost::Message;
+use carillon_proto::v1::attachment::Kind;
+use carillon_proto::v1::text_style::Style;
 
 use super::*;
 
 fn content(kind: Kind) -> v1::Content {
-    v1::Content {
+    let attachment = v1::Attachment {
+        fallback: "Something".into(),
         kind: Some(kind),
-        context: None,
+    };
+    v1::Content {
+        attachments: vec![attachment],
+        ..v1::Content::default()
     }
 }
 
 fn text(body: &str) -> v1::Content {
-    content(Kind::Text(v1::Text { body: body.into() }))
+    v1::Content::plain(body)
 }
 
 fn custom(name: &str, data: &'static [u8]) -> v1::Content {
@@ -39,7 +43,6 @@ fn image(media: Option<v1::Media>) -> v1::Content {
         media,
         width: 640,
         height: 480,
-        caption: "Look 🐕".into(),
     })))
 }
 
@@ -64,12 +67,24 @@ fn location(latitude: f64) -> v1::Content {
     })))
 }
 
-fn with_context(context: v1::Context) -> v1::Content {
+/// A text of 4 UTF-16 code units with a style.
+fn styled(start: u32, length: u32, style: Option<Style>) -> v1::Content {
     v1::Content {
-        context: Some(Box::new(context)),
-        ..text("hi")
+        styles: vec![v1::TextStyle {
+            start,
+            length,
+            style,
+        }],
+        ..text("a🐕b")
     }
 }
+
+fn without_fallback(mut content: v1::Content) -> v1::Content {
+    content.attachments[0].fallback.clear();
+    content
+}
+
+const BOLD: Option<Style> = Some(Style::Emphasis(v1::Emphasis::Bold as i32));
 
 /// One content of each kind, with all optional fields set.
 fn all_kinds() -> Vec<v1::Content> {
@@ -89,12 +104,8 @@ fn all_kinds() -> Vec<v1::Content> {
             width: 1,
             height: 2,
             duration_ms: 3,
-            caption: "c".into(),
         }))),
-        content(Kind::File(Box::new(v1::File {
-            media: media(),
-            caption: "c".into(),
-        }))),
+        content(Kind::File(Box::new(v1::File { media: media() }))),
         content(Kind::Sticker(v1::Sticker {
             pack_id: "cats".into(),
             sticker_id: "7".into(),
@@ -110,12 +121,28 @@ fn all_kinds() -> Vec<v1::Content> {
             scheme: "mls".into(),
             data: vec![0].into(),
         })),
-        with_context(v1::Context {
-            reply_to_seq: u64::MAX,
-            mentioned_ids: vec!["alice".into(), "bob".into()],
-            mentions_everyone: true,
+        without_fallback(image(media())),
+        content(Kind::Link(Box::new(v1::LinkPreview {
+            url: "https://a.example".into(),
+            title: "A".into(),
+            description: "About A".into(),
+            site_name: "Example".into(),
+            image: Some(v1::Image {
+                media: media(),
+                ..v1::Image::default()
+            }),
+        }))),
+        styled(1, 2, BOLD),
+        styled(0, 4, Some(Style::LinkUrl("https://a.example".into()))),
+        styled(3, 1, Some(Style::UserId("bob".into()))),
+        styled(0, 1, Some(Style::CodeLanguage(String::new()))),
+        v1::Content {
+            reply_to_seq: (1 << 53) - 1,
+            mentioned_user_ids: vec!["alice".into(), "bob".into()],
+            mentions_all: true,
             attributes: [("k".to_owned(), "v".to_owned()), ("e".into(), "".into())].into(),
-        }),
+            ..text("hi")
+        },
     ]
 }
 
@@ -130,33 +157,61 @@ fn accepts_valid_content() {
 
 #[test]
 fn rejects_invalid_content() {
-    let system_message = content(Kind::System(v1::SystemMessage::default()));
-    let mention = |id: &str| {
-        with_context(v1::Context {
-            mentioned_ids: vec![id.into()],
-            ..v1::Context::default()
-        })
+    let mention = |id: &str| v1::Content {
+        mentioned_user_ids: vec![id.into()],
+        ..text("hi")
     };
-    let many = with_context(v1::Context {
-        mentioned_ids: vec!["bob".into(); 101],
-        ..v1::Context::default()
-    });
+    let many = v1::Content {
+        mentioned_user_ids: vec!["bob".into(); 101],
+        ..text("hi")
+    };
+    let mut album = image(media("u"));
+    album.attachments = vec![album.attachments[0].clone(); 31];
+    let mut no_kind = image(None);
+    no_kind.attachments[0].kind = None;
     let mut half_a_hash = media("u").expect("some");
     half_a_hash.sha256 = vec![7; 16].into();
     let deep = (0..4).fold(text("a"), |inner, _| forwarded(vec![inner]));
     let nothing_said = v1::Content {
-        kind: None,
+        text: String::new(),
         ..mention("bob")
     };
-    let not_allowed = Reason::ContentNotAllowed;
+
     for (name, content, reason) in [
         ("empty", v1::Content::default(), Reason::InvalidContent),
         ("empty text", text(""), Reason::InvalidContent),
-        ("system message", system_message.clone(), not_allowed),
         (
-            "forwarded system message",
-            forwarded(vec![system_message]),
-            not_allowed,
+            "no plain number in JSON",
+            v1::Content {
+                reply_to_seq: 1 << 53,
+                ..text("hi")
+            },
+            Reason::InvalidContent,
+        ),
+        ("many attachments", album, Reason::InvalidContent),
+        ("no kind", no_kind, Reason::InvalidContent),
+        (
+            "no fallback",
+            without_fallback(location(0.0)),
+            Reason::InvalidContent,
+        ),
+        (
+            "empty forward",
+            forwarded(vec![text("")]),
+            Reason::InvalidContent,
+        ),
+        ("no style", styled(0, 1, None), Reason::InvalidContent),
+        ("empty style", styled(0, 0, BOLD), Reason::InvalidContent),
+        ("half a dog", styled(0, 2, BOLD), Reason::InvalidContent),
+        (
+            "beyond the text",
+            styled(3, 2, BOLD),
+            Reason::InvalidContent,
+        ),
+        (
+            "overflow",
+            styled(u32::MAX, 2, BOLD),
+            Reason::InvalidContent,
         ),
         ("no type", custom("", b"x"), Reason::InvalidContent),
         (
@@ -181,7 +236,7 @@ fn rejects_invalid_content() {
         ("forwarded too deeply", deep, Reason::InvalidContent),
         ("no user", mention("a b"), Reason::InvalidContent),
         ("many mentions", many, Reason::InvalidContent),
-        ("only a context", nothing_said, Reason::InvalidContent),
+        ("only a mention", nothing_said, Reason::InvalidContent),
         (
             "too large",
             text(&"x".repeat(CONTENT_BYTES_MAX)),
@@ -194,16 +249,13 @@ fn rejects_invalid_content() {
 }
 
 #[test]
-fn only_a_single_text_or_custom_content_is_plain() {
+fn only_a_single_text_is_plain() {
     let mut answer = text("Yes");
-    answer.context = Some(Box::new(v1::Context {
-        reply_to_seq: 7,
-        ..Default::default()
-    }));
+    answer.reply_to_seq = 7;
     for (content, expected) in [
         (text("Yes"), true),
         (text(&"x".repeat(1_000)), true),
-        (custom("poll", b"{}"), true),
+        (custom("poll", b"{}"), false),
         (answer, false),
         (image(media("https://a.example/dog.jpeg")), false),
     ] {
@@ -217,13 +269,13 @@ fn only_a_single_text_or_custom_content_is_plain() {
 fn rejects_ambiguous_encodings() {
     let twice = [text("a"), text("b")].map(|text| text.encode_to_vec());
     let cases: [(&str, &[u8]); 8] = [
-        ("two kinds", &twice.concat()),
-        ("not UTF-8", &[0x0a, 3, 0x0a, 1, 0xff]),
+        ("two texts", &twice.concat()),
+        ("not UTF-8", &[0x0a, 1, 0xff]),
         (
-            "body twice, first not UTF-8",
-            &[0x0a, 6, 0x0a, 1, 0xff, 0x0a, 1, b'a'],
+            "text twice, first not UTF-8",
+            &[0x0a, 1, 0xff, 0x0a, 1, b'a'],
         ),
-        ("unknown kind", &[0x82, 0x01, 0]),
+        ("unknown field", &[0x0a, 1, b'a', 0x82, 0x01, 0]),
         ("a number", &[0x08, 1]),
         ("cut off", &[0x0a, 9, 0x0a]),
         ("a group", &[0x0b, 0x0c]),
@@ -259,7 +311,10 @@ fn accepted_content_can_be_decoded() {
         if check(&bytes).is_ok() {
             taken += 1;
             let read = v1::Content::decode(&*bytes);
-            assert!(read.is_ok_and(|read| read.kind.is_some()), "{bytes:?}");
+            assert!(
+                read.is_ok_and(|read| !read.text.is_empty() || !read.attachments.is_empty()),
+                "{bytes:?}"
+            );
         }
     }
     assert!(

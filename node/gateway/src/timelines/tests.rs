@@ -18,6 +18,7 @@ fn group(users: &[&str]) -> Group {
 
 const MEMBER: Subscriber = Subscriber {
     from: None,
+    visible_from: Seq(0),
     is_member: true,
     streams: 0,
 };
@@ -190,6 +191,7 @@ fn user_who_joins_again_during_query_is_in_next_request() {
         seq: Seq(5),
         remaining: RemainingMembers::AllBut(vec![al.clone()]),
         message: Bytes::new(),
+        with_changed: None,
     });
     timelines.set_large_groups(&al, vec![team()]);
     assert!(timelines.apply_answer(&team(), &request, &answer(4, &[0])));

@@ -6,6 +6,7 @@ use carillon_core::command::AnnotateMessage;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
+use carillon_proto::v1::annotation_change::Change;
 
 use crate::emoji::fully_qualified;
 use crate::unary::page_token::{PinsPageToken, UserList, UserPageToken};
@@ -35,8 +36,7 @@ pub(super) fn unwrap(list: UserList, token: &mut String) -> Result<(), Failure> 
 }
 
 impl Call {
-    /// Adds or deletes an annotation. Returns the `seq` of the system message, or 0 if there is
-    /// none.
+    /// Adds or deletes an annotation. Returns the message's revision.
     async fn annotate_message(
         &self,
         conversation_id: String,
@@ -52,7 +52,30 @@ impl Call {
             is_set,
         };
         let changed = self.execute(&command).await?;
-        Ok(changed.system_message_seq.unwrap_or_default().0)
+        if let Some(events) = self
+            .gateway
+            .transient_events
+            .as_ref()
+            .filter(|_| changed.is_changed)
+        {
+            let change = match (&command.annotation, is_set) {
+                (Annotation::Reaction(reaction), true) => {
+                    Change::ReactionAdded(reaction.as_str().to_owned())
+                }
+                (Annotation::Reaction(reaction), false) => {
+                    Change::ReactionDeleted(reaction.as_str().to_owned())
+                }
+                (Annotation::Pin, pinned) => Change::Pinned(pinned),
+            };
+            events.annotation(v1::AnnotationChange {
+                user_id: self.user_id(),
+                conversation_id: command.conversation.as_str().to_owned(),
+                seq,
+                revision: changed.revision.0,
+                change: Some(change),
+            });
+        }
+        Ok(changed.revision.0)
     }
 
     pub(super) async fn add_reaction(
@@ -62,7 +85,7 @@ impl Call {
         let annotation = Annotation::Reaction(reaction(&request.reaction)?);
         let added = self.annotate_message(request.conversation_id, request.seq, annotation, true);
         Ok(v1::AddReactionResponse {
-            system_message_seq: added.await?,
+            revision: added.await?,
         })
     }
 
@@ -74,7 +97,7 @@ impl Call {
         let deleted =
             self.annotate_message(request.conversation_id, request.seq, annotation, false);
         Ok(v1::DeleteReactionResponse {
-            system_message_seq: deleted.await?,
+            revision: deleted.await?,
         })
     }
 
@@ -85,7 +108,7 @@ impl Call {
         let pinned =
             self.annotate_message(request.conversation_id, request.seq, Annotation::Pin, true);
         Ok(v1::PinMessageResponse {
-            system_message_seq: pinned.await?,
+            revision: pinned.await?,
         })
     }
 
@@ -96,7 +119,7 @@ impl Call {
         let unpinned =
             self.annotate_message(request.conversation_id, request.seq, Annotation::Pin, false);
         Ok(v1::UnpinMessageResponse {
-            system_message_seq: unpinned.await?,
+            revision: unpinned.await?,
         })
     }
 
@@ -152,6 +175,19 @@ impl Call {
         };
         let mut page = self.query(conversation.slot(), query).await?;
         wrap(UserList::Receipts, &mut page.next_page_token)?;
+        if conversation.is_direct()
+            && let Some(receipt) = page.receipts.first_mut()
+        {
+            let query = internal::DeliveredQuery {
+                user_id: receipt.user_id.clone(),
+                conversation_id: conversation.as_str().to_owned(),
+                reader_id: self.user_id(),
+            };
+            let delivered = self
+                .query(UserId::copied(&receipt.user_id)?.slot(), query)
+                .await?;
+            receipt.delivered_seq = delivered.seq.max(receipt.read_seq);
+        }
         Ok(page)
     }
 }

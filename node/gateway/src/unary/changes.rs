@@ -33,8 +33,7 @@ impl Call {
         let changed = self.change_message(id, Seq(request.seq), Some(content));
         let changed = changed.await?;
         Ok(v1::EditMessageResponse {
-            system_message_seq: changed.system_message_seq.unwrap_or_default().0,
-            edits: changed.edits,
+            revision: changed.revision.0,
         })
     }
 
@@ -45,7 +44,7 @@ impl Call {
         let id = ConversationId::parse(request.conversation_id)?;
         let changed = self.change_message(id, Seq(request.seq), None).await?;
         Ok(v1::DeleteMessageResponse {
-            system_message_seq: changed.system_message_seq.unwrap_or_default().0,
+            revision: changed.revision.0,
         })
     }
 

@@ -1,132 +1,24 @@
-//! `ListConversations`, `CreateConversation` and `GetConversation`.
+//! `CreateConversation` and `GetConversation`.
 
 use carillon_core::command::CreateGroup;
 use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
-use carillon_proto::internal::{self, MessageRef};
+use carillon_proto::internal::{self};
 use carillon_proto::v1;
-use carillon_proto::v1::list_conversations_request::Which;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::Gateway;
-use crate::now_ms;
 use crate::unary::groups::settings;
-use crate::unary::page_token::ConversationsPageToken;
-use crate::unary::{Call, members, page_entries};
+use crate::unary::{Call, members};
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::PAGE_ENTRIES_DEFAULT;
 
 /// Number of hash bits in a generated conversation id.
 const GENERATED_ID_BITS: u32 = 96;
 
 impl Call {
-    pub(super) async fn list_conversations(
-        self,
-        request: v1::ListConversationsRequest,
-    ) -> Result<v1::ListConversationsResponse, Failure> {
-        let page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        let after = ConversationsPageToken::parse(&request.page_token)?;
-        let (filter, changed_after) = match request.which {
-            None => (0, None),
-            Some(Which::Filter(filter)) => (check_filter(filter)?, None),
-            Some(Which::ChangedAfter(version)) => (0, Some(version)),
-        };
-        let query = internal::ConversationListQuery {
-            user_id: self.user_id(),
-            page_size,
-            after_last_at_ms: after.as_ref().map(|after| after.last_at_ms),
-            after_pinned: after.as_ref().is_some_and(|after| after.pinned),
-            filter,
-            changed_after,
-            now_ms: now_ms(),
-            after_conversation_id: after
-                .map(|after| after.conversation.as_str().to_owned())
-                .unwrap_or_default(),
-            large_group_summaries: Vec::new(),
-        };
-        let (list, large_groups) = self.list(query).await?;
-        if let Some(version) = changed_after.filter(|version| *version > list.version) {
-            return Err(Failure::cursor_beyond_head(version, list.version));
-        }
-        let refs: Vec<MessageRef> = list
-            .rows
-            .iter()
-            .map(|row| MessageRef {
-                conversation_id: row.conversation_id.clone(),
-                seq: row.shown_seq,
-            })
-            .collect();
-        let mut resolved = self.reader().resolve(&refs).await?;
-        // A page may end early because of its size in bytes.
-        let shown = resolved.messages.len();
-        let more = list.more || shown < list.rows.len();
-        let next_page_token = match list.rows[..shown].last() {
-            Some(last) if more => page_token_after(last)?,
-            _ => String::new(),
-        };
-        let conversations = list
-            .rows
-            .into_iter()
-            .zip(resolved.messages)
-            .map(|(row, last_message)| {
-                let about = resolved
-                    .conversations
-                    .remove(&row.conversation_id)
-                    .unwrap_or_default();
-                v1::ConversationSummary {
-                    conversation_id: row.conversation_id,
-                    kind: about.kind,
-                    name: about.name,
-                    last_message,
-                    unread: row.unread,
-                    read_seq: row.read_seq,
-                    avatar_url: about.avatar_url,
-                    state: row.state,
-                }
-            })
-            .collect();
-        Ok(v1::ListConversationsResponse {
-            conversations,
-            next_page_token,
-            unread_total: list.unread_total,
-            badge: list.badge,
-            version: list.version,
-            unchanged: changed_after == Some(list.version),
-            large_groups: match changed_after {
-                Some(_) => large_groups,
-                None => Vec::new(),
-            },
-        })
-    }
-
-    /// Reads a page of the caller's conversation list and the caller's large groups, with unread
-    /// counts from outside the caller's inbox.
-    async fn list(
-        &self,
-        mut query: internal::ConversationListQuery,
-    ) -> Result<(internal::ConversationListAnswer, Vec<v1::ConversationState>), Failure> {
-        let first = self.query(self.user.slot(), query.clone()).await?;
-        if first.large_groups.is_empty() {
-            return Ok((first, Vec::new()));
-        }
-        let mut groups = first.large_groups.clone();
-        query.large_group_summaries = self.complete(groups.iter_mut()).await?;
-        groups.retain(|group| group.large);
-        if query.large_group_summaries.is_empty() {
-            return Ok((first, groups));
-        }
-        let mut list = self.query(self.user.slot(), query).await?;
-        for state in list.rows.iter_mut().filter_map(|row| row.state.as_mut()) {
-            let mut groups = groups.iter();
-            let group = groups.find(|group| group.conversation_id == state.conversation_id);
-            state.last_seq = group.map_or(0, |group| group.last_seq);
-        }
-        Ok((list, groups))
-    }
-
     pub(super) async fn create_conversation(
         self,
         request: v1::CreateConversationRequest,
@@ -258,30 +150,6 @@ fn first_settings(
             ..given
         },
     })
-}
-
-fn page_token_after(row: &internal::ConversationRow) -> Result<String, Failure> {
-    let conversation = ConversationId::copied(&row.conversation_id).map_err(|error| {
-        Failure::internal(format!(
-            "the conversation list contains an invalid id: {error}"
-        ))
-    })?;
-    Ok(ConversationsPageToken {
-        pinned: row.state.as_ref().is_some_and(|state| state.pinned),
-        last_at_ms: row.last_at_ms,
-        conversation,
-    }
-    .token())
-}
-
-fn check_filter(filter: i32) -> Result<i32, Failure> {
-    match v1::ConversationFilter::try_from(filter) {
-        Ok(_) => Ok(filter),
-        Err(_) => {
-            let message = format!("unknown conversation filter {filter}");
-            Err(Failure::new(Reason::InvalidFilter, message))
-        }
-    }
 }
 
 /// Generates the id of a group whose creator did not choose one. A retry gets the same id.

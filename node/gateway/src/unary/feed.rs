@@ -6,10 +6,11 @@
 //! the page token has a position for each. So no message is repeated or left out.
 
 use carillon_core::Slot;
-use carillon_proto::internal::{self, MessageRef};
+use carillon_proto::internal::{self, FeedMessage, MessageRef};
 use carillon_proto::v1;
 use prost::Message as _;
 
+use crate::resolve::ResolvedMessages;
 use crate::unary::page_token::FeedPageToken;
 use crate::unary::{Call, page_entries};
 use carillon_base::error::Failure;
@@ -22,7 +23,7 @@ const INBOX_PAGES_MAX: usize = 4;
 /// Messages of large groups.
 struct Groups {
     /// Newest first.
-    messages: Vec<v1::Message>,
+    messages: Vec<FeedMessage>,
     /// Whether older messages follow.
     more: bool,
 }
@@ -31,7 +32,7 @@ struct Groups {
 #[derive(Default)]
 struct Inbox {
     /// Each with its `inbox_seq`, newest first.
-    messages: Vec<(u64, v1::Message)>,
+    messages: Vec<(u64, FeedMessage)>,
     /// The entries before this one have not been read; 0 if there are none.
     rest_before: u64,
 }
@@ -53,7 +54,7 @@ impl Call {
         let (messages, next) = page(before, groups, inbox, limit as usize);
         Ok(v1::ListFeedResponse {
             next_page_token: next.map_or_else(String::new, FeedPageToken::token),
-            messages,
+            messages: messages.into_iter().filter_map(|one| one.message).collect(),
         })
     }
 
@@ -111,17 +112,30 @@ impl Call {
             let (positions, refs): (Vec<u64>, Vec<MessageRef>) = entries
                 .filter_map(|entry| Some((entry.inbox_seq, entry.message?)))
                 .unzip();
-            let messages = self.reader().resolve(&refs).await?.messages;
+            let ResolvedMessages {
+                messages,
+                message_ids,
+                ..
+            } = self.reader().resolve(&refs).await?;
             let is_cut = messages.len() < refs.len();
             inbox.rest_before = match positions.get(messages.len()) {
                 Some(next) => next + 1,
                 None if after <= page.expired_through => 0,
                 None => after + 1,
             };
-            let shown = positions.into_iter().zip(messages);
-            inbox.messages.extend(
-                shown.filter_map(|(position, message)| Some((position, message.filter(is_shown)?))),
-            );
+            let found = messages
+                .into_iter()
+                .zip(message_ids)
+                .map(|(message, message_id)| FeedMessage {
+                    message_id,
+                    message,
+                });
+            let shown = positions.into_iter().zip(found);
+            inbox.messages.extend(shown.filter(|(_, one)| {
+                one.message
+                    .as_ref()
+                    .is_some_and(|message| message.content().is_some())
+            }));
             if is_cut {
                 break;
             }
@@ -146,11 +160,6 @@ impl Call {
     }
 }
 
-/// Whether the message has content to show: it is not a system message and not deleted.
-fn is_shown(message: &v1::Message) -> bool {
-    !message.client_message_id.is_empty() && message.content.is_some()
-}
-
 /// Merges the newest messages of both sources. Returns the position of the next page, or `None` at
 /// the end.
 fn page(
@@ -158,7 +167,7 @@ fn page(
     groups: Groups,
     inbox: Inbox,
     limit: usize,
-) -> (Vec<v1::Message>, Option<FeedPageToken>) {
+) -> (Vec<FeedMessage>, Option<FeedPageToken>) {
     let (mut messages, mut bytes) = (Vec::new(), 0);
     let mut in_groups = groups.messages.into_iter().peekable();
     let mut in_inbox = inbox.messages.into_iter().peekable();
@@ -207,7 +216,7 @@ fn merge(parts: Vec<internal::FeedAnswer>, limit: usize, bytes_max: usize) -> Gr
     let mut messages: Vec<_> = parts.into_iter().flat_map(|part| part.messages).collect();
     messages.sort_unstable_by_key(|message| std::cmp::Reverse(message.message_id));
     let mut bytes = 0;
-    let mut fits = |(position, message): (usize, &v1::Message)| {
+    let mut fits = |(position, message): (usize, &FeedMessage)| {
         bytes += message.encoded_len();
         message.message_id >= complete_from
             && position < limit
@@ -227,8 +236,8 @@ fn merge(parts: Vec<internal::FeedAnswer>, limit: usize, bytes_max: usize) -> Gr
 mod tests {
     use super::*;
 
-    fn message(id: u64) -> v1::Message {
-        v1::Message {
+    fn message(id: u64) -> FeedMessage {
+        FeedMessage {
             message_id: id,
             ..Default::default()
         }
@@ -241,7 +250,7 @@ mod tests {
         }
     }
 
-    fn ids(messages: &[v1::Message]) -> Vec<u64> {
+    fn ids(messages: &[FeedMessage]) -> Vec<u64> {
         messages.iter().map(|one| one.message_id).collect()
     }
 

@@ -77,8 +77,8 @@ fn add(state: &mut v1::ConversationState, summary: &internal::LargeGroupSummary)
     let mentions = [state.next_mention_seq, summary.next_mention_seq];
     let first = mentions.into_iter().filter(|seq| *seq > 0).min();
     state.next_mention_seq = first.unwrap_or_default();
-    if summary.large {
-        state.last_seq = summary.last_seq;
-        state.hidden &= summary.shown_seq <= state.hidden_through_seq;
+    if state.large {
+        state.last_seq = state.last_seq.max(summary.last_seq);
+        state.hidden &= summary.last_message_seq <= state.hidden_through_seq;
     }
 }

@@ -6,6 +6,7 @@
 mod annotations;
 mod changes;
 mod contacts;
+mod conversation_list;
 mod conversations;
 mod devices;
 mod feed;
@@ -20,6 +21,7 @@ mod profiles;
 mod schedule;
 mod search;
 mod search_names;
+mod settings;
 mod state;
 mod support;
 mod sync;
@@ -28,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_auth::caller::{Access, Caller};
+use carillon_auth::caller::Caller;
 use carillon_core::command::RoutedCommand;
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::requests::ClientRequest;
@@ -114,10 +116,10 @@ pub(super) fn deadline(metadata: &MetadataMap, usual: Duration) -> (Instant, boo
 impl Call {
     /// Registers the call, so that a ban ends it. Calls of the application backend continue: it may
     /// still act for a banned user.
-    fn begin_activity(&self, access: Access) -> Option<Activity> {
+    fn begin_activity(&self) -> Option<Activity> {
         let active_users = &self.gateway.accounts.active_users;
         let is_of_user = !matches!(self.caller, Caller::Backend(_));
-        is_of_user.then(|| active_users.begin(&self.user, access))
+        is_of_user.then(|| active_users.begin(&self.user))
     }
 
     /// Rejects users who are banned or deleted.
@@ -251,7 +253,7 @@ macro_rules! answer {
     ($unary:expr, $request:expr, $method:ident) => {{
         let (call, request) = $unary.begin($request)?;
         // A ban after this ends the call, and one before it is found by the check.
-        let mut activity = call.begin_activity(Access::Write);
+        let mut activity = call.begin_activity();
         let answer = async move {
             call.check_account().await?;
             call.$method(request).await
@@ -266,7 +268,7 @@ macro_rules! service {
         #[tonic::async_trait]
         impl Chat for UnaryService {
             type ConnectStream = tokio_stream::Empty<Result<v1::ServerFrame, Status>>;
-            type SyncStreamStream = sync::SyncStream;
+
 
             $(async fn $name(
                 &self,
@@ -284,15 +286,6 @@ macro_rules! service {
                 Err(Failure::internal(text).into())
             }
 
-            async fn sync_stream(
-                &self,
-                request: Request<v1::SyncRequest>,
-            ) -> Result<Response<Self::SyncStreamStream>, Status> {
-                let (call, request) = self.begin(request)?;
-                let mut activity = call.begin_activity(Access::Read);
-                run(&mut activity, call.check_account()).await?;
-                Ok(Response::new(call.sync_stream(&request, activity)?))
-            }
         }
     };
 }

@@ -3,10 +3,12 @@
 //! A token is lower-case hexadecimal of the version, the kind, the position and a four-byte hash of
 //! these. The hash detects tokens of other calls and truncated ones.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf, BufMut};
 use carillon_core::webhooks::EventId;
 use carillon_core::{ClientMessageId, ConversationId, Seq, UserId};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use carillon_base::error::{Failure, Reason};
 
@@ -15,9 +17,9 @@ const KIND_CONVERSATIONS: u8 = 1;
 /// The same as [`KIND_CONVERSATIONS`], but the last row is pinned.
 const KIND_PINNED: u8 = 3;
 const HASH_BYTES: usize = 4;
-/// Maximum length of a token, in characters. The longest one contains the id of a direct
-/// conversation and a user's name in lower case, with two digits per byte.
-const TOKEN_CHARACTERS_MAX: usize = 2_048;
+/// Maximum length of a token, in characters. The longest one is a [`ChangeToken`] with 1,000 large
+/// groups, with two digits per byte.
+const TOKEN_CHARACTERS_MAX: usize = 12_288;
 
 /// The row after which `ListConversations` continues.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -284,6 +286,80 @@ pub(crate) fn invalid() -> Failure {
 
 fn hash(bytes: &[u8]) -> [u8; HASH_BYTES] {
     (xxh3_64(bytes) as u32).to_be_bytes()
+}
+
+/// The orders of `ListMessages`. Each has its own kind of token, with a seq or a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MessageOrder {
+    NewestFirst = 20,
+    OldestFirst = 21,
+    Changes = 22,
+    Seqs = 23,
+}
+
+impl MessageOrder {
+    pub fn token(self, position: u64) -> String {
+        encode(self as u8, &position.to_be_bytes())
+    }
+
+    /// Returns `None` for the first page.
+    pub fn parse(self, token: &str) -> Result<Option<u64>, Failure> {
+        if token.is_empty() {
+            return Ok(None);
+        }
+        let position = decode(self as u8, token).and_then(|bytes| bytes.try_into().ok());
+        Ok(Some(u64::from_be_bytes(position.ok_or_else(invalid)?)))
+    }
+}
+
+const KIND_CHANGES: u8 = 24;
+/// With 1,000 large groups, a change is missed with a probability of 10^-9.
+const FINGERPRINT_BYTES: usize = 5;
+
+/// The state of a conversation list, after which `changed_after` returns the changes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ChangeToken {
+    /// The end of the inbox.
+    pub inbox_head: u64,
+    /// The ends of the large groups, whose entries are in no inbox.
+    ends: BTreeSet<[u8; FINGERPRINT_BYTES]>,
+}
+
+impl ChangeToken {
+    /// The token of an inbox, and of large groups with their last entries.
+    pub fn new<'a>(inbox_head: u64, groups: impl Iterator<Item = (&'a str, u64)>) -> Self {
+        Self {
+            inbox_head,
+            ends: groups
+                .map(|(group, last_seq)| fingerprint(group, last_seq))
+                .collect(),
+        }
+    }
+
+    /// Whether a large group ended with this entry.
+    pub fn contains(&self, group: &str, last_seq: u64) -> bool {
+        self.ends.contains(&fingerprint(group, last_seq))
+    }
+
+    pub fn token(&self) -> String {
+        let mut position = self.inbox_head.to_be_bytes().to_vec();
+        position.extend(self.ends.iter().flatten());
+        encode(KIND_CHANGES, &position)
+    }
+
+    pub fn parse(token: &str) -> Result<Self, Failure> {
+        let position = decode(KIND_CHANGES, token).ok_or_else(invalid)?;
+        let (head, ends) = position.split_first_chunk().ok_or_else(invalid)?;
+        Ok(Self {
+            inbox_head: u64::from_be_bytes(*head),
+            ends: ends.as_chunks().0.iter().copied().collect(),
+        })
+    }
+}
+
+fn fingerprint(group: &str, last_seq: u64) -> [u8; FINGERPRINT_BYTES] {
+    let hash = xxh3_64_with_seed(group.as_bytes(), last_seq).to_le_bytes();
+    std::array::from_fn(|index| hash[index])
 }
 
 fn encode(kind: u8, position: &[u8]) -> String {

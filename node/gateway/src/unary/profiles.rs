@@ -1,7 +1,13 @@
-//! `UpdateProfile` and `GetProfiles`.
+//! `UpdateProfile` and `GetProfiles`, and the profiles that pages and rows show.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use carillon_core::command::ChangeProfile;
+use carillon_core::ids::Slot;
+use carillon_proto::internal;
 use carillon_proto::v1::{self, user::Restriction};
+use tokio::time::Instant;
 
 use crate::unary::Call;
 use crate::users::{parse_users, profile_change};
@@ -9,7 +15,59 @@ use carillon_base::clock::now;
 use carillon_base::convert::profile;
 use carillon_base::error::Failure;
 
+/// How long a page of messages waits for the profiles of its senders.
+const PROFILES_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Call {
+    /// Reads the profiles of users, without attributes, by user id.
+    pub(super) async fn profiles(
+        &self,
+        ids: Vec<&str>,
+    ) -> Result<BTreeMap<String, v1::Profile>, Failure> {
+        self.ask_for_profiles(ids, self.deadline, Err).await
+    }
+
+    /// The same without the users whose shards do not respond in time. So a conversation can be
+    /// read while other shards are down.
+    pub(super) async fn available_profiles(&self, ids: Vec<&str>) -> BTreeMap<String, v1::Profile> {
+        let deadline = self.deadline.min(Instant::now() + PROFILES_TIMEOUT);
+        let skip = |failure: Failure| match failure.is_moved() {
+            true => Err(failure),
+            false => Ok(Vec::new()),
+        };
+        self.ask_for_profiles(ids, deadline, skip)
+            .await
+            .unwrap_or_default()
+    }
+
+    async fn ask_for_profiles(
+        &self,
+        ids: Vec<&str>,
+        deadline: Instant,
+        on_failure: fn(Failure) -> Result<Vec<v1::User>, Failure>,
+    ) -> Result<BTreeMap<String, v1::Profile>, Failure> {
+        let ids: BTreeSet<&str> = ids.into_iter().filter(|id| !id.is_empty()).collect();
+        let ids: Vec<String> = ids.into_iter().map(str::to_owned).collect();
+        let ask = |slot, user_ids| async move {
+            let query = internal::UsersQuery {
+                user_ids,
+                now_ms: now().0,
+                is_brief: true,
+            };
+            let answer = self.gateway.query(slot, query, deadline).await;
+            answer.map(|answer| answer.users).or_else(on_failure)
+        };
+        let slot_of = |id: &String| Slot::of(id.as_bytes());
+        let answers = self
+            .gateway
+            .ask_shards(&ids, slot_of, deadline, ask)
+            .await?;
+        let profiles = answers.into_iter().flat_map(|(_, users)| users).map(shown);
+        Ok(profiles
+            .map(|profile| (profile.user_id.clone(), profile))
+            .collect())
+    }
+
     pub(super) async fn update_profile(
         self,
         request: v1::UpdateProfileRequest,
@@ -33,9 +91,7 @@ impl Call {
     ) -> Result<v1::GetProfilesResponse, Failure> {
         let users = parse_users(request.user_ids)?;
         let known = self.gateway.users(&users, self.deadline).await?;
-        let profiles = known
-            .into_iter()
-            .map(|user| shown(user, self.user.as_str()));
+        let profiles = known.into_iter().map(shown);
         Ok(v1::GetProfilesResponse {
             profiles: profiles.collect(),
         })
@@ -43,7 +99,7 @@ impl Call {
 }
 
 /// The profile of a user as another user sees it.
-fn shown(user: v1::User, reader: &str) -> v1::Profile {
+fn shown(user: v1::User) -> v1::Profile {
     let profile = user.profile.unwrap_or_default();
     if let Some(Restriction::DeletedAtMs(_)) = user.restriction {
         return v1::Profile {
@@ -53,33 +109,5 @@ fn shown(user: v1::User, reader: &str) -> v1::Profile {
             ..v1::Profile::default()
         };
     }
-    let quiet_hours = profile.quiet_hours.filter(|_| profile.user_id == reader);
-    v1::Profile {
-        quiet_hours,
-        ..profile
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hides_quiet_hours_of_others_and_profiles_of_deleted_users() {
-        let user = |restriction| v1::User {
-            profile: Some(v1::Profile {
-                user_id: "alice".to_owned(),
-                name: "Alice".to_owned(),
-                quiet_hours: Some(v1::QuietHours::default()),
-                ..v1::Profile::default()
-            }),
-            restriction,
-            tags: Vec::new(),
-        };
-        assert!(shown(user(None), "alice").quiet_hours.is_some());
-        let seen = shown(user(None), "bob");
-        assert_eq!((seen.name.as_str(), seen.quiet_hours), ("Alice", None));
-        let gone = shown(user(Some(Restriction::DeletedAtMs(5))), "bob");
-        assert!(gone.deleted && gone.name.is_empty() && gone.user_id == "alice");
-    }
+    profile
 }

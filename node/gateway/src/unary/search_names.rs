@@ -62,6 +62,10 @@ impl Call {
         let resolved = self.reader().resolve(&refs).await?;
         let mut matches = Vec::new();
         for (id, conversation) in resolved.conversations {
+            if conversation.member_count == 0 {
+                // The caller has left it.
+                continue;
+            }
             let other = profiles.remove(&id);
             if other.is_some() || name_query.is_in([conversation.name.as_str(), &id]) {
                 matches.push(v1::ConversationMatch {

@@ -6,19 +6,22 @@
 //! call.
 
 use carillon_core::apply::HIDDEN_MAX;
-use carillon_core::command::{HideMessages, NotifyHidden, UpdateConversationState, UpdateReceipt};
+use carillon_core::command::{
+    HideMessages, MarkRead, NotifyHidden, UpdateConversationState, UpdateReceipt,
+};
 use carillon_core::conversation_state::{
     ConversationState, ConversationStateChange, HideHistory, ReadMarker,
 };
 use carillon_core::records::Draft;
-use carillon_core::{CommandError, ConversationId, Seq, TimestampMs};
+use carillon_core::reply::ReadMarked;
+use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::v1::{self, ephemeral_event};
 
-use crate::now_ms;
+use super::settings::notifications;
 use crate::unary::Call;
 use carillon_base::convert::conversation_state;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{MUTE_SECONDS_MAX, text};
+use carillon_base::limits::{NUMBER_MAX, text};
 
 impl Call {
     pub(super) async fn mark_read(
@@ -27,24 +30,24 @@ impl Call {
     ) -> Result<v1::MarkReadResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let seq = Seq(request.read_seq);
-        // The receipt shows the read position to other members. The conversation's shard rejects it
-        // if the position does not exist.
+        let marked = self.move_read_position(&conversation, seq).await?;
         let receipt = UpdateReceipt {
             conversation: conversation.clone(),
             user: self.user.clone(),
             seq,
+            is_private: request.private || marked.hides_receipts,
         };
-        let receipt = self.gateway.router.command(&receipt, self.deadline);
-        let (row, receipt) = tokio::join!(self.move_read_position(&conversation, seq), receipt);
-        let row = row?;
         // A rejection means that the caller was just removed; then the members need no receipt.
-        let _ = receipt?;
-        let state = self.complete_row(&conversation, &row).await?;
+        let stored = self.gateway.router.command(&receipt, self.deadline).await?;
+        if stored.is_ok() && !receipt.is_private {
+            // The caller's own position may be further, after a private read.
+            let kind = ephemeral_event::Kind::ReadSeq(seq.0);
+            self.gateway
+                .ephemeral_events
+                .send(&self.user, &conversation, Some(kind));
+        }
+        let state = self.complete_row(&conversation, &marked.state).await?;
         let read_seq = state.read_seq;
-        let kind = ephemeral_event::Kind::ReadSeq(read_seq);
-        self.gateway
-            .ephemeral_events
-            .send(&self.user, &conversation, Some(kind));
         if let Some(transient_events) = &self.gateway.transient_events {
             transient_events.read(v1::ReadPosition {
                 user_id: self.user_id(),
@@ -65,14 +68,11 @@ impl Call {
         &self,
         conversation: &ConversationId,
         seq: Seq,
-    ) -> Result<Box<ConversationState>, Failure> {
-        let command = |verified_end| UpdateConversationState {
+    ) -> Result<ReadMarked, Failure> {
+        let command = |verified_end| MarkRead {
             user: self.user.clone(),
             conversation: conversation.clone(),
-            change: ConversationStateChange {
-                read: Some(ReadMarker { seq, verified_end }),
-                ..ConversationStateChange::default()
-            },
+            marker: ReadMarker { seq, verified_end },
         };
         let router = &self.gateway.router;
         match router.command(&command(None), self.deadline).await? {
@@ -91,20 +91,11 @@ impl Call {
         request: v1::UpdateConversationStateRequest,
     ) -> Result<v1::UpdateConversationStateResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
-        let muted_until = match request.mute_seconds {
-            Some(seconds) if seconds > MUTE_SECONDS_MAX => {
-                let (max, actual) = (u64::from(MUTE_SECONDS_MAX), u64::from(seconds));
-                return Err(Failure::argument_limit("mute_seconds_max", max, actual));
-            }
-            Some(0) => Some(TimestampMs(0)),
-            Some(seconds) => Some(TimestampMs(now_ms() + i64::from(seconds) * 1_000)),
-            None => None,
-        };
         let change = ConversationStateChange {
             pinned: request.pinned,
             archived: request.archived,
             marked_unread: request.marked_unread,
-            muted_until,
+            notifications: request.notifications.map(notifications).transpose()?,
             draft: request.draft.map(draft).transpose()?,
             ..ConversationStateChange::default()
         };
@@ -228,6 +219,10 @@ impl Call {
 
 fn draft(draft: v1::Draft) -> Result<Draft, Failure> {
     let text = text("draft_bytes_max", draft.text)?;
+    if draft.reply_to_seq > NUMBER_MAX {
+        let message = "reply_to_seq of the draft is no position of a message";
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
     Ok(Draft {
         text,
         reply_to: Seq(draft.reply_to_seq),

@@ -1,30 +1,28 @@
-//! `Sync` and `SyncStream`: the inbox entries after a cursor.
+//! `Sync`: the inbox entries after a cursor.
 
-use std::pin::Pin;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_auth::caller::Caller;
-use carillon_core::UserId;
+use carillon_base::convert::removed_message;
+use carillon_core::{Seq, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
-use futures_util::Stream;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Code;
 
 use crate::Gateway;
-use crate::active_users::Activity;
+use crate::ephemeral::is_direct_message_to;
 use crate::registry::{InboxWaiter, Listener};
 use crate::session::SessionPermit;
-use crate::unary::{Call, page_entries, run};
+use crate::unary::{Call, page_entries};
 use carillon_base::error::Failure;
 use carillon_base::limits::{SYNC_ENTRIES_DEFAULT, SYNC_WAIT_MS_MAX};
 
 /// Maximum time reserved for the answer after a wait. It is at most a quarter of the remaining
 /// time.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
-
-pub(super) type SyncStream = Pin<Box<dyn Stream<Item = Result<v1::SyncResponse, Status>> + Send>>;
 
 /// Subscribes to a user's inbox until it is dropped.
 struct InboxSubscription {
@@ -132,31 +130,6 @@ impl Call {
         now + wait.min(remaining - (remaining / 4).min(ANSWER_TIME_MAX))
     }
 
-    /// Starts a stream that `activity` can end.
-    pub(super) fn sync_stream(
-        self,
-        request: &v1::SyncRequest,
-        activity: Option<Activity>,
-    ) -> Result<SyncStream, Failure> {
-        let limit = page_entries(request.page_size, SYNC_ENTRIES_DEFAULT);
-        let permit = self.gateway.admit()?;
-        let subscription = InboxSubscription::new(&self, permit)?;
-        let state = SyncStreamState {
-            call: self,
-            subscription,
-            cursor: request.inbox_cursor,
-            limit,
-            started: false,
-        };
-        Ok(Box::pin(futures_util::stream::try_unfold(
-            (state, activity),
-            |(mut state, mut activity)| async move {
-                let page = run(&mut activity, state.next()).await?;
-                Ok(Some((page, (state, activity))))
-            },
-        )))
-    }
-
     /// Reads the entries after a cursor, with their messages.
     async fn inbox_page(&self, cursor: u64, limit: u32) -> Result<v1::SyncResponse, Failure> {
         let query = internal::InboxQuery {
@@ -199,6 +172,20 @@ impl Call {
             .iter_mut()
             .filter_map(|entry| entry.state.as_deref_mut());
         self.complete(states.filter(|state| state.large)).await?;
+        let mut reported = HashSet::new();
+        for message in entries
+            .iter()
+            .rev()
+            .filter_map(|entry| entry.message.as_ref())
+        {
+            if is_direct_message_to(&self.user, message)
+                && reported.insert(&message.conversation_id)
+            {
+                self.gateway
+                    .ephemeral_events
+                    .report_delivery(&self.user, message);
+            }
+        }
         Ok(v1::SyncResponse {
             inbox_cursor: entries.last().map_or(cursor, |entry| entry.inbox_seq),
             entries,
@@ -211,43 +198,9 @@ impl Call {
 
 /// The entry of a message that the conversation no longer stores. It keeps the inbox without gaps.
 fn missing(reference: MessageRef) -> v1::Message {
-    v1::Message {
-        conversation_id: reference.conversation_id,
-        seq: reference.seq,
-        changes: Some(Box::new(v1::MessageChanges {
-            trimmed: true,
-            ..Default::default()
-        })),
-        ..Default::default()
-    }
-}
-
-/// The state of a `SyncStream` between two pages.
-struct SyncStreamState {
-    call: Call,
-    subscription: InboxSubscription,
-    cursor: u64,
-    limit: u32,
-    started: bool,
-}
-
-impl SyncStreamState {
-    /// Returns the next page with entries.
-    async fn next(&mut self) -> Result<v1::SyncResponse, Failure> {
-        loop {
-            self.call.deadline = Instant::now() + self.call.gateway.limits.op_timeout;
-            if !self.started {
-                self.subscription.start(self.call.deadline).await?;
-                self.started = true;
-            }
-            let page = self.call.inbox_page(self.cursor, self.limit).await?;
-            // The caller's credentials may have become invalid meanwhile.
-            self.call.gateway.security.revalidate(&self.call.caller)?;
-            if !page.entries.is_empty() {
-                self.cursor = page.inbox_cursor;
-                return Ok(page);
-            }
-            self.subscription.beyond(self.cursor).await?;
-        }
-    }
+    removed_message(
+        &reference.conversation_id,
+        Seq(reference.seq),
+        v1::deletion::Reason::Retention,
+    )
 }

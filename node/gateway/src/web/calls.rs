@@ -1,4 +1,4 @@
-//! Unary calls as HTTP requests, in the Connect protocol: `POST /carillon.v1.Chat/Send` with the
+//! Unary calls as HTTP requests, in the Connect protocol: `POST /carillon.v1.Chat/SendMessage` with the
 //! request as JSON or protobuf. <https://connectrpc.com/docs/protocol#unary-request>
 
 use axum::Extension;

@@ -99,6 +99,23 @@ pub(super) fn to_json(kind: &MessageDescriptor, message: &[u8]) -> Result<String
     })
 }
 
+/// Converts a JSON frame. Ignores the unknown names of newer clients, except in the content of a
+/// message: without them, readers would get another message than the one that was sent.
+pub(super) fn frame_from_json(kind: &MessageDescriptor, frame: &[u8]) -> Result<Vec<u8>, Status> {
+    from_json(kind, frame, UnknownNames::Reject).or_else(|_| {
+        let known = from_json(kind, frame, UnknownNames::Ignore)?;
+        let mut frame: serde_json::Value = serde_json::from_slice(frame).unwrap_or_default();
+        let content = frame
+            .pointer_mut("/send/content")
+            .map(serde_json::Value::take);
+        if let Some(Err(error)) = content.map(json::from_value::<carillon_proto::v1::Content>) {
+            let message = format!("the content is invalid: {error}");
+            return Err(Failure::new(Reason::InvalidContent, message).into());
+        }
+        Ok(known)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,28 +127,28 @@ mod tests {
         let request_type = &call.expect("a call").request_type;
         for seq in ["7", "\"7\""] {
             let json = format!(
-                r#"{{"conversation_id": "team", "from_seq": {seq}, "newer_than_this": {{"a": 1}}}}"#
+                r#"{{"conversation_id": "team", "min_seq": {seq}, "newer_than_this": {{"a": 1}}}}"#
             );
             let message =
                 from_json(request_type, json.as_bytes(), UnknownNames::Ignore).expect("a request");
             let json = to_json(request_type, &message).expect("JSON");
-            assert_eq!(json, r#"{"conversation_id":"team","from_seq":7}"#);
+            assert_eq!(json, r#"{"conversation_id":"team","min_seq":7}"#);
         }
         for wrong in [
             "",
             "{",
             "[]",
             "{} {}",
-            r#"{"from_seq": "x"}"#,
+            r#"{"min_seq": "x"}"#,
             r#"{"from": 1}"#,
-            r#"{"direction": "BACKWARD"}"#,
+            r#"{"before_seq": 1, "after_seq": 1}"#,
         ] {
             let error =
                 from_json(request_type, wrong.as_bytes(), UnknownNames::Reject).expect_err(wrong);
             assert!(error.message().contains("ListMessagesRequest"), "{error}");
         }
         assert!(contract.call("/carillon.v1.Chat/Connect").is_none());
-        assert!(contract.call("/carillon.v1.Chat/SyncStream").is_none());
+
         assert!(contract.call("/carillon.v1.Backend/BanUser").is_some());
     }
 }

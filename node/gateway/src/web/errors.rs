@@ -82,16 +82,16 @@ mod tests {
 
     #[tokio::test]
     async fn error_response_contains_code_message_and_details() {
-        let failure = Failure::new(Reason::NotAMember, "bob is not a member");
+        let failure = Failure::new(Reason::NotSender, "bob is not the sender");
         let response = response(&failure.with("user_id", "bob").into_status());
         assert_eq!(response.status(), StatusCode::FORBIDDEN);
         let body = axum::body::to_bytes(response.into_body(), 10_000).await;
         let body: Value = serde_json::from_slice(&body.expect("a body")).expect("JSON");
         assert_eq!(body["code"], "permission_denied");
-        assert_eq!(body["message"], "bob is not a member");
+        assert_eq!(body["message"], "bob is not the sender");
         let detail = &body["details"][0];
         assert_eq!(detail["type"], "google.rpc.ErrorInfo");
-        assert_eq!(detail["debug"]["reason"], "NOT_A_MEMBER");
+        assert_eq!(detail["debug"]["reason"], "NOT_SENDER");
         assert_eq!(detail["debug"]["metadata"]["user_id"], "bob");
     }
 }

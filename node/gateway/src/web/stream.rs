@@ -35,7 +35,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSoc
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::web::contract::{Contract, Encoding, UnknownNames, from_json, to_json};
+use crate::web::contract::{Contract, Encoding, frame_from_json, to_json};
 use crate::web::{Web, calls, errors, frames};
 use carillon_base::error::{Failure, Reason, reason, stream_error};
 use carillon_base::limits::FRAME_BYTES_MAX;
@@ -235,11 +235,7 @@ async fn read<S: Io>(
     while let Some(message) = source.next().await {
         let frame = match message.or_else(broken)? {
             Message::Text(json) => {
-                match from_json(
-                    &contract.stream.request_type,
-                    json.as_bytes(),
-                    UnknownNames::Ignore,
-                ) {
+                match frame_from_json(&contract.stream.request_type, json.as_bytes()) {
                     Ok(frame) => frames::frame(&frame),
                     Err(status) => {
                         // A newer client may use values that this node does not know.

@@ -20,6 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_base::clock::now;
+use carillon_base::time_zones::is_quiet;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::command::{AdvanceWebhooks, ChangeDeadLetter, TypedCommand};
 use carillon_core::read::MissedMessage;
@@ -238,7 +239,7 @@ impl Webhooks {
             }
             for (message, known) in resolved.messages.into_iter().zip(missed.messages) {
                 // Messages that were deleted meanwhile cause no event.
-                let Some(message) = message.filter(|message| message.content.is_some()) else {
+                let Some(message) = message.filter(|message| message.content().is_some()) else {
                     continue;
                 };
                 let at_ms = message.sent_at_ms;
@@ -251,7 +252,7 @@ impl Webhooks {
                     message: Some(message),
                     mentions_user: known.mentions_user,
                     badge,
-                    quiet: missed.is_quiet,
+                    quiet: is_quiet(&missed.settings, now()),
                 };
                 round.add(events::message_missed(&user, known.inbox_seq, event), at_ms);
             }

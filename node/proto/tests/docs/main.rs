@@ -1,5 +1,8 @@
 //! Generates the documentation that follows from the contract, and compares it with `docs/`.
 
+mod comments;
 mod errors;
+mod examples;
+mod openapi;
 mod page;
 mod reference;

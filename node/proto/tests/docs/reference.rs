@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 use carillon_proto::json::CONTRACT;
 use carillon_proto::methods::{Method, Quota};
 use carillon_proto::v1;
-use prost_reflect::{
-    EnumDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, ServiceDescriptor,
-};
+use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, ServiceDescriptor};
 
+use crate::comments::comment;
 use crate::page;
 
 #[test]
 fn client_api_reference_is_current() {
     let head = "# API reference\n\nEvery call and field of `carillon.v1`. \
         [protocol.md](protocol.md) has the rules across calls, the [errors](protocol.md#errors) \
-        and the [limits](protocol.md#limits). [JSON](web.md) uses the same names.";
+        and the [limits](protocol.md#limits). [JSON](web.md) uses the same names, and \
+        [openapi.json](openapi.json) describes it for generators.\n\n\
+        Each field states its limits. Parentheses have the error that a violation causes: its \
+        code, its reason, and the name of the limit.";
     page::assert_current("reference-api.md", &reference(head, "carillon.v1"));
 }
 
@@ -170,7 +172,7 @@ fn field_type(field: &FieldDescriptor) -> String {
 }
 
 /// The name of a type without its package.
-fn short_name(full_name: &str) -> &str {
+pub fn short_name(full_name: &str) -> &str {
     let (_, name) = full_name
         .split_once(".v1.")
         .expect("a type of the contract");
@@ -180,16 +182,4 @@ fn short_name(full_name: &str) -> &str {
 fn link(full_name: &str) -> String {
     let name = short_name(full_name);
     format!("[{name}](#{})", name.replace('.', "").to_lowercase())
-}
-
-/// The comment before a declaration, in one line.
-fn comment(file: &FileDescriptor, path: &[i32]) -> String {
-    let source = file.file_descriptor_proto().source_code_info.as_ref();
-    let mut locations = source
-        .expect("the descriptors have comments")
-        .location
-        .iter();
-    let location = locations.find(|location| location.path == path);
-    let text = location.map_or("", |location| location.leading_comments());
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -17,12 +17,13 @@ use aws_lc_rs::hmac;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path as Parts, State};
+use axum::middleware::map_response;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::StreamExt as _;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use http::header::{self, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, Method, StatusCode};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -158,8 +159,19 @@ fn key(directory: &std::path::Path) -> std::io::Result<hmac::Key> {
 pub fn routes(files: Arc<LocalFiles>) -> Router {
     let route = "/media/{expires_at_ms}/{signature}/{*path}";
     Router::new()
-        .route(route, get(read).put(write))
+        .route(route, get(read).put(write).options(async || ()))
+        .layer(map_response(allow_pages))
         .with_state(files)
+}
+
+/// Lets web pages of any origin use the files: the signature of a URL is the permission.
+async fn allow_pages(response: Response) -> Response {
+    let headers = [
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, PUT"),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, "content-type"),
+    ];
+    (headers, response).into_response()
 }
 
 async fn read(

@@ -3,8 +3,8 @@
 use carillon_core::records::MessageRecord;
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1;
-use carillon_proto::v1::content::Kind;
-use carillon_proto::v1::system_message::Change;
+use carillon_proto::v1::attachment::Kind;
+use carillon_proto::v1::text_style::Style;
 use carillon_search::{ContentKind, Document};
 use prost::Message as _;
 
@@ -20,20 +20,18 @@ pub(super) enum Entry {
 
 /// Decides what to do about an entry.
 pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Entry {
-    let content = v1::Content::decode(record.content.clone()).unwrap_or_default();
-    if let Some(Kind::System(system_message)) = &content.kind {
-        return match system_message.change {
-            Some(Change::MessageDeleted(v1::MessageDeleted { seq, .. }))
-            | Some(Change::Edited(v1::MessageEdited { seq, .. })) => Entry::Changes(Seq(seq)),
-            _ => Entry::Remove,
-        };
+    if !record.countable {
+        return record
+            .changed
+            .map_or(Entry::Remove, |changed| Entry::Changes(changed.seq));
     }
+    let content = v1::Content::decode(record.content.clone()).unwrap_or_default();
     let mut read = Read::default();
     read.content(&content);
     if read.texts.is_empty() && read.names.is_empty() && read.has.is_empty() {
         return Entry::Remove;
     }
-    let context = content.context.unwrap_or_default();
+
     Entry::Put(Document {
         slot: conversation.slot().0,
         conversation: conversation.as_str().to_owned(),
@@ -43,7 +41,7 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
         text: read.texts.join("\n"),
         file_names: read.names,
         has: read.has,
-        attributes: context.attributes.into_iter().collect(),
+        attributes: content.attributes.into_iter().collect(),
     })
 }
 
@@ -73,50 +71,62 @@ impl Read {
         }
     }
 
-    fn file(&mut self, has: ContentKind, media: &Option<v1::Media>, caption: &str) {
+    fn file(&mut self, has: ContentKind, media: &Option<v1::Media>) {
         self.has.push(has);
         let name = media.as_ref().map(|media| media.name.as_str());
         let name = name.filter(|name| !name.is_empty());
         self.names.extend(name.map(str::to_owned));
-        self.text(caption);
     }
 
     fn content(&mut self, content: &v1::Content) {
-        match &content.kind {
-            Some(Kind::Text(text)) => {
-                if text.body.contains("://") {
-                    self.has.push(ContentKind::Link);
-                }
-                self.text(&text.body);
+        let is_link = |style: &v1::TextStyle| matches!(style.style, Some(Style::LinkUrl(_)));
+        if content.text.contains("://") || content.styles.iter().any(is_link) {
+            self.has.push(ContentKind::Link);
+        }
+        self.text(&content.text);
+        for attachment in &content.attachments {
+            self.text(&attachment.fallback);
+            attachment
+                .kind
+                .iter()
+                .for_each(|kind| self.attachment(kind));
+        }
+    }
+
+    fn attachment(&mut self, kind: &Kind) {
+        match kind {
+            Kind::Image(image) => self.file(ContentKind::Image, &image.media),
+            Kind::Audio(audio) => self.file(ContentKind::Audio, &audio.media),
+            Kind::Video(video) => self.file(ContentKind::Video, &video.media),
+            Kind::File(file) => self.file(ContentKind::File, &file.media),
+            Kind::Link(link) => {
+                self.has.push(ContentKind::Link);
+                self.text(&link.title);
             }
-            Some(Kind::Image(image)) => self.file(ContentKind::Image, &image.media, &image.caption),
-            Some(Kind::Audio(audio)) => self.file(ContentKind::Audio, &audio.media, ""),
-            Some(Kind::Video(video)) => self.file(ContentKind::Video, &video.media, &video.caption),
-            Some(Kind::File(file)) => self.file(ContentKind::File, &file.media, &file.caption),
-            Some(Kind::Sticker(_)) => self.has.push(ContentKind::Sticker),
-            Some(Kind::Location(location)) => {
+            Kind::Sticker(_) => self.has.push(ContentKind::Sticker),
+            Kind::Location(location) => {
                 self.has.push(ContentKind::Location);
                 self.text(&location.name);
                 self.text(&location.address);
             }
-            Some(Kind::Contact(contact)) => {
+            Kind::Contact(contact) => {
                 self.has.push(ContentKind::Contact);
                 self.text(&contact.name);
             }
-            Some(Kind::Forwarded(forwarded)) => {
+            Kind::Forwarded(forwarded) => {
                 self.has.push(ContentKind::Forward);
                 self.text(&forwarded.title);
                 self.depth += 1;
                 if self.depth <= DEPTH_MAX {
                     let messages = forwarded.messages.iter();
                     messages
-                        .filter_map(|messages| messages.content.as_ref())
+                        .filter_map(|message| message.content.as_ref())
                         .for_each(|content| self.content(content));
                 }
                 self.depth -= 1;
             }
-            // The server does not read the content of these kinds.
-            Some(Kind::Custom(_) | Kind::Encrypted(_) | Kind::System(_)) | None => {}
+            // The server does not read the data of these kinds.
+            Kind::Custom(_) | Kind::Encrypted(_) => {}
         }
     }
 }

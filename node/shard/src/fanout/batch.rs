@@ -66,7 +66,7 @@ impl BatchWriter {
 pub struct BatchItem {
     /// The encoded core command.
     pub command: Bytes,
-    /// The encoded `v1.Message`.
+    /// The envelope and the encoded `v1.Message`.
     pub message: Bytes,
 }
 

@@ -24,7 +24,6 @@ use state::{FanoutState, Recipients, Source};
 
 use crate::events::ShardObserver;
 use crate::replicas::Replicas;
-use carillon_base::convert::encode_message;
 use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::router::Router;
@@ -269,8 +268,18 @@ impl Source for Fanout {
         Some(Recipients { shards })
     }
 
-    fn encode(&self, conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Bytes {
-        encode_message(conversation, seq, record)
+    fn encode(
+        &self,
+        shard: ShardId,
+        conversation: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+    ) -> Option<Bytes> {
+        Some(
+            self.replicas
+                .get(shard)?
+                .encode_delivery(conversation, seq, record),
+        )
     }
 }
 

@@ -47,8 +47,14 @@ pub trait Source {
         conversation: &ConversationId,
         seq: Seq,
     ) -> Option<Recipients>;
-    /// The encoded `v1.Message` of an entry.
-    fn encode(&self, conversation: &ConversationId, seq: Seq, record: &MessageRecord) -> Bytes;
+    /// The envelope and the encoded `v1.Message` of an entry; `None` if the shard is gone.
+    fn encode(
+        &self,
+        shard: ShardId,
+        conversation: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+    ) -> Option<Bytes>;
 }
 
 struct Conversation {
@@ -315,7 +321,9 @@ impl FanoutState {
         if recipients.shards.iter().any(full) {
             return false;
         }
-        let message = source.encode(id, seq, record);
+        let Some(message) = source.encode(conversation.shard, id, seq, record) else {
+            return false;
+        };
         let traits = DeliveryInfo::of(record);
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();

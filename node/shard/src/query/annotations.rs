@@ -29,9 +29,10 @@ pub(super) fn reactions(
     let request = query.request.as_ref().ok_or(QueryError::Malformed)?;
     let conversation = ConversationId::copied(&request.conversation_id)?;
     let seq = Seq(request.seq);
-    let message = visible_message(reader, &conversation, &query.user_id, seq)?;
+    visible_message(reader, &conversation, &query.user_id, seq)?;
     let reaction = Reaction::parse(request.reaction.clone()).map_err(|_| QueryError::Malformed)?;
-    let counted = message.changes().reactions.iter();
+    let annotations = read::annotations(reader, &conversation, seq).unwrap_or_default();
+    let counted = annotations.reactions.iter();
     if !counted
         .map(|(counted, _)| counted)
         .any(|one| *one == reaction)
@@ -127,6 +128,7 @@ pub(super) fn receipts(
         answer.receipts.push(v1::Receipt {
             user_id: user.as_str().to_owned(),
             read_seq: read_seq.0,
+            delivered_seq: 0,
         });
     }
     Ok(answer)

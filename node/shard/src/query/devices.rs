@@ -10,7 +10,7 @@ use carillon_proto::v1;
 use crate::query::QueryError;
 
 /// Lists the devices of users. The shard's leader adds whether they are online. Users who block the
-/// reader appear without devices and status.
+/// reader appear without devices and status, and users who hide their presence without devices.
 pub(super) fn devices(
     reader: &impl ReadView,
     query: &internal::DevicesQuery,
@@ -22,7 +22,8 @@ pub(super) fn devices(
         let is_hidden = read::contact(reader, &user, &requester)
             .block_mode
             .is_some();
-        let known = match is_hidden {
+        let hides_presence = user != requester && read::user_settings(reader, &user).hides_presence;
+        let known = match is_hidden || hides_presence {
             true => Vec::new(),
             false => read::devices(reader, &user),
         };

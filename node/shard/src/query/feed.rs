@@ -32,7 +32,10 @@ pub(super) fn feed(
         let viewer = viewers
             .entry(channel)
             .or_insert_with_key(|channel| Viewer::new(reader, channel, &user));
-        viewer.message(seq, record)
+        internal::FeedMessage {
+            message_id: record.message_id.0,
+            message: Some(viewer.message(seq, record)),
+        }
     });
     Ok(internal::FeedAnswer {
         messages: messages.collect(),

@@ -2,6 +2,7 @@
 //! counts for the user.
 
 use carillon_core::read::{self, LargeGroupSummaries, LargeGroupSummary};
+use carillon_core::records::LastMessage;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, TimestampMs, UserId};
 use carillon_proto::internal;
@@ -54,8 +55,10 @@ fn to_wire(group: &ConversationId, summary: &LargeGroupSummary) -> internal::Lar
         conversation_id: group.as_str().to_owned(),
         large: summary.is_large,
         last_seq: summary.last_seq.0,
-        shown_seq: summary.shown_seq.0,
-        shown_at_ms: summary.shown_at.0,
+        last_message_seq: summary.last_message.seq.0,
+        last_message_at_ms: summary.last_message.at.0,
+        notifies_all: summary.notifies_all,
+        has_news: summary.has_news,
         unread: summary.unread,
         mentions: summary.mentions,
         next_mention_seq: summary.next_mention.0,
@@ -71,8 +74,12 @@ pub(super) fn from_wire(
         let summary = LargeGroupSummary {
             is_large: summary.large,
             last_seq: Seq(summary.last_seq),
-            shown_seq: Seq(summary.shown_seq),
-            shown_at: TimestampMs(summary.shown_at_ms),
+            last_message: LastMessage {
+                seq: Seq(summary.last_message_seq),
+                at: TimestampMs(summary.last_message_at_ms),
+            },
+            notifies_all: summary.notifies_all,
+            has_news: summary.has_news,
             unread: summary.unread,
             mentions: summary.mentions,
             next_mention: Seq(summary.next_mention_seq),

@@ -53,6 +53,14 @@ pub(super) fn query_messages(
             })
             .collect(),
         uploads: named.iter().map(ToString::to_string).collect(),
+        reacted: page
+            .reacted
+            .iter()
+            .map(|(conversation, seq)| internal::MessageRef {
+                conversation_id: conversation.as_str().to_owned(),
+                seq: seq.0,
+            })
+            .collect(),
         entries: page.entries,
         next_conversation_id,
         next_seq,

@@ -13,6 +13,7 @@ mod dead_letters;
 mod devices;
 mod feed;
 mod large;
+mod messages;
 mod messages_by_sender;
 mod search_names;
 mod subscribe;
@@ -83,7 +84,10 @@ fn answer_to(
     query: &Query,
 ) -> Result<answer::Kind, QueryError> {
     Ok(match query.kind.as_ref().ok_or(QueryError::Malformed)? {
-        query::Kind::Messages(query) => answer::Kind::Messages(messages(reader, query)?),
+        query::Kind::Messages(query) => answer::Kind::Messages(messages::page(reader, query)?),
+        query::Kind::Changes(query) => answer::Kind::Changes(messages::changes(reader, query)?),
+        query::Kind::Settings(query) => answer::Kind::Settings(users::settings(reader, query)?),
+        query::Kind::Delivered(query) => answer::Kind::Delivered(users::delivered(reader, query)?),
         query::Kind::MessagesByRef(query) => {
             answer::Kind::MessagesByRef(messages_by_ref(reader, query)?)
         }
@@ -152,6 +156,14 @@ pub fn lacks_messages(query: &Query, answer: &Answer) -> bool {
     else {
         return false;
     };
+    if query.previews {
+        return query.refs.iter().any(|reference| {
+            let mut found = answer.conversations.iter();
+            !found.any(|one| {
+                one.conversation_id == reference.conversation_id && one.last_seq >= reference.seq
+            })
+        });
+    }
     let mut found = query.refs.iter().zip(&answer.messages);
     found.any(|(reference, message)| reference.seq > 0 && message.seq == 0)
 }
@@ -232,6 +244,9 @@ pub fn is_within(query: &Query, slots: SlotRange) -> bool {
             .request
             .as_ref()
             .map(|request| &request.conversation_id),
+        Some(query::Kind::Changes(query)) => Some(&query.conversation_id),
+        Some(query::Kind::Settings(query)) => Some(&query.user_id),
+        Some(query::Kind::Delivered(query)) => Some(&query.user_id),
         Some(query::Kind::Inbox(query)) => Some(&query.user_id),
         Some(query::Kind::ConversationList(query)) => Some(&query.user_id),
         Some(query::Kind::Conversation(query)) => Some(&query.conversation_id),
@@ -269,38 +284,6 @@ fn member(
         Membership::NotAMember => Err(CommandError::NotAMember.into()),
         Membership::NoConversation => Err(CommandError::ConversationNotFound.into()),
     }
-}
-
-fn messages(
-    reader: &impl ReadView,
-    query: &internal::MessagesQuery,
-) -> Result<v1::ListMessagesResponse, QueryError> {
-    let request = query.request.as_ref().ok_or(QueryError::Malformed)?;
-    let conversation = ConversationId::copied(&request.conversation_id)?;
-    let user = UserId::copied(&query.user_id)?;
-    let member = member(reader, &conversation, &query.user_id)?;
-    let mut viewer = Viewer::new(reader, &conversation, &user);
-    let direction = match request.direction() {
-        v1::Direction::Backward => read::Direction::Backward,
-        v1::Direction::Forward | v1::Direction::Unspecified => read::Direction::Forward,
-    };
-    let range = read::MessagesQuery {
-        from: Seq(request.from_seq),
-        to: Seq(request.to_seq),
-        direction,
-        limit: request.page_size as usize,
-        bytes_max: request.bytes_max as usize,
-        visible_from: read::visible_from(reader, &conversation, &member).max(viewer.begins()),
-    };
-    let page = read::messages_page(reader, &conversation, &range);
-    let messages = page.messages.into_iter();
-    Ok(v1::ListMessagesResponse {
-        messages: messages
-            .map(|(seq, record)| viewer.message(seq, record))
-            .collect(),
-        last_seq: page.last_seq.0,
-        next_seq: page.next_seq.0,
-    })
 }
 
 fn edits(
@@ -352,25 +335,26 @@ fn messages_by_ref(
     for reference in &query.refs {
         let id = ConversationId::copied(&reference.conversation_id)?;
         let seq = Seq(reference.seq);
-        let record = if seq == Seq(0) {
-            None
-        } else {
-            read::message(reader, &id, seq)
+        let found = match (&user, query.previews) {
+            _ if seq == Seq(0) => None,
+            (Some(user), true) => messages::preview(reader, &id, user, seq),
+            _ => read::message(reader, &id, seq).map(|record| (seq, record)),
         };
-        let message = record.map(|record| {
-            let is_edited = record.changes().edits > 0;
-            let mut message = match &user {
-                Some(user) => viewers
-                    .entry(reference.conversation_id.as_str())
-                    .or_insert_with(|| Viewer::new(reader, &id, user))
-                    .message(seq, record),
-                // The reader is the application backend, not a user.
-                None => convert::message(&id, seq, record),
-            };
-            if is_edited && !query.for_backend && !can_see(reader, &id, &query.user_id, seq) {
-                message.content = None;
+        let message_id = found.as_ref().map(|(_, record)| record.message_id.0);
+        answer.message_ids.push(message_id.unwrap_or_default());
+        let message = found.map(|(seq, record)| match &user {
+            Some(_) if query.previews => v1::Message {
+                annotations: None,
+                ..convert::message(&id, seq, record)
+            },
+            Some(user) => {
+                let viewer = viewers.entry(reference.conversation_id.as_str());
+                let viewer = viewer.or_insert_with(|| Viewer::new(reader, &id, user));
+                let may_see = |seq| query.for_backend || can_see(reader, &id, &query.user_id, seq);
+                viewer.delivered_message(seq, record, may_see)
             }
-            message
+            // The reader is the application backend, not a user.
+            None => convert::annotated_message(reader, &id, seq, record),
         });
         answer.messages.push(message.unwrap_or_default());
         if added.insert(reference.conversation_id.as_str())
@@ -379,7 +363,19 @@ fn messages_by_ref(
             // Lists show neither of them, and they may be large.
             summary.profile.announcement = Default::default();
             summary.profile.attributes = Default::default();
-            answer.conversations.push(conversation(&summary));
+            let shown = conversation(&summary);
+            let is_outsider = user.is_some()
+                && !query.for_backend
+                && member(reader, &id, &query.user_id).is_err();
+            answer.conversations.push(match is_outsider {
+                // A former member learns nothing that has happened since.
+                true => v1::Conversation {
+                    conversation_id: shown.conversation_id,
+                    kind: shown.kind,
+                    ..Default::default()
+                },
+                false => shown,
+            });
         }
     }
     Ok(answer)
@@ -459,19 +455,15 @@ fn conversation_list(
         now: TimestampMs(query.now_ms),
         large_group_summaries: &summaries,
     };
-    let page = read::unchanged_page(reader, &user, &rows_query).unwrap_or_else(|| {
-        lists.with_rows(reader, &user, |rows| {
-            read::page_of(reader, &user, rows, &rows_query)
-        })
+    let page = lists.with_rows(reader, &user, |rows| {
+        read::page_of(reader, &user, rows, &rows_query)
     });
     let rows = page
         .rows
         .iter()
         .map(|(conversation, state)| internal::ConversationRow {
             conversation_id: conversation.as_str().to_owned(),
-            shown_seq: state.row.shown_seq.0,
-            unread: state.row.unread,
-            read_seq: state.row.read_seq.0,
+
             last_at_ms: state.row.last_at.0,
             state: Some(conversation_state(conversation, state)),
         });

@@ -22,6 +22,10 @@ pub(super) fn subscribe(
         TopicKind::Inbox => inbox(reader, topic),
         TopicKind::Timeline => timeline(reader, topic),
         TopicKind::Presence => Ok(TopicState::default()),
+        TopicKind::Watchers => Ok(TopicState {
+            last_entry: read::revision(reader, &ConversationId::copied(&topic.id)?).0,
+            ..TopicState::default()
+        }),
         TopicKind::LargeGroups => large_groups(reader, topic),
         TopicKind::Unspecified => Err(QueryError::Malformed),
     });
@@ -51,6 +55,7 @@ fn timeline(reader: &impl ReadView, topic: &TopicRequest) -> Result<TopicState, 
         let summary = read::conversation(reader, &group);
         state.last_entry = summary.map_or(0, |summary| summary.last_seq.0);
         state.members = users.map(|(index, _)| index).collect();
+        state.visible_from = vec![1; state.members.len()];
         return Ok(state);
     }
     // A later removal is an entry after `last_entry`, so the subscriber gets it.
@@ -61,8 +66,9 @@ fn timeline(reader: &impl ReadView, topic: &TopicRequest) -> Result<TopicState, 
     state.last_entry = summary.last_seq.0;
     for (index, id) in users {
         let membership = read::membership(reader, &group, &UserId::copied(id)?);
-        if matches!(membership, Membership::Member(_)) {
+        if let Membership::Member(member) = membership {
             state.members.push(index);
+            state.visible_from.push(member.sees_from(summary.rules).0);
         }
     }
     Ok(state)

@@ -14,7 +14,7 @@ use carillon_core::{
 use prost::Message;
 
 use crate::query::*;
-use carillon_base::convert::{encode_message, message, message_id};
+use carillon_base::convert::{encode_message, message};
 
 fn user(id: &str) -> UserId {
     UserId::copied(id).expect("an id")
@@ -25,10 +25,7 @@ fn conversation_id(id: &str) -> ConversationId {
 }
 
 fn text(body: &str) -> v1::Content {
-    v1::Content {
-        kind: Some(v1::content::Kind::Text(v1::Text { body: body.into() })),
-        context: None,
-    }
+    v1::Content::plain(body)
 }
 
 fn run(view: &mut MemoryView, clock: &mut ShardClock, command: Command) {
@@ -106,9 +103,9 @@ fn messages_query(user: &str, conversation: &str) -> query::Kind {
         user_id: user.into(),
         request: Some(v1::ListMessagesRequest {
             conversation_id: conversation.into(),
-            direction: v1::Direction::Backward.into(),
+
             page_size: 2,
-            bytes_max: 1 << 20,
+
             ..Default::default()
         }),
     })
@@ -116,10 +113,14 @@ fn messages_query(user: &str, conversation: &str) -> query::Kind {
 
 #[test]
 fn messages_query_returns_requested_range() {
-    let Some(answer::Kind::Messages(page)) = ask(messages_query("bob", "g1")) else {
+    let Some(answer::Kind::Messages(internal::MessagesAnswer {
+        page: Some(page),
+        next,
+    })) = ask(messages_query("bob", "g1"))
+    else {
         panic!("no page")
     };
-    assert_eq!((page.last_seq, page.next_seq), (3, 1));
+    assert_eq!((page.last_seq, next), (3, Some(2)));
     assert_eq!(
         page.messages
             .iter()
@@ -127,7 +128,7 @@ fn messages_query_returns_requested_range() {
             .collect::<Vec<_>>(),
         [3, 2]
     );
-    assert_eq!(page.messages[0].content, Some(text("two")));
+    assert_eq!(page.messages[0].content(), Some(&text("two")));
     assert_eq!(page.messages[0].client_message_id, "m2");
 }
 
@@ -180,6 +181,7 @@ fn unknown_references_return_empty_messages() {
     let Some(answer::Kind::MessagesByRef(answer)) =
         ask(query::Kind::MessagesByRef(internal::MessagesByRefQuery {
             for_backend: false,
+            previews: false,
             refs,
             user_id: "bob".into(),
         }))
@@ -230,7 +232,8 @@ fn inbox_and_conversation_list_show_unread_messages() {
         (list.more, list.unread_total, list.rows.len()),
         (false, 2, 1)
     );
-    assert_eq!((list.rows[0].shown_seq, list.rows[0].unread), (3, 2));
+    let state = list.rows[0].state.as_ref().expect("a state");
+    assert_eq!((state.last_seq, state.unread), (3, 2));
 }
 
 #[test]
@@ -358,12 +361,11 @@ fn pushed_messages_equal_listed_messages() {
     for seq in [Seq(1), Seq(2)] {
         let id = conversation_id("g1");
         let record = read::message(&view, &id, seq).expect("stored");
-        let encoded = encode_message(&id, seq, &record);
-        assert_eq!(message_id(&encoded), Some(record.message_id));
-        assert_eq!(message_id(&encoded[..1]), None);
-        let pushed = v1::Message::decode(encoded).expect("decodes");
+        let mut encoded = Vec::new();
+        encode_message(&id, seq, &record, &mut encoded);
+        let pushed = v1::Message::decode(&*encoded).expect("decodes");
         assert_eq!(pushed, message(&id, seq, record));
-        assert!(pushed.content.is_some());
+        assert!(pushed.body.is_some());
     }
 }
 
@@ -389,6 +391,7 @@ fn former_member_does_not_see_later_edits() {
         });
         let query = query::Kind::MessagesByRef(internal::MessagesByRefQuery {
             for_backend: false,
+            previews: false,
             refs: refs.into(),
             user_id: reader.into(),
         });
@@ -402,7 +405,9 @@ fn former_member_does_not_see_later_edits() {
             panic!("no answer")
         };
         let messages = answer.messages.into_iter();
-        messages.map(|message| message.content).collect::<Vec<_>>()
+        messages
+            .map(|message| message.content().cloned())
+            .collect::<Vec<_>>()
     };
     let (now, unchanged) = (Some(text("one, and a secret")), Some(text("two")));
     assert_eq!(says(&view, "bob"), [now.clone(), unchanged.clone()]);
@@ -465,7 +470,7 @@ fn dead_letters_contain_current_messages() {
     assert!(first.more && first.dead_letters.len() == 2);
     match event(&first.dead_letters[0]) {
         Some(v1::webhook_event::Event::MessageCreated(message)) => {
-            assert_eq!(message.content, Some(text("one")));
+            assert_eq!(message.content(), Some(&text("one")));
         }
         other => panic!("{other:?}"),
     }

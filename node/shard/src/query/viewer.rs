@@ -36,22 +36,62 @@ impl<'a, R: ReadView> Viewer<'a, R> {
     /// Converts a message of the conversation for the reader.
     pub fn message(&mut self, seq: Seq, record: MessageRecord) -> v1::Message {
         if self.hidden.contains(seq) || !record.is_seen_by(&self.user) {
-            return convert::hidden_message(&self.conversation, seq);
+            let hidden = convert::hidden_message(&self.conversation, seq);
+            return v1::Message {
+                unlisted: record.is_unlisted,
+                ..hidden
+            };
         }
-        let reactions = match &record.changes {
-            Some(changes) => changes.reactions.clone(),
-            None => Vec::new(),
-        };
-        let mut message = convert::message(&self.conversation, seq, record);
-        if let Some(changes) = &mut message.changes {
-            for (shown, (reaction, _)) in changes.reactions.iter_mut().zip(&reactions) {
-                shown.own = self.has_reacted(seq, reaction);
-            }
-        }
+        let mut message = convert::annotated_message(self.reader, &self.conversation, seq, record);
+        let own = own_reactions(self.reader, &self.conversation, &self.user, &message);
+        let reactions = message
+            .annotations
+            .iter_mut()
+            .flat_map(|all| &mut all.reactions);
+        reactions
+            .zip(own)
+            .for_each(|(reaction, is_own)| reaction.own = Some(is_own));
         message
     }
 
-    fn has_reacted(&self, seq: Seq, reaction: &Reaction) -> bool {
-        read::has_reacted(self.reader, &self.conversation, seq, reaction, &self.user)
+    /// Converts an entry of the reader's inbox. The reader may have left since, and then gets no
+    /// content, reaction or pin that may be newer than the delivery.
+    pub fn delivered_message(
+        &mut self,
+        seq: Seq,
+        record: MessageRecord,
+        may_see: impl Fn(Seq) -> bool,
+    ) -> v1::Message {
+        let (changes, change) = (record.changes(), record.changed);
+        if changes.edits > 0 && changes.deleted.is_none() && !may_see(seq) {
+            return convert::hidden_message(&self.conversation, seq);
+        }
+        let mut message = self.message(seq, record);
+        message
+            .annotations
+            .take_if(|all| (all.pinned || !all.reactions.is_empty()) && !may_see(seq));
+        if let Some(change) = change
+            && let Some(changed) = read::message(self.reader, &self.conversation, change.seq)
+            && (changed.changes().deleted.is_some() || may_see(change.seq))
+        {
+            convert::embed(&mut message, self.message(change.seq, changed));
+        }
+        message
     }
+}
+
+/// For each reaction to a message, whether the user has it.
+pub(super) fn own_reactions(
+    reader: &impl ReadView,
+    conversation: &ConversationId,
+    user: &UserId,
+    message: &v1::Message,
+) -> Vec<bool> {
+    let has = |reaction: &v1::Reaction| {
+        let reaction = Reaction::parse(reaction.reaction.clone());
+        reaction.is_ok_and(|reaction| {
+            read::has_reacted(reader, conversation, Seq(message.seq), &reaction, user)
+        })
+    };
+    message.reactions().iter().map(has).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::checker::entry_at;
 use crate::history::{
     At, ClientMessageId, ConversationId, DeviceHistory, Entry, Event, FinalState, Fingerprint,
     History, InboxScan, InboxSeq, Record, Scan, Seq, StreamNumber, Summary, UserId,
@@ -69,22 +70,32 @@ impl CorrectCluster {
             .push(Record { at, event });
     }
 
-    /// Appends an entry and delivers it to all members.
-    fn append(&mut self, conversation: &str, sender: &str, id: Option<ClientMessageId>) -> Entry {
+    /// Appends an entry and delivers it to all members. It may report a change of another message.
+    fn append(
+        &mut self,
+        conversation: &str,
+        sender: &str,
+        id: Option<ClientMessageId>,
+        changed_seq: Option<Seq>,
+    ) -> Entry {
         let conversation = ConversationId::from(conversation);
         let timeline = self.timelines.entry(conversation.clone()).or_default();
         let seq = Seq(timeline.len() as u64 + 1);
-        let entry = Entry {
+        let mut entry = Entry {
             conversation: conversation.clone(),
             seq,
-            message_id: 1000 + self.now,
             sender: sender.into(),
             client_message_id: id,
             sent_at_ms: i64::try_from(self.now).expect("small"),
             content: Fingerprint(7),
             deleted: false,
+            unlisted: changed_seq.is_some(),
+            changed_seq,
+            changed: None,
         };
         timeline.push(entry.clone());
+        let changed = changed_seq.and_then(|seq| entry_at(timeline, seq));
+        entry.changed = changed.cloned().map(Box::new);
         let members = self.history.conversations[&conversation].clone();
         for user in members {
             let inbox = self.inboxes.entry(user.clone()).or_default();
@@ -146,7 +157,7 @@ impl CorrectCluster {
                 content: Fingerprint(7),
             },
         );
-        let entry = self.append(conversation, user.as_str(), Some(id.clone()));
+        let entry = self.append(conversation, user.as_str(), Some(id.clone()), None);
         self.record(
             device,
             Event::SendAcked {
@@ -154,7 +165,7 @@ impl CorrectCluster {
                 client_message_id: id,
                 stream: StreamNumber(1),
                 seq: entry.seq,
-                message_id: entry.message_id,
+                sent_at_ms: entry.sent_at_ms,
                 duplicate: false,
             },
         );
@@ -186,7 +197,7 @@ impl CorrectCluster {
                 *unread -= 1;
             }
         }
-        self.append(conversation, user.as_str(), None);
+        self.append(conversation, user.as_str(), None, Some(seq));
         self.record(
             device,
             Event::Deleted {
@@ -199,14 +210,16 @@ impl CorrectCluster {
     fn read(&mut self, device: usize, conversation: &str) {
         let started = self.tick();
         let conversation = ConversationId::from(conversation);
-        let entries = self.timelines[&conversation].clone();
+        let mut entries = self.timelines[&conversation].clone();
         let last_seq = Seq(entries.len() as u64);
+        entries.retain(|entry| !entry.unlisted);
         self.record(
             device,
             Event::Read {
                 started,
                 conversation,
                 entries,
+                covered: Seq(1)..=last_seq,
                 last_seq,
             },
         );
@@ -267,6 +280,8 @@ impl CorrectCluster {
         let mut totals: BTreeMap<UserId, u64> = BTreeMap::new();
         for ((user, conversation), unread) in &self.unread {
             *totals.entry(user.clone()).or_default() += u64::from(*unread);
+            let timeline = &self.timelines[conversation];
+            let newest = timeline.iter().rfind(|entry| entry.is_countable());
             last.summaries.push(Summary {
                 user: user.clone(),
                 conversation: conversation.clone(),
@@ -276,6 +291,7 @@ impl CorrectCluster {
                     .get(&(user.clone(), conversation.clone()))
                     .copied()
                     .unwrap_or_default(),
+                preview: newest.map(|entry| entry.seq),
             });
         }
         last.unread_totals = totals.into_iter().collect();
@@ -290,7 +306,7 @@ pub(super) const CAROL_PHONE: usize = 3;
 
 pub(super) fn good() -> History {
     let mut good = CorrectCluster::new();
-    good.append(GROUP, "alice", None);
+    good.append(GROUP, "alice", None, None);
     for number in 0..ROUNDS {
         good.send(ALICE_PHONE, GROUP, number);
         good.send(BOB_PHONE, GROUP, number);
@@ -305,5 +321,6 @@ pub(super) fn good() -> History {
     }
     // Bob's last message.
     good.delete(BOB_PHONE, GROUP, Seq(1 + 2 * ROUNDS));
+    good.read(CAROL_PHONE, GROUP);
     good.finish()
 }

@@ -1,7 +1,7 @@
 //! Faults in inboxes, and in their delivery to devices.
 
 use super::correct_cluster::{BOB_PHONE, CAROL_PHONE, DIRECT};
-use super::{change_event, expect};
+use super::{change_event, change_everywhere, expect};
 use crate::checker::Violation;
 use crate::history::{At, Event, History, InboxSeq, Record};
 
@@ -143,6 +143,11 @@ fn detects_inbox_violations() {
         },
         |v| matches!(v, Violation::InboxMissing { .. }),
     );
+    expect(
+        "the entry of a deletion without the deleted message",
+        |history| change_everywhere(history, |entry| entry.changed = None),
+        |v| matches!(v, Violation::ChangedMessageWrong { .. }),
+    );
 }
 
 #[test]
@@ -226,7 +231,7 @@ fn detects_delivery_violations() {
                 let Event::Pushed { entry, .. } = event else {
                     return false;
                 };
-                entry.message_id += 1;
+                entry.sent_at_ms += 1;
                 true
             });
         },

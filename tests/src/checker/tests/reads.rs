@@ -1,6 +1,6 @@
 //! Faults in the pages that clients read.
 
-use super::correct_cluster::{BOB_PHONE, CAROL_PHONE};
+use super::correct_cluster::{BOB_PHONE, CAROL_PHONE, GROUP};
 use super::{change_last_event, expect};
 use crate::checker::Violation;
 use crate::history::{At, Event, Seq};
@@ -9,10 +9,14 @@ use crate::history::{At, Event, Seq};
 fn detects_read_violations() {
     let shorten = |event: &mut Event, by: u64| {
         if let Event::Read {
-            entries, last_seq, ..
+            entries,
+            covered,
+            last_seq,
+            ..
         } = event
         {
             *last_seq = Seq(last_seq.0 - by);
+            *covered = Seq(1)..=*last_seq;
             entries.truncate(usize::try_from(last_seq.0).expect("small"));
             return true;
         }
@@ -32,13 +36,41 @@ fn detects_read_violations() {
         |v| {
             matches!(
                 v,
-                Violation::PageNotDense {
-                    before: Seq(2),
-                    found: Seq(4),
+                Violation::PageWrong {
+                    expected: Some(Seq(3)),
+                    found: Some(Seq(4)),
                     ..
                 }
             )
         },
+    );
+    expect(
+        "a page without the last message that it covers",
+        |history| {
+            change_last_event(history, CAROL_PHONE, |event| {
+                let Event::Read { entries, .. } = event else {
+                    return false;
+                };
+                entries.pop().is_some()
+            });
+        },
+        |v| matches!(v, Violation::PageWrong { found: None, .. }),
+    );
+    expect(
+        "a page with an unlisted entry",
+        |history| {
+            let mut scans = history.last.scans.iter();
+            let group = scans.find(|scan| scan.conversation.as_str() == GROUP);
+            let unlisted = group.and_then(|scan| scan.entries.last()).cloned();
+            change_last_event(history, CAROL_PHONE, |event| {
+                let Event::Read { entries, .. } = event else {
+                    return false;
+                };
+                entries.extend(unlisted.clone());
+                true
+            });
+        },
+        |v| matches!(v, Violation::PageWrong { expected: None, .. }),
     );
     expect(
         "a page with a different entry",
@@ -47,7 +79,7 @@ fn detects_read_violations() {
                 let Event::Read { entries, .. } = event else {
                     return false;
                 };
-                entries[2].message_id += 1;
+                entries[2].sent_at_ms += 1;
                 true
             });
         },

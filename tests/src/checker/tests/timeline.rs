@@ -72,15 +72,20 @@ fn detects_timeline_violations() {
         },
     );
     expect(
-        "descending message ids",
+        "descending times",
         |history| {
             change_everywhere(history, |entry| {
                 if entry.seq == Seq(4) {
-                    entry.message_id = 1;
+                    entry.sent_at_ms = 1;
                 }
             });
         },
         |v| matches!(v, Violation::OrderReversed { seq: Seq(4), .. }),
+    );
+    expect(
+        "a message that is unlisted",
+        |history| change_everywhere(history, |entry| entry.unlisted |= entry.seq == Seq(4)),
+        |v| matches!(v, Violation::ListingWrong { seq: Seq(4), .. }),
     );
     expect(
         "a different order on another node",
@@ -180,7 +185,7 @@ fn detects_send_violations() {
                 *event = Event::SendRejected {
                     conversation: conversation.clone(),
                     client_message_id: client_message_id.clone(),
-                    reason: "NOT_A_MEMBER".to_owned(),
+                    reason: "CONVERSATION_NOT_FOUND".to_owned(),
                 };
                 true
             });
@@ -245,6 +250,11 @@ fn detects_deletion_violations() {
             });
         },
         |violation| matches!(violation, Violation::DeletionLost { .. }),
+    );
+    expect(
+        "a deletion without an entry",
+        |history| change_everywhere(history, |entry| entry.changed_seq = None),
+        |violation| matches!(violation, Violation::DeletionEntriesWrong { found: 0, .. }),
     );
     expect(
         "a deletion that no client requested",

@@ -23,6 +23,11 @@ fn detects_unread_count_violations() {
         |v| matches!(v, Violation::SummaryMissing { .. }),
     );
     expect(
+        "an old preview",
+        |history| history.last.summaries[0].preview = Some(Seq(1)),
+        |v| matches!(v, Violation::PreviewWrong { .. }),
+    );
+    expect(
         "a lost read position",
         |history| {
             for summary in &mut history.last.summaries {

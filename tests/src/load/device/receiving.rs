@@ -41,18 +41,17 @@ impl Device {
                 }
                 return StreamDecision::Reconnect;
             }
-            // Ephemeral events may be lost, so they are not checked.
-            Some(server_frame::Frame::EphemeralEvent(_)) => {}
             Some(
                 server_frame::Frame::TimelineMessage(_)
                 | server_frame::Frame::TimelineHead(_)
-                | server_frame::Frame::RoomEntered(_)
+                | server_frame::Frame::WatchAck(_)
+                | server_frame::Frame::MessagesUpdated(_)
+                | server_frame::Frame::EphemeralEvent(_)
                 | server_frame::Frame::RoomMessagesSkipped(_)
                 | server_frame::Frame::Presence(_),
             ) => {
                 self.anomaly(
-                    "a frame of a large group, a room or a watched user, but the load has none"
-                        .to_owned(),
+                    "a frame for large groups or watchers, but the load has neither".to_owned(),
                 );
             }
             Some(server_frame::Frame::Welcome(_)) => {

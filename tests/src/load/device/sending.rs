@@ -42,7 +42,7 @@ impl Device {
         let request_id = self.requests;
         let outgoing = &mut self.outstanding[index];
         outgoing.request = Some((request_id, Instant::now()));
-        let send = v1::SendRequest {
+        let send = v1::SendMessageRequest {
             conversation_id: outgoing.conversation.to_string(),
             client_message_id: outgoing.client_message_id.to_string(),
             content: Some(outgoing.content.clone()),
@@ -135,7 +135,7 @@ impl Device {
                 client_message_id: outgoing.client_message_id,
                 stream: self.stream,
                 seq: Seq(sent.seq),
-                message_id: sent.message_id,
+                sent_at_ms: sent.sent_at_ms,
                 duplicate: sent.duplicate,
             });
         }

@@ -2,7 +2,7 @@
 
 use rand::Rng as _;
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{CALLS_MAX, Device, RETRY_AFTER, StreamDecision};
 use crate::history::{Entry, Event, InboxSeq};
@@ -43,10 +43,9 @@ impl Device {
             .random_range(0..self.parts.conversations.len());
         let conversation = self.parts.conversations[which].clone();
         let started = self.parts.clock.now();
-        let exists = self.delivered_through.contains_key(&conversation);
         match self.parts.rng.random_range(0..DELETE_ONE_OF) {
             0 => {
-                let read = calls::read(chat, user, started, conversation, exists, None);
+                let read = calls::read(chat, user, started, conversation, None);
                 self.calls.spawn(read);
             }
             1 => {
@@ -79,8 +78,8 @@ impl Device {
             }
             _ => {
                 let through = self.read_through.get(&conversation).copied();
-                let from = Some(through.unwrap_or_default().next());
-                let read = calls::read(chat, user, started, conversation, exists, from);
+                let after = Some(through.unwrap_or_default());
+                let read = calls::read(chat, user, started, conversation, after);
                 self.calls.spawn(read);
             }
         }
@@ -98,27 +97,19 @@ impl Device {
             CallResult::Read {
                 started,
                 conversation,
-                exists,
                 outcome,
             } => match outcome {
-                Ok((entries, last_seq)) => {
-                    if let Some(last) = entries.last() {
+                Ok(page) => {
+                    if let Some(last) = page.entries.last() {
                         self.read_through.insert(conversation.clone(), last.seq);
                     }
                     self.record(Event::Read {
                         started,
                         conversation,
-                        entries,
-                        last_seq,
+                        entries: page.entries,
+                        covered: page.covered,
+                        last_seq: page.last_seq,
                     });
-                }
-                // No user has sent a message to this direct conversation yet.
-                Err(status) if status.code() == Code::NotFound => {
-                    if exists {
-                        self.anomaly(format!(
-                            "a conversation with delivered messages does not exist: {status}"
-                        ));
-                    }
                 }
                 Err(status) => {
                     let call = format!("ListMessages of {conversation}");

@@ -5,9 +5,11 @@
 
 mod plain;
 mod read_marker;
+mod revisions;
 mod screen;
 mod session_end;
 mod slash;
+mod watching;
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -19,6 +21,7 @@ use clap::Args;
 use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::api;
 use crate::failure::advised;
+use read_marker::ReadMarker;
 
 /// Maximum length of a device ID in the protocol, in characters.
 const DEVICE_CHARS_MAX: usize = 64;
@@ -43,6 +46,9 @@ pub struct ChatArguments {
     /// Device ID (default: made from this machine and terminal)
     #[arg(long, value_name = "ID")]
     device: Option<String>,
+    /// Send no read receipts from this chat
+    #[arg(long)]
+    private_reads: bool,
 }
 
 /// Runs the chat until the user leaves.
@@ -79,10 +85,11 @@ pub async fn run(
         (None, Some(id)) => Some(ConversationId::named(user, &id)),
         (None, None) => None,
     };
+    let reads = ReadMarker::new(client.clone(), arguments.private_reads);
     let outcome = if fills_terminal() {
-        screen::run(&client, start).await
+        screen::run(&client, reads, start).await
     } else {
-        plain::run(client.clone(), start).await
+        plain::run(client.clone(), reads, start).await
     };
     client.close().await;
     outcome

@@ -4,7 +4,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use carillon_client::Client;
+use carillon_client::proto as v1;
+use carillon_client::{Client, ClientError};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -17,13 +18,49 @@ type ReadPositions = HashMap<String, u64>;
 pub struct ReadMarker {
     positions: watch::Sender<ReadPositions>,
     task: JoinHandle<()>,
+    reader: Reader,
+}
+
+#[derive(Debug, Clone)]
+struct Reader {
+    client: Client,
+    /// The other members get no receipts.
+    is_private: bool,
+}
+
+impl Reader {
+    async fn mark(
+        &self,
+        conversation: &str,
+        seq: u64,
+    ) -> Result<v1::MarkReadResponse, ClientError> {
+        let api = self.client.api();
+        match self.is_private {
+            true => api.mark_read_privately(conversation, seq).await,
+            false => api.mark_read(conversation, seq).await,
+        }
+    }
 }
 
 impl ReadMarker {
-    pub fn new(client: Client) -> Self {
+    pub fn new(client: Client, is_private: bool) -> Self {
         let (positions, receiver) = watch::channel(ReadPositions::new());
-        let task = tokio::spawn(mark(client, receiver));
-        Self { positions, task }
+        let reader = Reader { client, is_private };
+        let task = tokio::spawn(mark(reader.clone(), receiver));
+        Self {
+            positions,
+            task,
+            reader,
+        }
+    }
+
+    /// Sends a read position at once, and returns the response.
+    pub async fn mark_read_now(
+        &self,
+        conversation: &str,
+        seq: u64,
+    ) -> Result<v1::MarkReadResponse, ClientError> {
+        self.reader.mark(conversation, seq).await
     }
 
     /// Records that the user has read everything through `seq`.
@@ -35,7 +72,9 @@ impl ReadMarker {
 
     /// Waits until the server has stored all positions, at most for `limit`.
     pub async fn finish(self, limit: Duration) {
-        let Self { positions, task } = self;
+        let Self {
+            positions, task, ..
+        } = self;
         // The task ends after it has sent the last change.
         drop(positions);
         let abort = task.abort_handle();
@@ -45,7 +84,7 @@ impl ReadMarker {
     }
 }
 
-async fn mark(client: Client, mut positions: watch::Receiver<ReadPositions>) {
+async fn mark(reader: Reader, mut positions: watch::Receiver<ReadPositions>) {
     let mut marked = ReadPositions::new();
     while positions.changed().await.is_ok() {
         let newest = positions.borrow_and_update().clone();
@@ -53,7 +92,7 @@ async fn mark(client: Client, mut positions: watch::Receiver<ReadPositions>) {
             if marked.get(&conversation).is_some_and(|known| *known >= seq) {
                 continue;
             }
-            match client.mark_read(conversation.as_str(), seq).await {
+            match reader.mark(&conversation, seq).await {
                 Ok(_) => drop(marked.insert(conversation, seq)),
                 // Retried with the next change.
                 Err(error) => tracing::debug!(%error, "cannot mark conversation as read"),

@@ -73,7 +73,6 @@ macro_rules! rejected_calls {
 #[tonic::async_trait]
 impl Chat for FakeNode {
     type ConnectStream = BoxStream<v1::ServerFrame>;
-    type SyncStreamStream = BoxStream<v1::SyncResponse>;
 
     async fn connect(
         &self,
@@ -137,19 +136,10 @@ impl Chat for FakeNode {
                         state.recorded.cursors.push(ack.inbox_seq);
                         None
                     }
-                    Some(FromClient::EnterRoom(_)) => {
-                        Some(ToClient::RoomEntered(v1::RoomEntered {
-                            request_id: frame.request_id,
-                            conversation: None,
-                        }))
+                    Some(FromClient::Watch(watch)) => {
+                        Some(state.watch(&user, frame.request_id, watch))
                     }
-                    Some(
-                        FromClient::EphemeralEvent(_)
-                        | FromClient::Hello(_)
-                        | FromClient::LeaveRoom(_)
-                        | FromClient::WatchPresence(_),
-                    )
-                    | None => None,
+                    Some(FromClient::EphemeralEvent(_) | FromClient::Hello(_)) | None => None,
                 };
                 if let Some(answer) = answer {
                     let _ = frames.send(Ok(server_frame(answer)));
@@ -166,7 +156,10 @@ impl Chat for FakeNode {
         ))))
     }
 
-    async fn send(&self, request: Request<v1::SendRequest>) -> RpcResult<v1::SendResponse> {
+    async fn send_message(
+        &self,
+        request: Request<v1::SendMessageRequest>,
+    ) -> RpcResult<v1::SendMessageResponse> {
         let user = self.user(&request)?;
         let send = request.into_inner();
         let answer = self.state.lock().store(
@@ -191,14 +184,14 @@ impl Chat for FakeNode {
             .cloned()
             .unwrap_or_default();
         let last_seq = messages.len() as u64;
-        if request.direction() == v1::Direction::Backward {
+        if request.start.is_none() {
             messages.reverse();
         }
         messages.truncate(request.page_size.max(1) as usize);
         Ok(Response::new(v1::ListMessagesResponse {
             messages,
             last_seq,
-            next_seq: 0,
+            ..Default::default()
         }))
     }
 
@@ -227,10 +220,6 @@ impl Chat for FakeNode {
             inbox_head: head,
             ..Default::default()
         }))
-    }
-
-    async fn sync_stream(&self, _: Request<v1::SyncRequest>) -> RpcResult<Self::SyncStreamStream> {
-        Err(Status::unimplemented("the client does not use it"))
     }
 
     async fn create_conversation(
@@ -333,6 +322,8 @@ impl Chat for FakeNode {
             delete_device(DeleteDeviceRequest) -> DeleteDeviceResponse;
             get_presence(GetPresenceRequest) -> GetPresenceResponse;
             update_profile(UpdateProfileRequest) -> UpdateProfileResponse;
+            get_settings(GetSettingsRequest) -> GetSettingsResponse;
+            update_settings(UpdateSettingsRequest) -> UpdateSettingsResponse;
             get_profiles(GetProfilesRequest) -> GetProfilesResponse;
             create_upload(CreateUploadRequest) -> CreateUploadResponse;
             get_server_info(GetServerInfoRequest) -> GetServerInfoResponse;

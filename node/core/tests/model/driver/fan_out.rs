@@ -83,7 +83,10 @@ impl Driver {
         if entry.to.is_none() {
             return;
         }
-        for user in timeline.members() {
+        // For a member who has left since and returned, the departure clears the count.
+        let mut members = timeline.members();
+        members.retain(|user| timeline.joined_seq(user) <= Some(seq));
+        for user in members {
             let unread = self.chat.unread_messages(&user, of);
             let counts = unread.iter().any(|(seq, _)| gone.contains(seq));
             let is_told = recipients.iter().any(|(other, _)| *other == user);
@@ -95,7 +98,10 @@ impl Driver {
         // Members who left after a partial delivery no longer get the entry.
         let mut expected_entry: BTreeSet<UserId> = entry.to.iter().flatten().cloned().collect();
         expected_entry.retain(|user| self.chat.delivered(user, of).contains(&seq));
-        expected_entry.extend(recipients.iter().map(|(user, _)| user.clone()));
+        // Nor do they get it when they return, if their departure was delivered before.
+        let is_behind = |user: &UserId| self.chat.delivered(user, of).last() < Some(&seq);
+        let users = recipients.iter().map(|(user, _)| user.clone());
+        expected_entry.extend(users.filter(is_behind));
         let timeline = self.chat.conversation_mut(of);
         timeline.entries[seq.0 as usize - 1].to = Some(expected_entry);
     }

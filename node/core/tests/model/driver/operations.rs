@@ -1,15 +1,17 @@
 //! The operations of a test, and their execution.
 
 use carillon_core::settings::{GroupPermission, Role};
-use carillon_core::{ConversationId, InboxSeq, Seq};
+use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 
 use super::{Driver, conversation, user, users, words};
 use crate::contacts::Relate;
-use crate::conversation_state::PreferenceChange;
+use crate::conversation_state::{Choice, PreferenceChange};
 use crate::oracle::WEEK_MS;
 
 /// From this number on, the seq of an operation counts back from the end of the timeline.
 const FROM_END: u8 = 8;
+/// As the actor of a change or an erasure: the sender of the message.
+pub const SENDER: u8 = u8::MAX;
 
 #[derive(Clone, Debug)]
 pub enum Op {
@@ -127,6 +129,17 @@ pub enum Op {
         send_permission: bool,
         add_members_permission: bool,
     },
+    /// Sets whether members see the entries from before they joined.
+    History {
+        actor: u8,
+        conversation: u8,
+        from_start: bool,
+    },
+    /// Limits the notifications of all conversations of a user.
+    LimitNotifications {
+        user: u8,
+        choice: Choice,
+    },
     DeleteGroup {
         actor: u8,
         conversation: u8,
@@ -138,7 +151,7 @@ pub enum Op {
         seq: u8,
         content: Option<u8>,
     },
-    /// Deletes a message of a user who is erased.
+    /// Deletes a message of a user who is erased, or the user's reactions to it.
     Erase {
         sender: u8,
         conversation: u8,
@@ -183,6 +196,16 @@ impl Driver {
         match number.checked_sub(FROM_END) {
             None => Seq(number.into()),
             Some(back) => Seq(end.0.saturating_sub(back.into())),
+        }
+    }
+
+    /// Converts the number in an operation to the user who changes a message.
+    fn actor(&self, number: u8, of: &ConversationId, seq: Seq) -> UserId {
+        match number {
+            SENDER if (Seq(1)..=self.chat.end(of)).contains(&seq) => {
+                self.chat.conversations[of].entry(seq).sender.clone()
+            }
+            number => user(number),
         }
     }
 
@@ -330,6 +353,14 @@ impl Driver {
                     add_members_permission,
                 );
             }
+            Op::History {
+                actor,
+                conversation: to,
+                from_start,
+            } => self.change_history(user(actor), conversation(to), from_start),
+            Op::LimitNotifications { user: of, choice } => {
+                self.limit_notifications(user(of), choice);
+            }
             Op::DeleteGroup {
                 actor,
                 conversation: to,
@@ -343,7 +374,7 @@ impl Driver {
                 let content = content.map(|number| words(&format!("another {number}")));
                 let of = conversation(of);
                 let seq = self.place(&of, seq);
-                self.change_message(user(actor), of, seq, content);
+                self.change_message(self.actor(actor, &of, seq), of, seq, content);
             }
             Op::Erase {
                 sender,
@@ -352,7 +383,7 @@ impl Driver {
             } => {
                 let of = conversation(of);
                 let seq = self.place(&of, seq);
-                self.erase_message(user(sender), of, seq);
+                self.erase_message(self.actor(sender, &of, seq), of, seq);
             }
             Op::Annotation {
                 actor,
@@ -376,8 +407,9 @@ impl Driver {
                 ref seqs,
                 crash,
             } => {
-                let seqs = seqs.iter().map(|seq| Seq(u64::from(*seq))).collect();
-                self.hide(user(of), conversation(to), seqs, crash);
+                let to = conversation(to);
+                let seqs = seqs.iter().map(|seq| self.place(&to, *seq)).collect();
+                self.hide(user(of), to, seqs, crash);
             }
             Op::HideThrough {
                 user: of,

@@ -12,8 +12,8 @@ impl Source for FixedRecipients {
     fn recipients(&self, _: ShardId, _: &ConversationId, _: Seq) -> Option<Recipients> {
         Some(self.0.clone())
     }
-    fn encode(&self, _: &ConversationId, _: Seq, _: &MessageRecord) -> Bytes {
-        Bytes::from_static(b"m")
+    fn encode(&self, _: ShardId, _: &ConversationId, _: Seq, _: &MessageRecord) -> Option<Bytes> {
+        Some(Bytes::from_static(b"m"))
     }
 }
 
@@ -30,6 +30,9 @@ fn record(countable: bool) -> MessageRecord {
         reads: None,
         is_withheld: false,
         expires: None,
+        is_unlisted: false,
+        changed: None,
+        last_message: None,
     }
 }
 
@@ -264,8 +267,14 @@ fn unknown_recipients_are_read_again() {
         fn recipients(&self, _: ShardId, _: &ConversationId, _: Seq) -> Option<Recipients> {
             None
         }
-        fn encode(&self, _: &ConversationId, _: Seq, _: &MessageRecord) -> Bytes {
-            Bytes::new()
+        fn encode(
+            &self,
+            _: ShardId,
+            _: &ConversationId,
+            _: Seq,
+            _: &MessageRecord,
+        ) -> Option<Bytes> {
+            Some(Bytes::new())
         }
     }
     let mut state = FanoutState::default();

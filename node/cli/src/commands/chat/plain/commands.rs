@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use carillon_client::proto as v1;
-use carillon_client::{ClientError, ConversationId, Range, text};
+use carillon_client::{ConversationId, Range};
 
 use super::{LIST_CONVERSATIONS, PlainChat, show};
+use crate::commands::changes::edit_text;
 use crate::commands::chat::slash::{self, Line};
+use crate::commands::chat::watching;
 use crate::commands::conversation::conversation_table;
 use crate::commands::group::{all_members, role};
 use crate::commands::search;
@@ -76,8 +78,8 @@ impl PlainChat {
             Line::Read => {
                 let id = self.here()?;
                 let read = self
-                    .client
-                    .mark_read(&id, self.rooms.get(&id).map_or(0, |room| room.shown_seq))
+                    .reads
+                    .mark_read_now(&id, self.rooms.get(&id).map_or(0, |room| room.shown_seq))
                     .await
                     .context("cannot mark the conversation as read")?;
                 self.rooms.read(&id);
@@ -89,7 +91,7 @@ impl PlainChat {
             }
             Line::Edit(said) => {
                 let (id, seq) = self.said_last().await?;
-                let edited = self.client.edit_message(&id, seq, text(said)).await;
+                let edited = edit_text(self.client.api(), &id, seq, said).await;
                 edited.map(drop).context("cannot edit the message")
             }
             Line::Delete => {
@@ -131,11 +133,12 @@ impl PlainChat {
         let newest = Range::newest(OWN_MESSAGE_WITHIN);
         let page = self.client.list_messages(&id, newest).await;
         let page = page.context("cannot find your last message")?;
-        let own = page.messages.iter().find(|message| {
-            let is_own =
-                message.sender_id == self.client.user() && !format::is_system_message(message);
-            is_own && !format::is_deleted(message)
-        });
+        let is_own = |it: &&v1::Message| it.sender_id == self.client.user();
+        let own = page
+            .messages
+            .iter()
+            .filter(is_own)
+            .find(|it| it.content().is_some());
         let own = own.context("you have no recent message here")?;
         Ok((id, own.seq))
     }
@@ -145,10 +148,7 @@ impl PlainChat {
         let newest = Range::newest(OWN_MESSAGE_WITHIN);
         let page = self.client.list_messages(id, newest).await;
         let page = page.context("cannot find the last message")?;
-        let said = page.messages.iter().find(|message| {
-            let is_there = !format::is_deleted(message) && !format::is_hidden(message);
-            is_there && !format::is_system_message(message)
-        });
+        let said = page.messages.iter().find(|it| it.content().is_some());
         Ok(said.context("there is no recent message here")?.seq)
     }
 
@@ -159,55 +159,53 @@ impl PlainChat {
 
     /// Opens a conversation, and shows its newest messages.
     pub(super) async fn enter(&mut self, id: &str) -> anyhow::Result<()> {
-        let is_direct = ConversationId::from(id)
-            .direct_peer(self.client.user())
-            .is_some();
-        let mut name = String::new();
-        if !is_direct {
-            let conversation = self.client.get_conversation(id).await;
-            let conversation = conversation.with_context(|| format!("cannot open {id}"))?;
-            if conversation.kind() == v1::ConversationKind::Room {
-                self.enter_room(id).await?;
+        let watched = match watching::open(&self.client, id, HISTORY_MESSAGES).await {
+            Ok(watched) => watched,
+            Err(error) => {
+                if let Some(here) = self.rooms.current() {
+                    let again = self.client.watch(&[here]).await;
+                    again.with_context(|| format!("cannot return to {here}"))?;
+                }
+                return Err(error).with_context(|| format!("cannot open {id}"));
             }
-            name = conversation.name;
-        }
-        let page = match self
-            .client
-            .list_messages(id, Range::newest(HISTORY_MESSAGES))
-            .await
-        {
-            Ok(page) => page,
-            // A direct conversation does not exist before its first message.
-            Err(ClientError::ConversationNotFound(_)) if is_direct => {
-                v1::ListMessagesResponse::default()
-            }
-            Err(error) => return Err(error).with_context(|| format!("cannot read {id}")),
         };
-        self.rooms.enter(id, &name);
+        let page = watched.page;
+        self.rooms.enter(id, &watched.name);
+        self.told_read_seq = 0;
         let title = self.rooms.title(id);
         show(&self.view.heading(&title, id))?;
+        if let Some(room) = watched
+            .group
+            .filter(|it| it.kind() == v1::ConversationKind::Room)
+        {
+            let there = format!("{} participants", room.participant_count);
+            show(&self.view.notice(&there))?;
+        }
         if page.messages.is_empty() {
             show(&self.view.notice("no messages yet"))?;
         }
         for message in page.messages.iter().rev() {
-            self.rooms.shown(id, message.seq);
             show(&self.view.message(message))?;
         }
+        self.page_shown(id, &page)?;
         self.read_up_to_shown();
-        Ok(())
+        if let Some(room) = self.rooms.get_mut(id) {
+            room.revisions.reopened(page.revision);
+        }
+        // Messages that were shown during an earlier visit may have changed.
+        self.load_changes().await
     }
 
-    /// Enters a live room, and leaves the previous one.
-    async fn enter_room(&mut self, id: &str) -> anyhow::Result<()> {
-        let room = self.client.enter_room(id).await;
-        let room = room.with_context(|| format!("cannot enter {id}"))?;
-        if let Some(before) = self.room.replace(id.to_owned())
-            && before != id
-        {
-            self.client.leave_room(before).await;
+    /// Records that the messages of a page were shown.
+    fn page_shown(&mut self, id: &str, page: &v1::ListMessagesResponse) -> anyhow::Result<()> {
+        if page.covered_to > 0 {
+            self.rooms.shown(id, page.covered_from);
+            self.rooms.shown(id, page.covered_to);
         }
-        let there = format!("{} participants", room.participant_count);
-        show(&self.view.notice(&there))
+        for message in &page.messages {
+            self.show_change(id, |room| room.keep(message))?;
+        }
+        Ok(())
     }
 
     /// Shows older messages.
@@ -221,9 +219,9 @@ impl PlainChat {
                     .notice("this is the beginning of the conversation"),
             );
         }
-        let range = Range {
-            from_seq: first.saturating_sub(1),
-            ..Range::newest(count)
+        let range = match first {
+            0 => Range::newest(count),
+            first => Range::before(first).limit(count),
         };
         let mut page = self
             .client
@@ -234,10 +232,8 @@ impl PlainChat {
         if page.messages.is_empty() {
             return show(&self.view.notice("there are no older messages"));
         }
-        for message in &page.messages {
-            self.rooms.shown(&id, message.seq);
-        }
-        show(&self.view.earlier(&page.messages))
+        show(&self.view.earlier(&page.messages))?;
+        self.page_shown(&id, &page)
     }
 
     /// Searches messages, and shows the newest results.

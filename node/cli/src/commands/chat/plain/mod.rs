@@ -3,6 +3,7 @@
 //! One loop handles lines from the stdin thread, events from the session, and the results of sends
 //! in flight.
 
+mod changes;
 mod commands;
 mod lines;
 mod rooms;
@@ -15,10 +16,9 @@ use std::time::Duration;
 use anyhow::Context;
 use carillon_client::proto as v1;
 use carillon_client::{
-    Client, ClientError, ClientMessageId, ConversationId, Event, PendingSend, Range, SentMessage,
-    text,
+    Client, ClientError, ClientMessageId, ConversationId, Event, PendingSend, SentMessage, text,
 };
-use futures_util::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::time::{Instant, sleep_until};
 
@@ -45,25 +45,20 @@ const LEAVE_LIMIT: Duration = Duration::from_secs(10);
 /// A message in flight, with its client message ID.
 type SendFuture = BoxFuture<'static, (ClientMessageId, Result<SentMessage, ClientError>)>;
 
-/// The new version of an edited message; `None` if it cannot be read.
-type EditedMessageFuture = BoxFuture<'static, Option<v1::Message>>;
-
 /// The line-based chat: reads commands from stdin and writes events to stdout.
 struct PlainChat {
     client: Client,
     view: View,
     rooms: Rooms,
     sends: FuturesUnordered<SendFuture>,
-    /// Edited messages that are being read, in the order of the edits.
-    edited: FuturesOrdered<EditedMessageFuture>,
     /// Messages that were typed here, until their copies arrive through the inbox.
     said_here: HashSet<String>,
     /// Messages in flight: the time of sending, and whether a delay was reported.
     waiting: HashMap<ClientMessageId, (Instant, bool)>,
     told_elsewhere: HashMap<String, Instant>,
     told_typing: Option<Instant>,
-    /// The live room that this chat has entered.
-    room: Option<String>,
+    /// The last read receipt that was reported in the open conversation.
+    told_read_seq: u64,
     reads: ReadMarker,
     connected: bool,
     /// False until the first synchronization is complete. Until then, new messages are not reported
@@ -77,8 +72,12 @@ enum NextStep {
 }
 
 /// Runs the chat until the input or the session ends.
-pub async fn run(client: Client, start: Option<ConversationId>) -> anyhow::Result<()> {
-    PlainChat::new(client).run(start).await
+pub async fn run(
+    client: Client,
+    reads: ReadMarker,
+    start: Option<ConversationId>,
+) -> anyhow::Result<()> {
+    PlainChat::new(client, reads).run(start).await
 }
 
 fn show(text: &str) -> anyhow::Result<()> {
@@ -86,19 +85,18 @@ fn show(text: &str) -> anyhow::Result<()> {
 }
 
 impl PlainChat {
-    fn new(client: Client) -> Self {
+    fn new(client: Client, reads: ReadMarker) -> Self {
         Self {
-            reads: ReadMarker::new(client.clone()),
+            reads,
             view: View::new(client.user(), Paint::for_stdout()),
             rooms: Rooms::new(client.user()),
             client,
             sends: FuturesUnordered::new(),
-            edited: FuturesOrdered::new(),
             said_here: HashSet::new(),
             waiting: HashMap::new(),
             told_elsewhere: HashMap::new(),
             told_typing: None,
-            room: None,
+            told_read_seq: 0,
             connected: false,
             live: false,
         }
@@ -130,18 +128,15 @@ impl PlainChat {
                         show(&self.view.bad(&text))?;
                         NextStep::Continue
                     }
+                    Some(Event::MessagesUpdated(updated)) => {
+                        self.updated(updated).await?;
+                        NextStep::Continue
+                    }
                     Some(event) => self.event(event)?,
                     None => NextStep::Leave,
                 },
                 Some((id, outcome)) = self.sends.next() => {
                     self.answered(&id, outcome)?;
-                    NextStep::Continue
-                }
-                Some(message) = self.edited.next() => {
-                    let here = self.rooms.current();
-                    if let Some(message) = message.filter(|m| here == Some(m.conversation_id.as_str())) {
-                        show(&self.view.message(&message))?;
-                    }
                     NextStep::Continue
                 }
                 () = sleep_until(slow.unwrap_or_else(Instant::now)), if slow.is_some() => {
@@ -211,7 +206,7 @@ impl PlainChat {
             conversation_id: here,
             sender_id: self.client.user().to_owned(),
             sent_at_ms: format::now_ms(),
-            content: Some(text(said)),
+            body: Some(v1::message::Body::Content(text(said))),
             ..Default::default()
         };
         show(&self.view.message(&echo))?;
@@ -285,7 +280,6 @@ impl PlainChat {
                 conversation_id,
                 error,
             } => {
-                self.room = None;
                 let text = format!("left the room {conversation_id}: {error}");
                 let text = format::printable(&text);
                 show(&self.view.warning(&text))?;
@@ -319,19 +313,22 @@ impl PlainChat {
         Ok(NextStep::Continue)
     }
 
-    /// Shows typing notices, with a limited rate.
+    /// Shows read receipts, and typing notices with a limited rate.
     fn ephemeral(&mut self, event: &v1::EphemeralEvent) -> anyhow::Result<()> {
-        let types = matches!(
-            event.kind,
-            Some(v1::ephemeral_event::Kind::Typing(v1::Typing {
-                stopped: false
-            }))
-        );
+        use v1::ephemeral_event::Kind;
+        if self.rooms.current() != Some(&event.conversation_id) {
+            return Ok(());
+        }
+        match event.kind {
+            Some(Kind::Typing(v1::Typing { stopped: false })) => {}
+            Some(Kind::ReadSeq(seq)) => return self.peer_has_read(&event.conversation_id, seq),
+            _ => return Ok(()),
+        }
         let now = Instant::now();
         let was_told = self
             .told_typing
             .is_some_and(|at| now < at + TYPING_INTERVAL);
-        if !types || was_told || self.rooms.current() != Some(event.conversation_id.as_str()) {
+        if was_told {
             return Ok(());
         }
         self.told_typing = Some(now);
@@ -348,11 +345,15 @@ impl PlainChat {
             && self.said_here.remove(&message.client_message_id);
         match self.rooms.arrived(&message, entry.unread) {
             Arrival::Show => {
-                if !from_here {
-                    show(&self.view.message(&message))?;
+                let id = &message.conversation_id;
+                if format::is_shown(&message) {
+                    if !from_here {
+                        show(&self.view.message(&message))?;
+                    }
+                    self.show_change(id, |room| room.keep(&message))?;
                 }
-                if let Some(seq) = format::edited_seq(&message) {
-                    self.read_again(message.conversation_id, seq);
+                if let Some(changed) = message.changed_message() {
+                    self.show_change(id, |room| room.change(changed.clone()))?;
                 }
                 self.read_up_to_shown();
                 Ok(())
@@ -360,20 +361,6 @@ impl PlainChat {
             Arrival::Elsewhere(unread) if self.live => self.tell(&message, unread),
             Arrival::Elsewhere(_) | Arrival::Nothing => Ok(()),
         }
-    }
-
-    /// Reads an edited message, and shows its new text.
-    fn read_again(&mut self, conversation: String, seq: u64) {
-        let client = self.client.clone();
-        let reading = async move {
-            let range = Range {
-                to_seq: seq,
-                ..Range::forward_from(seq)
-            };
-            let page = client.list_messages(conversation, range).await.ok()?;
-            page.messages.into_iter().next()
-        };
-        self.edited.push_back(reading.boxed());
     }
 
     fn tell(&mut self, message: &v1::Message, unread: u32) -> anyhow::Result<()> {

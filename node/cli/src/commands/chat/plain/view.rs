@@ -47,6 +47,12 @@ impl View {
         text
     }
 
+    /// Returns a message that was shown before, in its new form.
+    pub fn changed(&self, message: &v1::Message) -> String {
+        let notice = self.notice(&format!("↻ message {} has changed:", message.seq));
+        format!("{notice}\n{}", self.line(message))
+    }
+
     /// Returns older messages with their days.
     pub fn earlier(&self, messages: &[v1::Message]) -> String {
         let mut view = Self::new(&self.user, self.paint);
@@ -57,7 +63,7 @@ impl View {
     fn line(&self, message: &v1::Message) -> String {
         let clock = self.paint.dim(&format::clock(message.sent_at_ms));
         let content = format::content(message);
-        if format::is_system_message(message) {
+        if message.system().is_some() {
             return format!("{clock}  {}", self.paint.dim(&content));
         }
         let sender = format::printable(&message.sender_id);
@@ -134,7 +140,7 @@ mod tests {
         let message = |sender: &str, text: &str, at_ms| v1::Message {
             sender_id: sender.into(),
             sent_at_ms: at_ms,
-            content: Some(carillon_client::text(text)),
+            body: Some(v1::message::Body::Content(v1::Content::plain(text))),
             ..Default::default()
         };
         let noon = 1_790_000_000_000;

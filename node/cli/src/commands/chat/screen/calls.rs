@@ -2,18 +2,19 @@
 
 use anyhow::Context;
 use carillon_client::proto as v1;
-use carillon_client::{Client, ClientError, Range, text};
+use carillon_client::{Client, ClientError, Range};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use ratatui::style::Stylize;
 use ratatui::text::{Line, Span};
 
+use crate::commands::changes::edit_text;
 use crate::commands::chat::screen::conversations::{CONVERSATIONS_MAX, Conversation};
 use crate::commands::chat::screen::event::{Effect, OpenedConversation, Page, Reply};
-use crate::commands::chat::screen::incoming::{conversation, page};
-use crate::commands::chat::screen::message::Entry;
+use crate::commands::chat::screen::incoming::{changes, conversation, page};
 use crate::commands::chat::screen::rows::name_style;
 use crate::commands::chat::screen::text::safe;
+use crate::commands::chat::watching;
 use crate::commands::group::{all_members, role};
 use crate::commands::search;
 use crate::format;
@@ -57,18 +58,23 @@ pub fn call(client: &Client, effect: Effect) -> Option<Call> {
             }
         }
         .boxed(),
-        Effect::LoadChanged { conversation, seq } => async move {
-            let range = Range {
-                to_seq: seq,
-                ..Range::forward_from(seq)
-            };
-            let page = client.list_messages(conversation.as_str(), range).await;
-            let message = page.map(|page| page.messages.first().map(Entry::from));
-            let outcome = sentence(message.context("Cannot read a changed message"));
-            Reply::Changed {
+        Effect::LoadChanges {
+            conversation,
+            after_revision,
+        } => async move {
+            let found = watching::changes(&client, &conversation, after_revision).await;
+            let outcome = sentence(found.map(|found| found.as_ref().map(changes)));
+            Reply::Changes {
                 conversation,
-                seq,
                 outcome,
+            }
+        }
+        .boxed(),
+        Effect::LoadReceipt { conversation, peer } => async move {
+            let read_seq = read_seq(&client, &conversation, &peer).await;
+            Reply::Receipt {
+                conversation,
+                read_seq,
             }
         }
         .boxed(),
@@ -143,7 +149,7 @@ pub fn call(client: &Client, effect: Effect) -> Option<Call> {
             seq,
             text: body,
         } => async move {
-            let edited = client.edit_message(conversation, seq, text(body)).await;
+            let edited = edit_text(client.api(), &conversation, seq, body).await;
             Reply::Done(sentence(edited.context("Cannot edit your last message")).map(|_| None))
         }
         .boxed(),
@@ -195,37 +201,29 @@ async fn open(
     peer: Option<&str>,
     message_count: u32,
 ) -> Result<OpenedConversation, ClientError> {
-    let mut opened = OpenedConversation::default();
     client.watch_presence(peer.as_slice()).await;
-    if peer.is_none() {
-        let mut conversation = client.get_conversation(id).await?;
-        if conversation.kind() == v1::ConversationKind::Room {
-            conversation = client.enter_room(id).await?;
-            opened.is_room = true;
-        }
-        opened.details = details(client, &conversation).await;
-        opened.name = conversation.name;
-    }
-    match client.list_messages(id, Range::newest(message_count)).await {
-        Ok(answer) => opened.page = page(&answer),
-        // A direct conversation does not exist before its first message.
-        Err(ClientError::ConversationNotFound(_)) if peer.is_some() => {
-            opened.page.is_complete = true;
-            return Ok(opened);
-        }
-        Err(error) => return Err(error),
+    let watched = watching::open(client, id, message_count).await?;
+    let mut opened = OpenedConversation {
+        name: watched.name,
+        page: page(&watched.page),
+        ..Default::default()
+    };
+    if let Some(group) = &watched.group {
+        opened.details = details(client, group).await;
     }
     if let Some(peer) = peer {
-        // If this fails, messages only look unread for longer.
-        let receipts = client
-            .api()
-            .list_receipts(id, 0, "")
-            .await
-            .unwrap_or_default();
-        let receipt = receipts.receipts.iter().find(|it| it.user_id == peer);
-        opened.peer_read_seq = receipt.map_or(0, |it| it.read_seq);
+        opened.peer_read_seq = read_seq(client, id, peer).await;
     }
     Ok(opened)
+}
+
+/// Returns how far the other user has read. After an error it returns 0: messages only look unread
+/// for longer.
+async fn read_seq(client: &Client, id: &str, peer: &str) -> u64 {
+    let receipts = client.api().list_receipts(id, 0, "").await;
+    let receipts = receipts.unwrap_or_default().receipts;
+    let receipt = receipts.iter().find(|it| it.user_id == peer);
+    receipt.map_or(0, |it| it.read_seq)
 }
 
 /// Returns the names of the members, or their number in larger groups.
@@ -251,10 +249,7 @@ async fn older(
     before_seq: u64,
     message_count: u32,
 ) -> Result<Page, ClientError> {
-    let range = Range {
-        from_seq: before_seq.saturating_sub(1),
-        ..Range::newest(message_count)
-    };
+    let range = Range::before(before_seq).limit(message_count);
     Ok(page(&client.list_messages(id, range).await?))
 }
 

@@ -13,6 +13,8 @@ pub struct Conversation {
     pub id: String,
     /// The group's name or the other user's; safe for a terminal.
     pub title: String,
+    /// The last message with its sender; safe for a terminal.
+    pub preview: String,
     pub unread: u32,
     /// The user has read everything through this number.
     pub read_seq: u64,

@@ -31,6 +31,11 @@ pub enum SessionEvent {
         /// The new name of the group, if this entry changes it.
         new_name: Option<String>,
     },
+    /// Messages of a watched conversation have changed.
+    Updated {
+        conversation: String,
+        changes: Changes,
+    },
     /// The user's settings for a conversation have changed, perhaps on another device.
     ConversationState {
         conversation: String,
@@ -87,7 +92,7 @@ pub enum Effect {
         client_message_id: String,
         text: String,
     },
-    /// Load a conversation's name, members and newest messages.
+    /// Watch a conversation, and load its name, members and newest messages.
     Open {
         conversation: String,
         /// The other user of a direct conversation.
@@ -99,10 +104,15 @@ pub enum Effect {
         before_seq: u64,
         message_count: u32,
     },
-    /// Read a message that was edited, deleted or got a reaction.
-    LoadChanged {
+    /// Read the messages that changed after this revision.
+    LoadChanges {
         conversation: String,
-        seq: u64,
+        after_revision: u64,
+    },
+    /// Read how far the other user of a direct conversation has read.
+    LoadReceipt {
+        conversation: String,
+        peer: String,
     },
     /// Read the description of the members again.
     LoadDetails {
@@ -184,10 +194,14 @@ pub enum Reply {
         before_seq: u64,
         outcome: Result<Page, String>,
     },
-    Changed {
+    Changes {
         conversation: String,
-        seq: u64,
-        outcome: Result<Option<Entry>, String>,
+        /// `None` if the server no longer knows the changes.
+        outcome: Result<Option<Changes>, String>,
+    },
+    Receipt {
+        conversation: String,
+        read_seq: u64,
     },
     Details {
         conversation: String,
@@ -215,16 +229,26 @@ pub struct Page {
     pub entries: Vec<Entry>,
     /// Whether there are no older entries.
     pub is_complete: bool,
+    /// The first and the last position that the page covers, including entries that are not shown.
+    pub covered: Option<(u64, u64)>,
+    /// The entries have all changes through this revision.
+    pub revision: u64,
+}
+
+/// The messages that changed between two revisions, as they are now.
+#[derive(Debug, Default)]
+pub struct Changes {
+    pub after_revision: u64,
+    pub revision: u64,
+    pub entries: Vec<Entry>,
 }
 
 #[derive(Debug, Default)]
 pub struct OpenedConversation {
-    /// The group's name; empty for a direct conversation.
+    /// The name of the group or of the other user; empty if it is not known.
     pub name: String,
     /// A short description of the members or participants.
     pub details: String,
-    /// Whether it is a live room, which the session must leave again.
-    pub is_room: bool,
     pub page: Page,
     /// In a direct conversation: the other user has read everything through this number.
     pub peer_read_seq: u64,

@@ -2,11 +2,10 @@
 
 use carillon_client::Event;
 use carillon_client::proto as v1;
-use v1::content::Kind;
 use v1::system_message::Change;
 
 use crate::commands::chat::screen::conversations::Conversation;
-use crate::commands::chat::screen::event::{Page, SessionEvent};
+use crate::commands::chat::screen::event::{Changes, Page, SessionEvent};
 use crate::commands::chat::screen::message::Entry;
 use crate::commands::chat::screen::text::safe;
 use crate::format;
@@ -28,7 +27,13 @@ pub fn session_event(event: Event) -> Option<SessionEvent> {
                 user: event.sender_id,
                 seq,
             },
-            v1::ephemeral_event::Kind::Custom(_) => return None,
+            v1::ephemeral_event::Kind::Custom(_) | v1::ephemeral_event::Kind::DeliveredSeq(_) => {
+                return None;
+            }
+        },
+        Event::MessagesUpdated(updated) => SessionEvent::Updated {
+            changes: changes(&updated),
+            conversation: updated.conversation_id,
         },
         Event::Presence(presence) => SessionEvent::Presence {
             user: presence.user_id,
@@ -68,14 +73,29 @@ fn new_entry(message: &v1::Message, unread: u32) -> SessionEvent {
 
 /// Returns the new name of a group, if the message changes it.
 fn new_name(message: &v1::Message) -> Option<&str> {
-    match message.content.as_ref()?.kind.as_ref()? {
-        Kind::System(system_message) => match system_message.change.as_ref()? {
-            Change::Created(created) => Some(&created.name),
-            Change::Updated(changed) => changed.update.as_ref()?.name.as_deref(),
-            _ => None,
-        },
+    match message.system()?.change.as_ref()? {
+        Change::Created(created) => Some(&created.name),
+        Change::Updated(changed) => changed.update.as_ref()?.name.as_deref(),
         _ => None,
     }
+}
+
+/// Converts the changed messages of a frame, or of a call.
+pub fn changes(updated: &v1::MessagesUpdated) -> Changes {
+    Changes {
+        after_revision: updated.after_revision,
+        revision: updated.revision,
+        entries: updated.messages.iter().map(Entry::from).collect(),
+    }
+}
+
+/// Whether the user has chosen fewer notifications than for all messages.
+fn is_muted(state: &v1::ConversationState) -> bool {
+    let level = format::notification_level(state.notifications.as_ref(), format::now_ms());
+    matches!(
+        level,
+        v1::NotificationLevel::Mentions | v1::NotificationLevel::None
+    )
 }
 
 fn state(state: &v1::ConversationState) -> SessionEvent {
@@ -84,25 +104,22 @@ fn state(state: &v1::ConversationState) -> SessionEvent {
         unread: state.unread,
         read_seq: state.read_seq,
         is_pinned: state.pinned,
-        is_muted: state.muted_until_ms > format::now_ms(),
+        is_muted: is_muted(state),
         is_listed: !state.archived && !state.hidden,
     }
 }
 
 /// Converts a conversation of the user's list.
 pub fn conversation(summary: &v1::ConversationSummary, user: &str) -> Conversation {
-    let state = summary.state.as_ref();
+    let state = summary.state.clone().unwrap_or_default();
     Conversation {
         id: summary.conversation_id.clone(),
-        title: safe(&format::title(
-            &summary.conversation_id,
-            &summary.name,
-            user,
-        )),
-        unread: summary.unread,
-        read_seq: summary.read_seq,
-        is_pinned: state.is_some_and(|state| state.pinned),
-        is_muted: state.is_some_and(|state| state.muted_until_ms > format::now_ms()),
+        title: safe(&format::summary_title(summary, user)),
+        preview: safe(&format::preview_text(summary)),
+        unread: state.unread,
+        read_seq: state.read_seq,
+        is_pinned: state.pinned,
+        is_muted: is_muted(&state),
         draft: String::new(),
     }
 }
@@ -111,6 +128,8 @@ pub fn conversation(summary: &v1::ConversationSummary, user: &str) -> Conversati
 pub fn page(answer: &v1::ListMessagesResponse) -> Page {
     Page {
         entries: answer.messages.iter().rev().map(Entry::from).collect(),
-        is_complete: answer.next_seq == 0,
+        is_complete: answer.next_page_token.is_empty(),
+        covered: (answer.covered_to > 0).then_some((answer.covered_from, answer.covered_to)),
+        revision: answer.revision,
     }
 }

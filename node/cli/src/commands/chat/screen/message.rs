@@ -1,7 +1,7 @@
 //! Messages as the chat shows them.
 
 use carillon_client::proto as v1;
-use v1::content::Kind as ContentKind;
+use v1::message::Body;
 use v1::system_message::Change;
 
 use crate::commands::chat::screen::text::safe;
@@ -19,7 +19,10 @@ pub struct Message {
     pub sent_at_ms: i64,
     pub text: String,
     pub kind: Kind,
+    /// Of two copies of a message, the one with the larger revision is newer.
+    pub revision: u64,
     pub is_edited: bool,
+    pub is_pinned: bool,
     /// Reactions with their counts.
     pub reactions: Vec<String>,
     /// Number of the message that this one replies to; 0 if it is no reply.
@@ -50,19 +53,12 @@ pub enum Delivery {
 pub enum Entry {
     /// A new message.
     New(Message),
-    /// An earlier message was edited, deleted or got a reaction. Read it again.
-    Change { seq: u64, changed_seq: u64 },
+    /// An earlier message was edited or deleted. The entry may have its new form.
+    Change { seq: u64, message: Option<Message> },
     /// The user has hidden this message.
     Hidden { seq: u64 },
-}
-
-impl Entry {
-    pub fn seq(&self) -> u64 {
-        match self {
-            Self::New(message) => message.seq,
-            Self::Change { seq, .. } | Self::Hidden { seq } => *seq,
-        }
-    }
+    /// An entry that is not shown, for example that a user joined a large group.
+    Unlisted { seq: u64 },
 }
 
 impl From<&v1::Message> for Entry {
@@ -71,48 +67,32 @@ impl From<&v1::Message> for Entry {
         if format::is_hidden(message) {
             return Self::Hidden { seq };
         }
-        match changed_seq(message) {
-            Some(changed_seq) => Self::Change { seq, changed_seq },
-            None => Self::New(Message::from(message)),
+        match message.system().and_then(|system| system.change.as_ref()) {
+            Some(Change::MessageEdited(_) | Change::MessageDeleted(_)) => {
+                let changed = message.changed_message().filter(|it| format::is_shown(it));
+                Self::Change {
+                    seq,
+                    message: changed.map(Message::from),
+                }
+            }
+            _ if format::is_shown(message) => Self::New(Message::from(message)),
+            _ => Self::Unlisted { seq },
         }
-    }
-}
-
-/// Returns the number of the changed message, if this system message reports an edit, a deletion or
-/// a reaction.
-fn changed_seq(message: &v1::Message) -> Option<u64> {
-    match message.content.as_ref()?.kind.as_ref()? {
-        ContentKind::System(system_message) => match system_message.change.as_ref()? {
-            Change::Edited(edited) => Some(edited.seq),
-            Change::MessageDeleted(deleted) => Some(deleted.seq),
-            Change::Reacted(reacted) => Some(reacted.seq),
-            _ => None,
-        },
-        _ => None,
     }
 }
 
 impl From<&v1::Message> for Message {
     fn from(message: &v1::Message) -> Self {
-        let changes = message.changes.as_deref();
-        let is_removed = changes.is_some_and(|it| it.deleted_at_ms > 0 || it.trimmed);
-        let (kind, text) = if is_removed {
-            (Kind::Removed, format::content(message))
-        } else if format::is_system_message(message) {
-            let text = format::content_text(message.content.as_ref());
-            (Kind::System, text.trim_start_matches("* ").to_owned())
-        } else {
+        let (kind, text) = match &message.body {
             // The original message is shown above the reply, not within it.
-            let mut content = message.content.clone();
-            if let Some(content) = &mut content {
-                content.context = None;
+            Some(Body::Content(content)) => (Kind::User, format::words(content)),
+            Some(Body::System(_)) => {
+                let text = format::content(message);
+                (Kind::System, text.trim_start_matches("* ").to_owned())
             }
-            (Kind::User, format::content_text(content.as_ref()))
+            Some(Body::Deletion(_)) | None => (Kind::Removed, format::content(message)),
         };
-        let context = message.content.as_ref().and_then(|it| it.context.as_ref());
-        let reactions = changes
-            .map(|it| it.reactions.as_slice())
-            .unwrap_or_default();
+        let has_content = kind == Kind::User;
         Self {
             seq: message.seq,
             client_message_id: message.client_message_id.clone(),
@@ -120,12 +100,14 @@ impl From<&v1::Message> for Message {
             sent_at_ms: message.sent_at_ms,
             text: safe(&text),
             kind,
-            is_edited: !is_removed && changes.is_some_and(|it| it.edits > 0),
-            reactions: match is_removed {
-                true => Vec::new(),
-                false => reactions.iter().map(reaction).collect(),
+            revision: message.revision(),
+            is_edited: has_content && message.edited_at_ms > 0,
+            is_pinned: has_content && format::is_pinned(message),
+            reactions: match has_content {
+                true => message.reactions().iter().map(reaction).collect(),
+                false => Vec::new(),
             },
-            reply_to: context.map_or(0, |it| it.reply_to_seq),
+            reply_to: message.content().map_or(0, |it| it.reply_to_seq),
             delivery: Delivery::Stored,
         }
     }
@@ -148,24 +130,32 @@ mod tests {
     fn changes_of_messages_are_not_shown_as_messages() {
         let system_message = |change| v1::Message {
             seq: 9,
-            content: Some(v1::Content {
-                kind: Some(ContentKind::System(v1::SystemMessage {
-                    change: Some(change),
-                    ..Default::default()
-                })),
-                context: None,
-            }),
+            body: Some(Body::System(Box::new(v1::SystemMessage {
+                change: Some(change),
+                ..Default::default()
+            }))),
             ..Default::default()
         };
-        let edited = system_message(Change::Edited(v1::MessageEdited {
-            actor_id: "bob".into(),
+        let changed = v1::Message {
             seq: 4,
-        }));
+            body: Some(Body::Content(v1::Content::plain("new"))),
+            ..Default::default()
+        };
         let change = Entry::Change {
             seq: 9,
-            changed_seq: 4,
+            message: Some(Message::from(&changed)),
         };
+        let edited = system_message(Change::MessageEdited(Box::new(v1::MessageEdited {
+            actor_id: "bob".into(),
+            seq: 4,
+            message: Some(Box::new(changed)),
+        })));
         assert_eq!(Entry::from(&edited), change);
+        let joined = v1::Message {
+            unlisted: true,
+            ..system_message(Change::MembersAdded(v1::MembersAdded::default()))
+        };
+        assert_eq!(Entry::from(&joined), Entry::Unlisted { seq: 9 });
         let deleted = system_message(Change::Deleted(v1::ConversationDeleted {
             actor_id: "bob".into(),
         }));
@@ -177,25 +167,26 @@ mod tests {
     }
 
     #[test]
-    fn edits_deletions_and_reactions_are_shown_in_the_message() {
+    fn edits_pins_and_reactions_are_shown_in_the_message() {
         let message = v1::Message {
             seq: 3,
             sender_id: "bob".into(),
-            content: Some(carillon_client::text("hi\x1b[2J")),
-            changes: Some(Box::new(v1::MessageChanges {
-                edits: 1,
+            body: Some(Body::Content(v1::Content::plain("hi\x1b[2J"))),
+            edited_at_ms: 1,
+            annotations: Some(Box::new(v1::Annotations {
+                revision: 4,
+                pinned: true,
                 reactions: vec![v1::Reaction {
                     reaction: "👍".into(),
                     count: 2,
-                    own: false,
+                    own: None,
                 }],
-                ..Default::default()
             })),
             ..Default::default()
         };
         let shown = Message::from(&message);
         assert_eq!(shown.text, "hi\u{fffd}[2J");
-        assert!(shown.is_edited);
+        assert!(shown.is_edited && shown.is_pinned);
         assert_eq!(shown.reactions, ["👍\u{a0}2"]);
     }
 }

@@ -31,7 +31,7 @@ use crate::commands::chat::session_end;
 use crate::format::now_ms;
 use crate::output;
 use calls::{Call, call};
-use event::{Effect, Event, Reply, SessionEvent};
+use event::{Effect, Event, Reply};
 use model::Model;
 use terminal::Terminal;
 
@@ -41,7 +41,11 @@ const EVENTS_PER_FRAME_MAX: usize = 100;
 const MARK_READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs the chat until the user leaves.
-pub async fn run(client: &Client, start: Option<ConversationId>) -> anyhow::Result<()> {
+pub async fn run(
+    client: &Client,
+    reads: ReadMarker,
+    start: Option<ConversationId>,
+) -> anyhow::Result<()> {
     let events = client.events().context("the events were already taken")?;
     let conversations = calls::conversations(client).await?;
     let terminal = Terminal::open()?;
@@ -53,8 +57,7 @@ pub async fn run(client: &Client, start: Option<ConversationId>) -> anyhow::Resu
         events: Some(events),
         opening: None,
         calls: FuturesUnordered::new(),
-        reads: ReadMarker::new(client.clone()),
-        room: None,
+        reads,
         terminate: signal(SignalKind::terminate())?,
         hang_up: signal(SignalKind::hangup())?,
     };
@@ -88,8 +91,6 @@ struct Chat {
     /// Running calls. The model limits outgoing messages and running commands.
     calls: FuturesUnordered<Call>,
     reads: ReadMarker,
-    /// The live room that this session has entered.
-    room: Option<String>,
     terminate: Signal,
     hang_up: Signal,
 }
@@ -112,7 +113,6 @@ impl Chat {
                 let Some(event) = next else {
                     break;
                 };
-                self.follow_room(&event).await;
                 effects.extend(self.model.update(now_ms(), event));
                 next = match count < EVENTS_PER_FRAME_MAX {
                     true => self.next().now_or_never(),
@@ -202,25 +202,5 @@ impl Chat {
             }
         };
         self.calls.push(answer.boxed());
-    }
-
-    /// Leaves a live room after another conversation was opened.
-    async fn follow_room(&mut self, event: &Event) {
-        match event {
-            Event::Reply(Reply::Opened {
-                conversation,
-                outcome: Ok(opened),
-            }) => {
-                let room = opened.is_room.then(|| conversation.clone());
-                if let Some(before) = self.room.take()
-                    && before != *conversation
-                {
-                    self.client.leave_room(before).await;
-                }
-                self.room = room;
-            }
-            Event::Session(SessionEvent::RoomLeft { .. }) => self.room = None,
-            _ => {}
-        }
     }
 }

@@ -162,6 +162,9 @@ fn content(message: &Message, context: &Context<'_>) -> Vec<Span<'static>> {
     if message.is_edited {
         spans.push(Span::styled(" (edited)", dim));
     }
+    if message.is_pinned {
+        spans.push(Span::styled(" (pinned)", dim));
+    }
     for reaction in &message.reactions {
         spans.push(Span::raw("  "));
         spans.push(Span::raw(reaction.clone()).fg(Color::Yellow));

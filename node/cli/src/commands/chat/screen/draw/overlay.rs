@@ -13,18 +13,27 @@ use crate::commands::chat::screen::overlay::{
 };
 use crate::commands::chat::screen::text;
 
+/// Widths of the columns before the previews in the list of conversations.
+const NUMBER_CELLS: usize = 5;
+const TITLE_CELLS: usize = 30;
+
 /// Draws an overlay in the middle of the screen.
 pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
     let size = model.size;
     let (title, rows, top) = match overlay {
         Overlay::Text { title, lines, top } => (title.as_str(), text_rows(lines, size), *top),
         Overlay::Conversations { selected } => {
-            let width = usize::from(inner_width(size)).min(60);
+            let width = usize::from(inner_width(size)).saturating_sub(NUMBER_CELLS);
+            let title_cells = width.min(TITLE_CELLS);
             let list = model.conversations.list().iter().enumerate();
             let rows = list.map(|(index, conversation)| {
                 let number = Span::raw(format!("{:>3}  ", index + 1)).dim();
-                let mut line = conversation_line(conversation, width.saturating_sub(5));
+                let mut line = conversation_line(conversation, title_cells);
                 line.spans.insert(0, number);
+                let preview = format!("  {}", conversation.preview);
+                let preview = text::shorten(&preview, width - title_cells);
+                let pad = (width - title_cells).saturating_sub(text::width(&preview));
+                line.push_span(Span::raw(preview + &" ".repeat(pad)).dim());
                 match conversation.id == *selected {
                     true => line.reversed(),
                     false => line,

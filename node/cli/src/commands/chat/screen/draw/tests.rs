@@ -67,6 +67,15 @@ fn screen_shows_sender_recipient_and_connection() {
 }
 
 #[test]
+fn list_of_conversations_shows_previews() {
+    let mut model = chat(Size::new(100, 24));
+    arrives(&mut model, 3, "See you\nat noon");
+    enter(&mut model, "/list");
+    let text = screen(&model).join("\n");
+    assert!(text.contains("bob: See you at noon"), "{text}");
+}
+
+#[test]
 fn last_message_and_input_are_visible_in_every_size() {
     let sizes = [(120, 35), (80, 24), (40, 12), (20, 5), (10, 3)];
     for (width, height) in sizes {

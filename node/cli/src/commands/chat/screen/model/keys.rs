@@ -257,8 +257,11 @@ impl Model {
             }
             Line::Switch(words) => {
                 // The list may not contain the ID.
+                let direct = ConversationId::direct(&self.user, &words);
                 let id = match self.conversations.find(&words) {
                     Some(id) => id.into(),
+                    // The title of a direct conversation is the user's name, not the ID.
+                    None if self.conversations.get(direct.as_str()).is_some() => direct,
                     None => ConversationId::named(&self.user, &words),
                 };
                 self.open(id.as_str());

@@ -8,11 +8,10 @@ mod keys;
 mod session;
 pub mod timeline;
 
-use std::collections::BTreeSet;
-
 use carillon_client::ConversationId;
 use ratatui::layout::Size;
 
+use crate::commands::chat::revisions::Revisions;
 use crate::commands::chat::screen::areas::Areas;
 use crate::commands::chat::screen::conversations::{Conversation, Conversations};
 use crate::commands::chat::screen::event::{Effect, Event};
@@ -96,9 +95,8 @@ pub struct OpenConversation {
     typing: Vec<(String, i64)>,
     newest: LoadState,
     older: LoadState,
-    /// Messages that were changed after they were loaded.
-    changed: BTreeSet<u64>,
-    changed_loading: LoadState,
+    revisions: Revisions,
+    changes: LoadState,
     /// The server has stored that the user has read everything through this number.
     marked_read_seq: u64,
 }
@@ -133,6 +131,8 @@ pub struct Model {
     outgoing: Vec<OutgoingMessage>,
     running_commands: usize,
     is_listing: bool,
+    /// The list may have changed since the running call has read it.
+    has_old_list: bool,
     /// The chat is ending, and waits for outgoing messages until this time.
     leave_by_ms: Option<i64>,
     typing_sent_ms: i64,
@@ -154,6 +154,7 @@ impl Model {
             outgoing: Vec::new(),
             running_commands: 0,
             is_listing: false,
+            has_old_list: false,
             leave_by_ms: None,
             typing_sent_ms: 0,
             effects: Vec::new(),
@@ -268,8 +269,8 @@ impl Model {
             typing: Vec::new(),
             newest: LoadState::Idle,
             older: LoadState::Idle,
-            changed: BTreeSet::new(),
-            changed_loading: LoadState::Idle,
+            revisions: Revisions::default(),
+            changes: LoadState::Idle,
             marked_read_seq: 0,
         });
         let unread = known.unread.saturating_add(PAGE_MESSAGES / 2);
@@ -309,21 +310,22 @@ impl Model {
 
     /// Loads the list of conversations again.
     fn list_conversations(&mut self) {
-        if !std::mem::replace(&mut self.is_listing, true) {
+        self.has_old_list = std::mem::replace(&mut self.is_listing, true);
+        if !self.has_old_list {
             self.effects.push(Effect::ListConversations);
         }
     }
 
-    /// Reads the next changed message, one at a time.
-    fn load_changed(&mut self) {
+    /// Reads the changes that the stream has not delivered, with one call at a time.
+    fn load_changes(&mut self) {
         if let Some(open) = &mut self.open
-            && open.changed_loading != LoadState::Running
-            && let Some(seq) = open.changed.pop_first()
+            && (open.newest, open.changes) == (LoadState::Idle, LoadState::Idle)
+            && let Some(after_revision) = open.revisions.missing_after()
         {
-            open.changed_loading = LoadState::Running;
-            self.effects.push(Effect::LoadChanged {
+            open.changes = LoadState::Running;
+            self.effects.push(Effect::LoadChanges {
                 conversation: open.id.clone(),
-                seq,
+                after_revision,
             });
         }
     }
@@ -368,6 +370,7 @@ impl Model {
                 self.load_older(PAGE_MESSAGES);
             }
         }
+        self.load_changes();
         self.mark_read();
         let is_over = self
             .leave_by_ms

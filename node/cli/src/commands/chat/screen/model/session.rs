@@ -1,8 +1,11 @@
 //! Handles the events and replies of the cluster.
 
 use super::{Connection, LoadState, Model, TYPING_SHOWN_MS};
+use crate::commands::chat::revisions::Revisions;
 use crate::commands::chat::screen::conversations::Conversation;
-use crate::commands::chat::screen::event::{OpenedConversation, Page, Reply, SessionEvent};
+use crate::commands::chat::screen::event::{
+    Changes, Effect, OpenedConversation, Page, Reply, SessionEvent,
+};
 use crate::commands::chat::screen::message::{Entry, Kind};
 use crate::commands::chat::screen::overlay::Overlay;
 use crate::commands::chat::screen::text::safe;
@@ -17,6 +20,10 @@ impl Model {
                 unread,
                 new_name,
             } => self.entry(&conversation, entry, unread, new_name),
+            SessionEvent::Updated {
+                conversation,
+                changes,
+            } => self.updated(&conversation, changes),
             SessionEvent::ConversationState {
                 conversation,
                 unread,
@@ -98,7 +105,7 @@ impl Model {
             return;
         };
         let has_failed = open.newest == LoadState::Failed;
-        for loading in [&mut open.newest, &mut open.older, &mut open.changed_loading] {
+        for loading in [&mut open.newest, &mut open.older, &mut open.changes] {
             if *loading == LoadState::Failed {
                 *loading = LoadState::Idle;
             }
@@ -106,7 +113,25 @@ impl Model {
         if has_failed {
             self.load_newest(super::PAGE_MESSAGES);
         }
-        self.load_changed();
+    }
+
+    /// Applies the changes of a frame.
+    fn updated(&mut self, id: &str, changes: Changes) {
+        let Some(open) = self.open.as_mut().filter(|open| open.id == id) else {
+            return;
+        };
+        // A frame without messages begins a subscription. Earlier receipts were not pushed.
+        if changes.after_revision == changes.revision
+            && let Some(peer) = open.peer.clone()
+        {
+            let conversation = id.to_owned();
+            self.effects
+                .push(Effect::LoadReceipt { conversation, peer });
+        }
+        if open.changes == LoadState::Failed {
+            open.changes = LoadState::Idle;
+        }
+        open.apply(changes);
     }
 
     /// Handles missing entries, which the server does not send again: reloads the open
@@ -162,22 +187,28 @@ impl Model {
                 open.timeline.insert(message);
                 self.load_details();
             }
-            Entry::Change { seq, changed_seq } => {
+            Entry::Change { seq, message } => {
                 open.timeline.extend_to(seq);
-                if open.timeline.get(changed_seq).is_some() {
-                    open.changed.insert(changed_seq);
-                    self.load_changed();
+                if let Some(message) = message {
+                    open.timeline.replace(message);
                 }
             }
             Entry::Hidden { seq } => open.timeline.remove(seq),
+            Entry::Unlisted { seq } => {
+                open.timeline.extend_to(seq);
+                // Users may have joined or left a large group.
+                open.has_old_details |= open.peer.is_none();
+                self.load_details();
+            }
         }
     }
 
-    /// Moves the conversation up in the list, and updates its unread count.
+    /// Updates the conversation's row in the list: its name, position, preview and unread count.
     fn list_entry(&mut self, id: &str, entry: &Entry, unread: u32, new_name: Option<String>) {
-        let Entry::New(message) = entry else {
-            self.recount(id, unread);
-            return;
+        let message = match entry {
+            Entry::New(message) => message,
+            Entry::Change { .. } | Entry::Hidden { .. } => return self.recount(id, unread),
+            Entry::Unlisted { .. } => return,
         };
         let new_name = new_name.map(|name| safe(&name));
         if let Some(open) = self.open.as_mut().filter(|open| open.id == id)
@@ -186,13 +217,19 @@ impl Model {
             open.title.clone_from(name);
             self.input.set_placeholder(format!("Message {name}"));
         }
-        if self.conversations.get(id).is_none() {
-            let peer = ConversationId::from(id);
-            let peer = peer.direct_peer(&self.user).map(safe);
-            if new_name.is_none() && peer.is_none() {
-                // Only the server knows the name of this group.
-                self.list_conversations();
+        let peer = ConversationId::from(id).direct_peer(&self.user).map(safe);
+        if message.kind == Kind::System {
+            match (self.conversations.get_mut(id), new_name) {
+                (Some(conversation), Some(name)) => conversation.title = name,
+                (Some(_), None) if peer.is_none() => {}
+                // Only some system messages add or move a row. The server decides which.
+                _ => self.list_conversations(),
             }
+            return;
+        }
+        if self.conversations.get(id).is_none() {
+            // Only the server knows the name of this group or user.
+            self.list_conversations();
             self.conversations.add(Conversation {
                 id: id.to_owned(),
                 title: peer.unwrap_or_else(|| safe(id)),
@@ -204,9 +241,7 @@ impl Model {
         self.conversations.move_up(id);
         let is_unread = message.kind == Kind::User && message.sender != self.user;
         if let Some(conversation) = self.conversations.get_mut(id) {
-            if let Some(name) = new_name {
-                conversation.title = name;
-            }
+            conversation.preview = format!("{}: {}", message.sender, message.text);
             if unread > 0 {
                 conversation.unread = unread;
             } else if is_unread {
@@ -234,7 +269,12 @@ impl Model {
             Reply::Created(_) | Reply::Done(_) | Reply::Listing { .. } => {
                 self.running_commands = self.running_commands.saturating_sub(1);
             }
-            Reply::Conversations(_) => self.is_listing = false,
+            Reply::Conversations(_) => {
+                self.is_listing = false;
+                if self.has_old_list {
+                    self.list_conversations();
+                }
+            }
             _ => {}
         }
         match reply {
@@ -251,11 +291,18 @@ impl Model {
                 before_seq,
                 outcome,
             } => self.older(&conversation, before_seq, outcome),
-            Reply::Changed {
+            Reply::Changes {
                 conversation,
-                seq,
                 outcome,
-            } => self.changed(&conversation, seq, outcome),
+            } => self.changes(&conversation, outcome),
+            Reply::Receipt {
+                conversation,
+                read_seq,
+            } => {
+                if let Some(open) = self.open.as_mut().filter(|open| open.id == conversation) {
+                    open.timeline.peer_has_read(read_seq);
+                }
+            }
             Reply::Details {
                 conversation,
                 details,
@@ -350,6 +397,7 @@ impl Model {
             self.input
                 .set_placeholder(format!("Message {}", open.title));
         }
+        open.revisions.loaded(opened.page.revision);
         open.insert_page(opened.page);
         if let Some(known) = &known
             && known.unread > 0
@@ -401,30 +449,43 @@ impl Model {
         }
     }
 
-    fn changed(&mut self, id: &str, seq: u64, outcome: Result<Option<Entry>, String>) {
+    fn changes(&mut self, id: &str, outcome: Result<Option<Changes>, String>) {
         let Some(open) = self.open.as_mut().filter(|open| open.id == id) else {
             return;
         };
-        let Ok(entry) = outcome else {
+        open.changes = LoadState::Idle;
+        match outcome {
+            Ok(Some(changes)) => open.apply(changes),
+            Ok(None) => {
+                open.revisions = Revisions::default();
+                open.timeline.clear_stored();
+                self.load_newest(super::PAGE_MESSAGES);
+            }
             // Retried with the next change or connection.
-            open.changed.insert(seq);
-            open.changed_loading = LoadState::Failed;
-            return;
-        };
-        open.changed_loading = LoadState::Idle;
-        match entry {
-            Some(Entry::New(message)) => open.timeline.replace(message),
-            Some(Entry::Hidden { seq }) => open.timeline.remove(seq),
-            Some(Entry::Change { .. }) | None => {}
+            Err(_) => open.changes = LoadState::Failed,
         }
-        self.load_changed();
     }
 }
 
 impl super::OpenConversation {
+    fn apply(&mut self, changes: Changes) {
+        self.revisions
+            .apply(changes.after_revision, changes.revision);
+        for entry in changes.entries {
+            match entry {
+                Entry::New(message) => self.timeline.replace(message),
+                Entry::Hidden { seq } => self.timeline.remove(seq),
+                Entry::Change { .. } | Entry::Unlisted { .. } => {}
+            }
+        }
+    }
+
     fn insert_page(&mut self, page: Page) {
+        if let Some((from, through)) = page.covered {
+            self.timeline.extend_to(from);
+            self.timeline.extend_to(through);
+        }
         for entry in page.entries {
-            self.timeline.extend_to(entry.seq());
             if let Entry::New(message) = entry {
                 self.timeline.insert(message);
             }

@@ -3,7 +3,9 @@
 use ratatui::crossterm::event::{Event as TerminalEvent, KeyCode, KeyEvent, KeyModifiers};
 
 use super::*;
-use crate::commands::chat::screen::event::{OpenedConversation, Page, Reply, SessionEvent};
+use crate::commands::chat::screen::event::{
+    Changes, OpenedConversation, Page, Reply, SessionEvent,
+};
 use crate::commands::chat::screen::message::{Delivery, Entry, Kind, Message};
 
 const NOW_MS: i64 = 1_790_000_000_000;
@@ -17,7 +19,9 @@ pub fn message(seq: u64, sender: &str, text: &str) -> Entry {
         sent_at_ms: NOW_MS,
         text: text.into(),
         kind: Kind::User,
+        revision: 0,
         is_edited: false,
+        is_pinned: false,
         reactions: Vec::new(),
         reply_to: 0,
         delivery: Delivery::Stored,
@@ -40,6 +44,7 @@ fn page(entries: Vec<Entry>) -> Event {
             page: Page {
                 entries,
                 is_complete: true,
+                ..Default::default()
             },
             ..Default::default()
         }),
@@ -140,35 +145,113 @@ fn leaving_has_a_time_limit() {
     assert_eq!(model.outgoing_count(), 1);
 }
 
+/// Bob's first message at a later revision.
+fn revised(revision: u64, text: &str, reactions: &[&str]) -> Message {
+    let Entry::New(message) = message(1, "bob", text) else {
+        panic!("expected a message");
+    };
+    Message {
+        revision,
+        reactions: reactions.iter().map(|it| (*it).to_owned()).collect(),
+        ..message
+    }
+}
+
+fn changes(after_revision: u64, message: Message) -> Changes {
+    Changes {
+        after_revision,
+        revision: message.revision,
+        entries: vec![Entry::New(message)],
+    }
+}
+
+fn updated(model: &mut Model, changes: Changes) -> Vec<Effect> {
+    let conversation = BOB.into();
+    let event = SessionEvent::Updated {
+        conversation,
+        changes,
+    };
+    model.update(NOW_MS, Event::Session(event))
+}
+
+fn changes_loaded(model: &mut Model, outcome: Result<Option<Changes>, String>) -> Vec<Effect> {
+    let conversation = BOB.into();
+    model.update(
+        NOW_MS,
+        Event::Reply(Reply::Changes {
+            conversation,
+            outcome,
+        }),
+    )
+}
+
 #[test]
-fn changed_messages_are_updated_in_place() {
+fn changed_messages_are_updated_in_place_without_calls() {
     let mut model = usual_chat();
-    let change = |seq| Entry::Change {
-        seq,
-        changed_seq: 1,
+    let reacted = revised(1, "Hi Alice", &["👍"]);
+    assert_eq!(updated(&mut model, changes(0, reacted.clone())), []);
+    assert_eq!(open(&model).timeline.get(1), Some(&reacted));
+    let edit = Entry::Change {
+        seq: 3,
+        message: Some(revised(2, "Hello", &["👍"])),
     };
-    let effects = arrives(&mut model, BOB, change(3));
-    let load = Effect::LoadChanged {
+    let effects = arrives(&mut model, BOB, edit);
+    assert!(
+        matches!(effects.as_slice(), [Effect::MarkRead { seq: 3, .. }]),
+        "{effects:?}"
+    );
+    let edited = revised(2, "Hello", &["👍"]);
+    assert_eq!(open(&model).timeline.get(1), Some(&edited));
+    assert_eq!(open(&model).timeline.get(3), None);
+}
+
+#[test]
+fn missed_changes_are_loaded_after_the_stored_revision() {
+    let mut model = usual_chat();
+    let load = |after_revision| Effect::LoadChanges {
         conversation: BOB.into(),
-        seq: 1,
+        after_revision,
     };
-    assert!(effects.contains(&load), "{effects:?}");
-    // A second change during the first reload is not lost.
-    assert!(!arrives(&mut model, BOB, change(4)).contains(&load));
-    let reply = |text| {
-        Event::Reply(Reply::Changed {
-            conversation: BOB.into(),
-            seq: 1,
-            outcome: Ok(Some(message(1, "bob", text))),
-        })
+    let subscribed = Changes {
+        after_revision: 3,
+        revision: 3,
+        entries: Vec::new(),
     };
-    assert!(model.update(NOW_MS, reply("first")).contains(&load));
-    assert!(!model.update(NOW_MS, reply("second")).contains(&load));
-    let changed = open(&model)
-        .timeline
-        .get(1)
-        .map(|message| message.text.as_str());
-    assert_eq!(changed, Some("second"));
+    assert!(updated(&mut model, subscribed).contains(&load(0)));
+    assert_eq!(
+        changes_loaded(&mut model, Err("no node answers".into())),
+        []
+    );
+    let newest = revised(4, "fourth", &[]);
+    assert_eq!(updated(&mut model, changes(3, newest.clone())), [load(0)]);
+    let older = changes(0, revised(3, "third", &[]));
+    assert_eq!(changes_loaded(&mut model, Ok(Some(older))), [load(3)]);
+    assert_eq!(open(&model).timeline.get(1), Some(&newest));
+    assert_eq!(changes_loaded(&mut model, Ok(Some(changes(3, newest)))), []);
+}
+
+#[test]
+fn messages_are_loaded_again_when_the_changes_are_not_known() {
+    let mut model = usual_chat();
+    updated(&mut model, changes(20_000, revised(20_001, "late", &[])));
+    let effects = changes_loaded(&mut model, Ok(None));
+    assert!(
+        matches!(effects.as_slice(), [Effect::Open { .. }]),
+        "{effects:?}"
+    );
+    assert!(open(&model).timeline.is_empty());
+}
+
+#[test]
+fn system_messages_and_unlisted_entries_do_not_move_a_conversation() {
+    let mut model = usual_chat();
+    let left = Message {
+        kind: Kind::System,
+        ..revised(0, "bob left", &[])
+    };
+    assert_eq!(arrives(&mut model, "team", Entry::New(left)), []);
+    assert_eq!(arrives(&mut model, "team", Entry::Unlisted { seq: 2 }), []);
+    assert_eq!(model.conversations.list()[0].id, BOB);
 }
 
 #[test]
@@ -190,7 +273,7 @@ fn unread_count_is_read_again_after_a_change() {
     let mut model = usual_chat();
     let deleted = Entry::Change {
         seq: 10,
-        changed_seq: 9,
+        message: None,
     };
     let effects = arrives(&mut model, "team", deleted);
     assert_eq!(effects, [Effect::ListConversations]);

@@ -3,7 +3,7 @@
 //! Pure. Invariants: messages are ordered by `seq`, and each one exists once. While the user reads
 //! older messages (`Position::At`), new ones do not move them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use ratatui::text::Line;
 
@@ -42,6 +42,9 @@ enum Position {
 pub struct Timeline {
     user: String,
     messages: VecDeque<Message>,
+    /// Changed messages that are not loaded, at most `MESSAGES_MAX`. A change can arrive before an
+    /// older copy of its message.
+    early: BTreeMap<u64, Message>,
     position: Position,
     /// The first message that was unread when the conversation was opened.
     first_unread_seq: Option<u64>,
@@ -65,6 +68,7 @@ impl Timeline {
         Self {
             user: user.to_owned(),
             messages: VecDeque::new(),
+            early: BTreeMap::new(),
             position: Position::Latest,
             first_unread_seq: None,
             newer: 0,
@@ -81,6 +85,10 @@ impl Timeline {
     /// Adds a stored message, or replaces an older version. Returns true if it is new.
     pub fn insert(&mut self, message: Message) -> bool {
         let seq = message.seq;
+        let early = self.early.remove(&seq);
+        let message = early
+            .filter(|it| it.revision > message.revision)
+            .unwrap_or(message);
         if self.lacks_newest && seq > self.newest_seq {
             self.count_newer(&message);
             return true;
@@ -91,7 +99,9 @@ impl Timeline {
         if let Some(present) = self.messages.get_mut(index)
             && present.seq == seq
         {
-            *present = message;
+            if present.revision == 0 || present.revision < message.revision {
+                *present = message;
+            }
             return false;
         }
         let is_newest = self.stored().next_back().is_none_or(|last| last.seq < seq);
@@ -119,10 +129,23 @@ impl Timeline {
         }
     }
 
-    /// Replaces a loaded message with a new version. Ignores messages that are not loaded.
+    /// Replaces a message, unless the known copy is newer. Does not show a message that is not
+    /// loaded.
     pub fn replace(&mut self, message: Message) {
-        if self.get(message.seq).is_some() {
-            self.insert(message);
+        let index = self.messages.partition_point(|it| it.seq < message.seq);
+        let loaded = self
+            .messages
+            .get_mut(index)
+            .filter(|it| it.seq == message.seq);
+        match loaded.or(self.early.get_mut(&message.seq)) {
+            Some(known) if known.revision > message.revision => {}
+            Some(known) => *known = message,
+            None => {
+                self.early.insert(message.seq, message);
+                if self.early.len() > MESSAGES_MAX {
+                    self.early.pop_first();
+                }
+            }
         }
     }
 
@@ -163,7 +186,9 @@ impl Timeline {
             sent_at_ms: now_ms,
             text: text::safe(body),
             kind: Kind::User,
+            revision: 0,
             is_edited: false,
+            is_pinned: false,
             reactions: Vec::new(),
             reply_to: 0,
             delivery: Delivery::Sending,
@@ -281,6 +306,7 @@ impl Timeline {
     pub fn clear_stored(&mut self) {
         self.messages
             .retain(|message| message.seq >= FIRST_OUTGOING_SEQ);
+        self.early.clear();
         (self.oldest_seq, self.newest_seq) = (0, 0);
         (self.is_complete, self.lacks_newest) = (false, false);
         self.show_latest();

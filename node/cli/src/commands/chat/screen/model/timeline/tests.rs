@@ -17,7 +17,9 @@ fn message(seq: u64, sender: &str, text: &str) -> Message {
         sent_at_ms: VIEW.now_ms,
         text: text.into(),
         kind: Kind::User,
+        revision: 0,
         is_edited: false,
+        is_pinned: false,
         reactions: Vec::new(),
         reply_to: 0,
         delivery: Delivery::Stored,
@@ -94,6 +96,22 @@ fn edit_replaces_the_text_in_place() {
     assert!(changed[0].ends_with("changed (edited)"), "{after:#?}");
     timeline.replace(message(99, "bob", "not loaded"));
     assert_eq!(count(&timeline, "not loaded"), 0);
+}
+
+#[test]
+fn newest_copy_of_a_message_is_shown_for_any_order_of_arrival() {
+    let copy = |revision, text| Message {
+        revision,
+        ..message(2, "bob", text)
+    };
+    let mut timeline = timeline(1..=1);
+    timeline.replace(copy(2, "second"));
+    timeline.replace(copy(1, "first"));
+    timeline.insert(copy(0, "original"));
+    assert_eq!(timeline.get(2), Some(&copy(2, "second")));
+    timeline.insert(copy(0, "original"));
+    timeline.replace(copy(1, "first"));
+    assert_eq!(timeline.get(2), Some(&copy(2, "second")));
 }
 
 #[test]

@@ -1,0 +1,382 @@
+//! Formats messages as text: contents, attachments, deletions and system messages.
+
+use carillon_client::proto as v1;
+use v1::attachment::Kind;
+use v1::deletion::Reason;
+use v1::message::Body;
+use v1::system_message::Change;
+
+use super::{format_time, printable};
+
+const UNKNOWN: &str = "[unsupported message; update carillon]";
+
+/// Formats a message with its reactions and pin, on one or more lines.
+pub fn content(message: &v1::Message) -> String {
+    let mut text = match &message.body {
+        Some(Body::Content(content)) => content_text(Some(content)),
+        Some(Body::System(system_message)) => return format!("* {}", change(system_message)),
+        Some(Body::Deletion(deletion)) => return deleted(deletion),
+        None => return UNKNOWN.to_owned(),
+    };
+    if message.edited_at_ms > 0 {
+        text.push_str(" (edited)");
+    }
+    if is_pinned(message) {
+        text.push_str(" (pinned)");
+    }
+    for reaction in message.reactions() {
+        let symbol = printable(&reaction.reaction);
+        text.push_str(&format!("  {symbol} {}", reaction.count));
+    }
+    text
+}
+
+/// Formats the last message of a conversation with its sender; empty if there is none.
+pub fn preview_text(summary: &v1::ConversationSummary) -> String {
+    let Some(message) = &summary.last_message else {
+        return String::new();
+    };
+    let name = summary.last_sender.as_ref().map(|sender| &sender.name);
+    let name = name.filter(|name| !name.is_empty());
+    let sender = printable(name.unwrap_or(&message.sender_id));
+    format!("{sender}: {}", content(message))
+}
+
+fn deleted(deletion: &v1::Deletion) -> String {
+    match deletion.reason() {
+        Reason::Hidden => "[hidden]".to_owned(),
+        Reason::Retention => "[deleted by retention]".to_owned(),
+        Reason::Expired => "[expired]".to_owned(),
+        Reason::Moderator => format!("[deleted by {}]", printable(&deletion.actor_id)),
+        Reason::Sender | Reason::Erased | Reason::Unspecified => "[deleted]".to_owned(),
+    }
+}
+
+/// Whether the reader has hidden the message.
+pub fn is_hidden(message: &v1::Message) -> bool {
+    let deletion = message.deletion();
+    deletion.is_some_and(|deletion| deletion.reason() == Reason::Hidden)
+}
+
+/// Whether the message is pinned.
+pub fn is_pinned(message: &v1::Message) -> bool {
+    message.annotations.as_ref().is_some_and(|all| all.pinned)
+}
+
+/// Whether a chat shows the entry: it is listed, not hidden, and has a known body.
+pub fn is_shown(message: &v1::Message) -> bool {
+    !message.unlisted && message.body.is_some() && !is_hidden(message)
+}
+
+/// Formats a content, and names the message that it replies to.
+pub fn content_text(content: Option<&v1::Content>) -> String {
+    let Some(content) = content else {
+        return UNKNOWN.to_owned();
+    };
+    match content.reply_to_seq {
+        0 => words(content),
+        seq => format!("(reply to {seq}) {}", words(content)),
+    }
+}
+
+/// Formats the attachments of a content, followed by its text.
+pub fn words(content: &v1::Content) -> String {
+    let mut text = String::new();
+    let attachments = content.attachments.iter().map(attachment);
+    for part in attachments.chain([printable(&content.text)]) {
+        if !text.is_empty() && !part.is_empty() {
+            // Forwarded messages have several lines. Later parts must not continue the last one.
+            text.push(if text.contains('\n') { '\n' } else { ' ' });
+        }
+        text.push_str(&part);
+    }
+    text
+}
+
+fn attachment(attachment: &v1::Attachment) -> String {
+    let text = match &attachment.kind {
+        Some(Kind::Image(image)) => media("image", image.media.as_ref()),
+        Some(Kind::Audio(audio)) => media("audio", audio.media.as_ref()),
+        Some(Kind::Video(video)) => media("video", video.media.as_ref()),
+        Some(Kind::File(file)) => media("file", file.media.as_ref()),
+        Some(Kind::Link(link)) if link.title.is_empty() => format!("[link {}]", link.url),
+        Some(Kind::Link(link)) => format!("[link {}: {}]", link.url, link.title),
+        Some(Kind::Sticker(sticker)) => format!("[sticker {}]", sticker.sticker_id),
+        Some(Kind::Location(place)) => {
+            let (north, east) = (place.latitude, place.longitude);
+            format!("[{north:.5}, {east:.5}] {}", place.name)
+        }
+        Some(Kind::Contact(contact)) => format!("[contact {}]", contact.user_id),
+        Some(Kind::Forwarded(forwarded)) => {
+            let messages = forwarded.messages.iter().map(|message| {
+                let said = content_text(message.content.as_ref());
+                format!("\n  {}: {said}", message.sender_id)
+            });
+            let messages: String = messages.collect();
+            format!("[forwarded] {}{messages}", forwarded.title)
+        }
+        Some(Kind::Custom(_) | Kind::Encrypted(_)) | None => match attachment.fallback.as_str() {
+            "" => UNKNOWN.to_owned(),
+            fallback => format!("[{fallback}]"),
+        },
+    };
+    printable(text.trim_end())
+}
+
+/// Formats a file: its kind and URL.
+fn media(kind: &str, media: Option<&v1::Media>) -> String {
+    let url = media.map_or("", |media| &media.url);
+    format!("[{kind} {url}]")
+}
+
+fn change(system_message: &v1::SystemMessage) -> String {
+    match &system_message.change {
+        Some(Change::Created(created)) => {
+            let others = others(&created.member_ids, &created.actor_id);
+            let with = if others.is_empty() {
+                String::new()
+            } else {
+                format!(" with {others}")
+            };
+            format!(
+                "{} created “{}”{with}",
+                printable(&created.actor_id),
+                printable(&created.name)
+            )
+        }
+        Some(Change::MembersAdded(added)) => format!(
+            "{} added {}",
+            printable(&added.actor_id),
+            others(&added.member_ids, "")
+        ),
+        Some(Change::MembersRemoved(removed)) => {
+            let left = removed.member_ids == [removed.actor_id.clone()];
+            let mut text = if left {
+                format!("{} left", printable(&removed.actor_id))
+            } else {
+                format!(
+                    "{} removed {}",
+                    printable(&removed.actor_id),
+                    others(&removed.member_ids, "")
+                )
+            };
+            if !removed.new_owner_id.is_empty() {
+                text.push_str(&format!(
+                    ", {} is now the owner",
+                    printable(&removed.new_owner_id)
+                ));
+            }
+            text
+        }
+        Some(Change::Updated(changed)) => {
+            let actor = printable(&changed.actor_id);
+            let update = changed.update.clone().unwrap_or_default();
+            format!("{actor} {}", updated(&update))
+        }
+        Some(Change::RoleChanged(changed)) => format!(
+            "{} made {} {}",
+            printable(&changed.actor_id),
+            printable(&changed.member_id),
+            match changed.role() {
+                v1::MemberRole::Owner => "the owner",
+                v1::MemberRole::Admin => "an admin",
+                v1::MemberRole::Member | v1::MemberRole::Unspecified => "a member again",
+            }
+        ),
+        Some(Change::Muted(muted)) => {
+            let (actor, member) = (printable(&muted.actor_id), printable(&muted.member_id));
+            match muted.until_ms {
+                0 => format!("{actor} unmuted {member}"),
+                until_ms => format!("{actor} muted {member} until {}", format_time(until_ms)),
+            }
+        }
+        Some(Change::Deleted(ended)) => {
+            format!("{} deleted the group", printable(&ended.actor_id))
+        }
+        Some(Change::MessageDeleted(change)) => match change.actor_id.as_str() {
+            "" => format!("message {} has expired or was erased", change.seq),
+            actor => format!("{} deleted message {}", printable(actor), change.seq),
+        },
+        Some(Change::JoinRequested(asked)) => {
+            let actor = printable(&asked.actor_id);
+            match asked.message.as_str() {
+                "" => format!("{actor} requests to join"),
+                message => format!("{actor} requests to join: {}", printable(message)),
+            }
+        }
+        Some(Change::Trimmed(change)) => {
+            format!(
+                "the retention rule deleted messages through {}",
+                change.through_seq
+            )
+        }
+        Some(Change::SupportChanged(change)) => {
+            let (actor, agent) = (printable(&change.actor_id), printable(&change.agent_id));
+            match change.state() {
+                v1::SupportState::Open => format!("assigned to {agent}"),
+                v1::SupportState::Closed => format!("{actor} closed the conversation"),
+                _ => format!("{actor} returned the conversation to the queue"),
+            }
+        }
+        Some(Change::MessageEdited(change)) => {
+            let (actor, seq) = (printable(&change.actor_id), change.seq);
+            match change.message.as_deref().and_then(v1::Message::content) {
+                Some(content) => format!("{actor} edited message {seq}: {}", words(content)),
+                None => format!("{actor} edited message {seq}"),
+            }
+        }
+        Some(Change::ContactRequested(asked)) => {
+            let actor = printable(&asked.actor_id);
+            match asked.message.as_str() {
+                "" => format!("{actor} sent a contact request"),
+                message => format!("{actor} sent a contact request: {}", printable(message)),
+            }
+        }
+        Some(Change::ContactAccepted(accepted)) => {
+            format!(
+                "{} accepted the contact request",
+                printable(&accepted.actor_id)
+            )
+        }
+        None => "the conversation changed".to_owned(),
+    }
+}
+
+/// Describes the changes of a group, without the actor.
+fn updated(update: &v1::ConversationUpdate) -> String {
+    let mut parts = Vec::new();
+    if let Some(name) = &update.name {
+        parts.push(format!("named the group “{}”", printable(name)));
+    }
+    match update.announcement.as_deref() {
+        None => {}
+        Some("") => parts.push("removed the announcement".to_owned()),
+        Some(words) => parts.push(format!("announced: {}", printable(words))),
+    }
+    if update.avatar_url.is_some() {
+        parts.push("changed the picture".to_owned());
+    }
+    if !update.attributes.is_empty() {
+        parts.push("changed attributes".to_owned());
+    }
+    match update.send_permission() {
+        v1::GroupPermission::Unspecified => {}
+        v1::GroupPermission::Everyone => parts.push("allowed everyone to send messages".to_owned()),
+        v1::GroupPermission::Admins => parts.push(
+            "allowed only admins to send \
+                                                   messages"
+                .to_owned(),
+        ),
+    }
+    match update.add_members_permission() {
+        v1::GroupPermission::Unspecified => {}
+        v1::GroupPermission::Everyone => parts.push("allowed everyone to add members".to_owned()),
+        v1::GroupPermission::Admins => parts.push("allowed only admins to add members".to_owned()),
+    }
+    match update.history_visibility() {
+        v1::HistoryVisibility::Unspecified => {}
+        v1::HistoryVisibility::FromJoin => parts.push(
+            "hid earlier messages from new \
+                                                       members"
+                .to_owned(),
+        ),
+        v1::HistoryVisibility::FromStart => parts.push(
+            "made all messages visible to new \
+                                                        members"
+                .to_owned(),
+        ),
+    }
+    match update.join_rule() {
+        v1::JoinRule::Unspecified => {}
+        v1::JoinRule::Invite => parts.push("made the group invite-only".to_owned()),
+        v1::JoinRule::OnRequest => parts.push("allowed users to request to join".to_owned()),
+        v1::JoinRule::Public => parts.push("allowed everyone to join".to_owned()),
+    }
+    if update.retention_days.is_some() || update.retention_entries.is_some() {
+        parts.push("changed the message retention".to_owned());
+    }
+    parts.join(", ")
+}
+
+fn others(members: &[String], except: &str) -> String {
+    let names: Vec<String> = members
+        .iter()
+        .filter(|member| *member != except)
+        .map(|member| printable(member))
+        .collect();
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attachments_show_their_fallback_when_their_kind_is_unknown() {
+        let attachment = |fallback: &str, kind| v1::Attachment {
+            fallback: fallback.into(),
+            kind,
+        };
+        let file = Kind::File(Box::new(v1::File {
+            media: Some(v1::Media {
+                url: "media:1".into(),
+                ..Default::default()
+            }),
+        }));
+        let content = v1::Content {
+            attachments: vec![
+                attachment("unused", Some(file)),
+                attachment("A poll\x1b", None),
+                attachment("An order", Some(Kind::Custom(v1::Custom::default()))),
+            ],
+            ..v1::Content::plain("Look")
+        };
+        assert_eq!(
+            words(&content),
+            "[file media:1] [A poll\u{fffd}] [An order] Look"
+        );
+    }
+
+    #[test]
+    fn system_messages_are_formatted_as_sentences() {
+        let system_message = |change| v1::Message {
+            body: Some(Body::System(Box::new(v1::SystemMessage {
+                change: Some(change),
+                ..Default::default()
+            }))),
+            ..Default::default()
+        };
+        let created = system_message(Change::Created(v1::ConversationCreated {
+            actor_id: "alice".into(),
+            name: "Team".into(),
+            member_ids: vec!["alice".into(), "bob".into()],
+        }));
+        assert_eq!(content(&created), "* alice created “Team” with bob");
+        let left = system_message(Change::MembersRemoved(v1::MembersRemoved {
+            actor_id: "alice".into(),
+            member_ids: vec!["alice".into()],
+            new_owner_id: "bob".into(),
+        }));
+        assert_eq!(content(&left), "* alice left, bob is now the owner");
+        let updated = system_message(Change::Updated(Box::new(v1::ConversationUpdated {
+            actor_id: "alice".into(),
+            update: Some(v1::ConversationUpdate {
+                name: Some("Choir".into()),
+                announcement: Some(String::new()),
+                send_permission: v1::GroupPermission::Admins.into(),
+                ..Default::default()
+            }),
+        })));
+        assert_eq!(
+            content(&updated),
+            "* alice named the group “Choir”, removed the announcement, allowed only admins to \
+             send messages"
+        );
+        let muted = system_message(Change::Muted(v1::MemberMuted {
+            actor_id: "alice".into(),
+            member_id: "bob".into(),
+            until_ms: 0,
+        }));
+        assert_eq!(content(&muted), "* alice unmuted bob");
+    }
+}

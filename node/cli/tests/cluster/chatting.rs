@@ -1,0 +1,154 @@
+//! Steps of the cluster test: files, lists, settings, and changes in a running chat.
+
+use serde_json::Value;
+
+use super::{CarillonProcess, Place, texts};
+
+/// Runs a command whose arguments have no spaces, and returns its JSON.
+fn ask(place: &Place, line: &str) -> Value {
+    place.ask(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Sends a message, and waits until the recipient's inbox has it.
+fn deliver(place: &Place, sender: &str, recipient: &str, text: &str) {
+    let head = ask(place, &format!("sync --as {recipient}"))["inbox_head"].as_u64();
+    ask(
+        place,
+        &format!("send --as {sender} --to {recipient} {text}"),
+    );
+    let cursor = head.unwrap_or(0);
+    ask(
+        place,
+        &format!("sync --as {recipient} --cursor {cursor} --wait 30"),
+    );
+}
+
+pub fn files_share_a_caption(place: &Place) {
+    let mut send = place.carillon(&["send", "--as", "fay", "--to", "finn", "two files"]);
+    for name in ["dog.png", "notes.txt"] {
+        let file = place.dir.join(name);
+        std::fs::write(&file, name).expect("a file");
+        send.arg("--file").arg(file);
+    }
+    let output = send.output().expect("it runs");
+    assert!(output.status.success(), "{output:?}");
+    ask(place, "edit --as fay --to finn 1 both files");
+    let history = ask(place, "history --as finn --with fay");
+    assert_eq!(texts(&history), ["both files"]);
+    let attachments = &history["messages"][0]["content"]["attachments"];
+    assert_eq!(attachments[0]["image"]["media"]["name"], "dog.png");
+    assert_eq!(attachments[1]["file"]["media"]["name"], "notes.txt");
+}
+
+pub fn list_has_names_and_previews(place: &Place) {
+    ask(place, "profile set --as lea --name Leandra");
+    deliver(place, "lea", "lou", "lunch?");
+    let output = place
+        .carillon(&["conversation", "list", "--as", "lou"])
+        .output();
+    let table = String::from_utf8(output.expect("it runs").stdout).expect("text");
+    let row = table.lines().nth(1).expect("a row");
+    let cells: Vec<&str> = row.split_whitespace().collect();
+    assert_eq!(
+        cells,
+        ["1", "Leandra", "direct:lea,lou", "1", "Leandra:", "lunch?"]
+    );
+
+    let list = ask(place, "conversation list --as lou");
+    let token = list["change_token"].as_str().expect("a token");
+    let changes = format!("conversation list --as lou --changed-after {token}");
+    assert_eq!(ask(place, &changes)["conversations"], Value::Null);
+    ask(
+        place,
+        "conversation set --as lou --with lea --notifications mentions --for 1h",
+    );
+    let changed = ask(place, &changes);
+    let setting = &changed["conversations"][0]["state"]["notifications"];
+    assert_eq!(
+        setting["level"], "NOTIFICATION_LEVEL_MENTIONS",
+        "{changed:#}"
+    );
+    assert!(
+        setting["until_ms"].is_i64() && changed["badge"].is_null(),
+        "{changed:#}"
+    );
+}
+
+pub fn settings_and_private_reads_apply(place: &Place) {
+    ask(
+        place,
+        "settings set --as sam --presence=false --notifications none",
+    );
+    ask(
+        place,
+        "settings set --as sam --quiet-hours 22:00-07:00 --time-zone Europe/Berlin",
+    );
+    let settings = ask(place, "settings show --as sam");
+    let expected = serde_json::json!({
+        "read_receipts": true,
+        "presence": false,
+        "notifications": {"level": "NOTIFICATION_LEVEL_NONE"},
+        "quiet_hours": {"from_minute": 1_320, "to_minute": 420},
+        "time_zone": "Europe/Berlin",
+    });
+    assert_eq!(settings, expected);
+
+    deliver(place, "sue", "sam", "hello");
+    let read = ask(place, "conversation read --as sam --with sue --private");
+    assert_eq!(read["read_seq"], 1);
+    let receipts = ask(place, "receipts --as sue --with sam");
+    assert!(receipts["read_count"].is_null(), "{receipts:#}");
+}
+
+pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
+    // One more than the chat shows when it opens a conversation.
+    const LATER_MESSAGES: usize = 21;
+    let mut chat =
+        CarillonProcess::start(&mut place.carillon(&["chat", "--as", "cleo", "--with", "cal"]));
+    chat.wait_for("no messages yet");
+    deliver(place, "cal", "cleo", "first");
+    chat.wait_for("cal  first");
+    for (command, shown) in [
+        ("react --as cal --to cleo 1 👍", "cal  first  👍 1"),
+        ("pin --as cal --to cleo 1", "cal  first (pinned)  👍 1"),
+        (
+            "edit --as cal --to cleo 1 second",
+            "cal  second (edited) (pinned)  👍 1",
+        ),
+    ] {
+        ask(place, command);
+        chat.wait_for(shown);
+    }
+    let mut other =
+        CarillonProcess::start(&mut place.carillon(&["chat", "--as", "cal", "--with", "cleo"]));
+    other.wait_for("cal  second");
+    chat.type_line("hello");
+    chat.wait_for("read by cal");
+    chat.type_line("/delete");
+    other.wait_for("cleo  [deleted]");
+    chat.wait_for("cleo  [deleted]");
+    for number in 1..=LATER_MESSAGES {
+        other.type_line(&format!("number {number}"));
+    }
+    chat.wait_for(&format!("number {LATER_MESSAGES}"));
+    other.finish();
+
+    chat.type_line("/with cleo");
+    chat.wait_for("no messages yet");
+    ask(place, "unpin --as cal --to cleo 1");
+    chat.type_line("/switch cal");
+    chat.wait_for("cal  second (edited)  👍 1");
+    let lines = chat.finish();
+    let changes = lines.iter().filter(|line| line.contains("has changed"));
+    assert_eq!(changes.count(), 5, "each change is shown once: {lines:#?}");
+    assert!(
+        !lines.iter().any(|line| line.contains("* c")),
+        "unlisted entries: {lines:#?}"
+    );
+
+    let changed = ask(place, "history --as cleo --with cal --changed-after 4");
+    assert_eq!(
+        (texts(&changed), &changed["revision"]),
+        (vec!["second"], &5.into())
+    );
+}

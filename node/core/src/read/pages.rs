@@ -1,0 +1,336 @@
+//! Pages of the messages that a member sees, and of the messages that have changed.
+//!
+//! Bitmaps say which entries a page leaves out. So a page reads only its own messages, and a few
+//! records for each 1,024 entries that it covers.
+
+use std::ops::ControlFlow;
+
+use super::{Direction, HiddenMessages, MESSAGE_OVERHEAD_BYTES, message, visible_from};
+use crate::annotations::Revision;
+use crate::ids::{ConversationId, Seq, UserId};
+use crate::keys::{ConversationKeys, EntryClass, parse_message, parse_revision};
+use crate::records::{
+    ConversationHead, MemberRecord, MessageRecord, Record, RevisionRecord, SEQ_BLOCK, SeqBlock,
+};
+use crate::view::{ReadView, intact, load_plain};
+
+/// The minimum number of consecutive entries for which a scan is cheaper than single reads.
+const SCAN_ENTRIES_MIN: usize = 8;
+
+/// Where a page starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageStart {
+    /// Before this position, newest first.
+    Before(Seq),
+    /// After this position, oldest first.
+    After(Seq),
+    /// On both sides of this position, newest first. Up to half of the messages are after it.
+    Around(Seq),
+}
+
+/// The maximum size of a page. It has at least one message, even if that is larger.
+#[derive(Clone, Copy, Debug)]
+pub struct PageLimit {
+    /// The number of messages.
+    pub messages: usize,
+    /// Their approximate size when they are encoded, without annotations, in bytes.
+    pub bytes: usize,
+}
+
+/// A query for one page of messages.
+#[derive(Clone, Copy, Debug)]
+pub struct PageQuery {
+    /// Where it starts.
+    pub start: PageStart,
+    /// Its maximum size.
+    pub limit: PageLimit,
+    /// Leave out the entries before this one.
+    pub min_seq: Seq,
+    /// Leave out deleted messages.
+    pub without_deleted: bool,
+}
+
+/// A page of messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    /// The messages, in the order of the query.
+    pub messages: Vec<(Seq, MessageRecord)>,
+    /// The first and the last position of the range from which the page has all messages.
+    pub covered: Option<(Seq, Seq)>,
+    /// The start of the next page; none at the end.
+    pub next: Option<PageStart>,
+}
+
+/// A page of changed messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// The messages, once each, in the order of their last change.
+    pub messages: Vec<(Seq, MessageRecord)>,
+    /// The page has all changes through this revision.
+    pub revision: Revision,
+    /// There are later changes.
+    pub more: bool,
+}
+
+/// The part of a timeline that one member sees.
+pub struct VisibleTimeline<'a, V> {
+    view: &'a V,
+    conversation: &'a ConversationId,
+    /// It is read before all messages, so they have all changes through its revision.
+    head: ConversationHead,
+    hidden: HiddenMessages<'a, V>,
+    first: Seq,
+}
+
+impl<'a, V: ReadView> VisibleTimeline<'a, V> {
+    /// The timeline for a user with this membership.
+    pub fn of(
+        view: &'a V,
+        conversation: &'a ConversationId,
+        user: &UserId,
+        member: &MemberRecord,
+    ) -> Self {
+        let head = head(view, conversation);
+        let hidden = HiddenMessages::of(view, conversation, user);
+        let first = visible_from(view, conversation, member).max(hidden.begins());
+        let first = first.max(head.trimmed_through.next());
+        VisibleTimeline {
+            view,
+            conversation,
+            head,
+            hidden,
+            first,
+        }
+    }
+
+    /// The first entry that the member sees.
+    pub fn first_seq(&self) -> Seq {
+        self.first
+    }
+
+    /// The last entry of the conversation.
+    pub fn last_seq(&self) -> Seq {
+        self.head.last_seq
+    }
+
+    /// The revision through which all messages that are read from now on have their changes.
+    pub fn revision(&self) -> Revision {
+        self.head.revision
+    }
+
+    /// Whether the member may see an entry, and has not hidden it.
+    pub fn is_visible(&mut self, seq: Seq) -> bool {
+        seq >= self.first && !self.hidden.contains(seq)
+    }
+
+    /// Reads a page, without unlisted and hidden entries.
+    pub fn page(&self, query: &PageQuery) -> Page {
+        let (first, last) = (self.first.max(query.min_seq), self.head.last_seq);
+        let skipped: &[EntryClass] = match query.without_deleted {
+            true => &[EntryClass::Unlisted, EntryClass::Deleted],
+            false => &[EntryClass::Unlisted],
+        };
+        let through = |seq: Seq, limit| {
+            self.walk((first, seq.min(last)), Direction::Backward, skipped, limit)
+        };
+        let after = |seq: Seq, limit| {
+            let from = seq.min(last).next().max(first);
+            self.walk((from, last), Direction::Forward, skipped, limit)
+        };
+        match query.start {
+            PageStart::Before(seq) => through(Seq(seq.0.saturating_sub(1)), query.limit),
+            PageStart::After(seq) => after(seq, query.limit),
+            PageStart::Around(seq) => {
+                let half = PageLimit {
+                    messages: query.limit.messages / 2,
+                    bytes: query.limit.bytes / 2,
+                };
+                let newer = match half.messages {
+                    0 => Page::default(),
+                    _ => after(seq, half),
+                };
+                let messages = query.limit.messages - newer.messages.len();
+                let older = through(seq, PageLimit { messages, ..half });
+                let ranges = older.covered.into_iter().chain(newer.covered);
+                Page {
+                    messages: newer
+                        .messages
+                        .into_iter()
+                        .rev()
+                        .chain(older.messages)
+                        .collect(),
+                    covered: ranges.reduce(|(first, _), (_, last)| (first, last)),
+                    next: older.next,
+                }
+            }
+        }
+    }
+
+    /// The newest message of a user through the entry `through`, which may be deleted.
+    pub fn preview(&mut self, through: Seq) -> Option<(Seq, MessageRecord)> {
+        let last = self.head.last_message.seq;
+        let seq = match last <= through && self.is_visible(last) {
+            true => last,
+            false => {
+                let range = (self.first, last.min(through));
+                let skipped = [EntryClass::Unlisted, EntryClass::System];
+                self.seqs(range, Direction::Backward, &skipped, 1).pop()?
+            }
+        };
+        Some((seq, message(self.view, self.conversation, seq)?))
+    }
+
+    /// Reads a page from one end of a range.
+    fn walk(
+        &self,
+        (first, last): (Seq, Seq),
+        direction: Direction,
+        skipped: &[EntryClass],
+        limit: PageLimit,
+    ) -> Page {
+        let seqs = self.seqs((first, last), direction, skipped, limit.messages + 1);
+        let (messages, read) = entries(self.view, self.conversation, &seqs, limit);
+        let (covered, next) = match (seqs.get(read), direction) {
+            (None, _) => ((first, last), None),
+            (Some(next), Direction::Forward) => (
+                (first, next.previous()),
+                Some(PageStart::After(next.previous())),
+            ),
+            (Some(next), Direction::Backward) => {
+                ((next.next(), last), Some(PageStart::Before(next.next())))
+            }
+        };
+        Page {
+            messages,
+            covered: (first <= last).then_some(covered),
+            next,
+        }
+    }
+
+    /// At most `limit` positions from one end of a range, without hidden and skipped ones.
+    fn seqs(
+        &self,
+        (first, last): (Seq, Seq),
+        direction: Direction,
+        skipped: &[EntryClass],
+        limit: usize,
+    ) -> Vec<Seq> {
+        let keys = ConversationKeys::new(self.conversation);
+        let in_block = |number: u64| {
+            let mut left_out = self.hidden.block(number).unwrap_or_default();
+            for class in skipped {
+                if let Some(block) = load_plain(self.view, &keys.entry_class(*class, number)) {
+                    left_out.unite(&block);
+                }
+            }
+            let begin = first.0.max(number * SEQ_BLOCK);
+            let end = match left_out.is_full() {
+                true => begin,
+                false => last.next().0.min((number + 1) * SEQ_BLOCK),
+            };
+            (begin..end)
+                .map(Seq)
+                .filter(move |seq| !left_out.contains(*seq))
+        };
+        let all = (SeqBlock::of(first)..=SeqBlock::of(last)).flat_map(in_block);
+        match direction {
+            Direction::Forward => all.take(limit).collect(),
+            Direction::Backward => all.rev().take(limit).collect(),
+        }
+    }
+}
+
+fn head(view: &impl ReadView, conversation: &ConversationId) -> ConversationHead {
+    load_plain(view, &ConversationKeys::new(conversation).head()).unwrap_or_default()
+}
+
+/// The last revision of a conversation.
+pub fn revision(view: &impl ReadView, conversation: &ConversationId) -> Revision {
+    head(view, conversation).revision
+}
+
+/// Reads the entries at distinct positions, in their order, until the page is full. Leaves out
+/// missing ones. Also returns the number of positions that it has passed.
+pub fn entries(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    seqs: &[Seq],
+    limit: PageLimit,
+) -> (Vec<(Seq, MessageRecord)>, usize) {
+    let keys = ConversationKeys::new(conversation);
+    let seqs = &seqs[..seqs.len().min(limit.messages)];
+    let (mut messages, mut bytes, mut next) = (Vec::with_capacity(seqs.len()), 0, None);
+    for run in seqs.chunk_by(|a, b| a.0.abs_diff(b.0) == 1) {
+        let mut add = |key: &[u8], value: &[u8]| {
+            let seq = intact(key, parse_message(key));
+            bytes += value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
+            if bytes > limit.bytes && !messages.is_empty() {
+                next = Some(seq);
+                return ControlFlow::Break(());
+            }
+            messages.push((seq, intact(key, MessageRecord::decode_slice(value))));
+            ControlFlow::Continue(())
+        };
+        let (one, other) = (run[0], run[run.len() - 1]);
+        if run.len() >= SCAN_ENTRIES_MIN {
+            let range = keys.messages(one.min(other), one.max(other));
+            view.scan(&range.from, &range.to, one > other, &mut add);
+        } else {
+            _ = run.iter().try_for_each(|seq| {
+                let key = keys.message(*seq);
+                view.get(&key)
+                    .map_or(ControlFlow::Continue(()), |value| add(&key, &value))
+            });
+        }
+        if next.is_some() {
+            break;
+        }
+    }
+    let passed = seqs.iter().take_while(|seq| Some(**seq) != next).count();
+    (messages, passed)
+}
+
+/// Reads the messages that changed after a revision and that `is_included` accepts. None if the
+/// revision is too old, or beyond the last one.
+pub fn changes(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    after: Revision,
+    limit: PageLimit,
+    mut is_included: impl FnMut(Seq) -> bool,
+) -> Option<Changes> {
+    let mut last = revision(view, conversation);
+    if !last.reaches(after) {
+        return None;
+    }
+    // One scan sees one state of the index. It does not end at `last`, because a message that
+    // changes meanwhile moves beyond it.
+    let (mut seqs, mut revisions) = (Vec::new(), Vec::new());
+    if after < last {
+        let range = ConversationKeys::new(conversation).revisions_after(after);
+        view.scan(&range.from, &range.to, false, &mut |key, value| {
+            let revision = intact(key, parse_revision(key));
+            let seq = intact(key, RevisionRecord::decode_slice(value)).seq;
+            last = last.max(revision);
+            if is_included(seq) {
+                seqs.push(seq);
+                revisions.push(revision);
+            }
+            match seqs.len() > limit.messages {
+                true => ControlFlow::Break(()),
+                false => ControlFlow::Continue(()),
+            }
+        });
+    }
+    // The oldest records may have been deleted before the scan.
+    if !revision(view, conversation).reaches(after) {
+        return None;
+    }
+    let (messages, read) = entries(view, conversation, &seqs, limit);
+    let next = revisions.get(read);
+    Some(Changes {
+        messages,
+        revision: next.map_or(last, |next| Revision(next.0 - 1)),
+        more: next.is_some(),
+    })
+}

@@ -1,0 +1,148 @@
+//! The frame `Watch`: the conversations and users that a device has on its screen.
+
+use std::collections::BTreeSet;
+
+use carillon_base::error::Failure;
+use carillon_base::limits::{WATCHED_CONVERSATIONS_MAX, WATCHED_USERS_MAX};
+use carillon_core::{ConversationId, UserId};
+use carillon_proto::errors::Reason;
+use carillon_proto::v1;
+use carillon_proto::v1::server_frame::Frame;
+use futures_util::future::try_join_all;
+
+use super::{Identity, Reader};
+
+/// A valid `Watch`.
+struct CheckedWatch {
+    conversations: Vec<(ConversationId, v1::Conversation)>,
+    not_found_ids: Vec<String>,
+    users: BTreeSet<UserId>,
+}
+
+impl Reader {
+    /// Replaces what the stream watches, and answers the frame. Later frames of this stream wait,
+    /// as they do for a review.
+    pub(super) async fn watch(&mut self, identity: &Identity, request_id: u64, watch: v1::Watch) {
+        let checked = match self.check_watch(identity, watch).await {
+            Ok(checked) => checked,
+            Err(failure) => {
+                return self
+                    .session
+                    .answer(Frame::Error(failure.into_request_error(request_id)));
+            }
+        };
+        let (ids, conversations): (Vec<_>, Vec<_>) = checked.conversations.into_iter().unzip();
+        let rooms = ids
+            .iter()
+            .zip(&conversations)
+            .filter(|(_, one)| one.kind() == v1::ConversationKind::Room);
+        let rooms: Vec<ConversationId> = rooms.map(|(id, _)| id.clone()).collect();
+        let user = &identity.user;
+        // No frame of an old conversation follows the answer, and none of a new one precedes it.
+        let remaining = self.watched.iter().filter(|id| ids.contains(id));
+        self.set_watched(user, remaining.cloned().collect());
+        self.session.answer(Frame::WatchAck(v1::WatchAck {
+            request_id,
+            conversations,
+            not_found_ids: checked.not_found_ids,
+        }));
+        self.set_watched(user, ids);
+        for room in rooms {
+            if self.session.enter_room(&room) {
+                self.gateway.subscriptions.enter_room(user, room);
+            }
+        }
+        self.gateway
+            .watch_presence(&self.session, &mut self.presence, user, checked.users);
+    }
+
+    /// Replaces the watched conversations, and leaves the rooms among the old ones.
+    pub(super) fn set_watched(&mut self, user: &UserId, ids: Vec<ConversationId>) {
+        let subscriptions = &self.gateway.subscriptions;
+        for id in self.watched.iter().filter(|id| !ids.contains(id)) {
+            subscriptions.unwatch(id, user, self.number);
+            // A stream is always in its broadcasts.
+            if !id.is_broadcast() && self.session.leave_room(id) {
+                subscriptions.leave_room(user, id.clone());
+            }
+        }
+        for id in ids.iter().filter(|id| !self.watched.contains(id)) {
+            subscriptions.watch(id, user, self.number, &self.session);
+        }
+        self.watched = ids;
+    }
+
+    async fn check_watch(
+        &mut self,
+        identity: &Identity,
+        watch: v1::Watch,
+    ) -> Result<CheckedWatch, Failure> {
+        let (gateway, user) = (&self.gateway, &identity.user);
+        let device = Some(&*identity.share_key);
+        gateway.rate_limiter.acquire_call(
+            self.session.caller(),
+            user.as_bytes(),
+            device,
+            "Watch",
+            self.heard_at,
+        )?;
+        for (limit, max, ids) in [
+            (
+                "watched_conversations_max",
+                WATCHED_CONVERSATIONS_MAX,
+                &watch.conversation_ids,
+            ),
+            ("watched_users_max", WATCHED_USERS_MAX, &watch.user_ids),
+        ] {
+            if ids.len() > max {
+                return Err(Failure::argument_limit(limit, max as u64, ids.len() as u64));
+            }
+        }
+        let users = watch
+            .user_ids
+            .into_iter()
+            .map(UserId::parse)
+            .collect::<Result<_, _>>()?;
+        let mut ids = Vec::new();
+        for id in watch.conversation_ids {
+            let id = ConversationId::parse(id)?;
+            if !ids.contains(&id) {
+                ids.push(id);
+            }
+        }
+        let deadline = self.heard_at + gateway.limits.op_timeout;
+        let found = try_join_all(ids.iter().map(|id| async move {
+            match gateway.conversation(user, id, deadline).await {
+                Err(failure) if failure.reason == Reason::ConversationNotFound => {
+                    Ok(unwritten(id, user))
+                }
+                found => found.map(Some),
+            }
+        }));
+        let found = found.await?;
+        let mut checked = CheckedWatch {
+            conversations: Vec::new(),
+            not_found_ids: Vec::new(),
+            users,
+        };
+        for (id, conversation) in ids.into_iter().zip(found) {
+            match conversation {
+                Some(conversation) => checked.conversations.push((id, conversation)),
+                None => checked.not_found_ids.push(id.as_str().to_owned()),
+            }
+        }
+        Ok(checked)
+    }
+}
+
+/// A direct conversation of the user before its first message; `None` for all other ids.
+fn unwritten(id: &ConversationId, user: &UserId) -> Option<v1::Conversation> {
+    let (first, second) = id.direct_pair()?;
+    (first == *user || second == *user).then(|| v1::Conversation {
+        conversation_id: id.as_str().to_owned(),
+        kind: v1::ConversationKind::Direct.into(),
+        member_count: if first == second { 1 } else { 2 },
+        first_seq: 1,
+        ..Default::default()
+    })
+}

@@ -1,0 +1,178 @@
+//! `ListConversations`: complete rows, from the caller's shard, the conversations' shards and the
+//! shards of the users whom the rows show.
+
+use carillon_base::error::Failure;
+use carillon_base::limits::PAGE_ENTRIES_DEFAULT;
+use carillon_core::{ConversationId, UserId};
+use carillon_proto::errors::Reason;
+use carillon_proto::internal::{self, MessageRef};
+use carillon_proto::v1;
+use carillon_proto::v1::list_conversations_request::Which;
+
+use super::page_token::{ChangeToken, ConversationsPageToken};
+use super::{Call, page_entries};
+use crate::now_ms;
+
+impl Call {
+    pub(super) async fn list_conversations(
+        self,
+        request: v1::ListConversationsRequest,
+    ) -> Result<v1::ListConversationsResponse, Failure> {
+        let after = ConversationsPageToken::parse(&request.page_token)?;
+        let (filter, earlier) = match request.which {
+            None => (0, None),
+            Some(Which::Filter(filter)) => (check_filter(filter)?, None),
+            Some(Which::ChangedAfter(token)) => (0, Some(ChangeToken::parse(&token)?)),
+        };
+        let query = internal::ConversationListQuery {
+            user_id: self.user_id(),
+            page_size: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
+            after_last_at_ms: after.as_ref().map(|after| after.last_at_ms),
+            after_pinned: after.as_ref().is_some_and(|after| after.pinned),
+            filter,
+            changed_after: earlier.as_ref().map(|token| token.inbox_head),
+            now_ms: now_ms(),
+            after_conversation_id: after
+                .map(|after| after.conversation.as_str().to_owned())
+                .unwrap_or_default(),
+            large_group_summaries: Vec::new(),
+        };
+        let (list, token) = self.rows(query, earlier.as_ref()).await?;
+        if let Some(earlier) = earlier.filter(|earlier| earlier.inbox_head > token.inbox_head) {
+            return Err(Failure::cursor_beyond_head(
+                earlier.inbox_head,
+                token.inbox_head,
+            ));
+        }
+        let conversations = self.complete_rows(&list.rows).await?;
+        // A page may end early because of its size in bytes.
+        let more = list.more || conversations.len() < list.rows.len();
+        let next_page_token = match list.rows[..conversations.len()].last() {
+            Some(last) if more => page_token_after(last)?,
+            _ => String::new(),
+        };
+        Ok(v1::ListConversationsResponse {
+            conversations,
+            next_page_token,
+            unread_total: list.unread_total,
+            badge: list.badge,
+            change_token: token.token(),
+            inbox_head: token.inbox_head,
+        })
+    }
+
+    /// Reads a page of the caller's rows, with the state of large groups from their own shards.
+    async fn rows(
+        &self,
+        mut query: internal::ConversationListQuery,
+        earlier: Option<&ChangeToken>,
+    ) -> Result<(internal::ConversationListAnswer, ChangeToken), Failure> {
+        let first = self.query(self.user.slot(), query.clone()).await?;
+        let mut summaries = self.summaries(first.large_groups.iter()).await?;
+        for summary in &mut summaries {
+            summary.has_news = earlier.is_some_and(|earlier| {
+                !earlier.contains(&summary.conversation_id, summary.last_seq)
+            });
+        }
+        // The summaries belong to the read positions of the first answer. So does the token.
+        let ends = summaries
+            .iter()
+            .map(|summary| (summary.conversation_id.as_str(), summary.last_seq));
+        let token = ChangeToken::new(first.version, ends);
+        if summaries.is_empty() {
+            return Ok((first, token));
+        }
+        query.large_group_summaries = summaries;
+        Ok((self.query(self.user.slot(), query).await?, token))
+    }
+
+    /// Adds names, previews and profiles to as many rows as fit into a page.
+    async fn complete_rows(
+        &self,
+        rows: &[internal::ConversationRow],
+    ) -> Result<Vec<v1::ConversationSummary>, Failure> {
+        let refs = rows.iter().map(|row| MessageRef {
+            conversation_id: row.conversation_id.clone(),
+            seq: row.state.as_ref().map_or(0, |state| state.last_seq),
+        });
+        let mut resolved = self.reader().previews(&refs.collect::<Vec<_>>()).await?;
+        let shown = &rows[..resolved.messages.len()];
+        let others: Vec<_> = shown
+            .iter()
+            .map(|row| other_user(&row.conversation_id, &self.user))
+            .collect();
+        let senders = resolved
+            .messages
+            .iter()
+            .flatten()
+            .map(|message| message.sender_id.as_str());
+        let profiles = self
+            .profiles(
+                others
+                    .iter()
+                    .flatten()
+                    .map(UserId::as_str)
+                    .chain(senders)
+                    .collect(),
+            )
+            .await?;
+        let summaries =
+            shown
+                .iter()
+                .zip(others)
+                .zip(resolved.messages)
+                .map(|((row, other), last_message)| {
+                    let about = resolved
+                        .conversations
+                        .remove(&row.conversation_id)
+                        .unwrap_or_default();
+                    v1::ConversationSummary {
+                        conversation_id: row.conversation_id.clone(),
+                        kind: about.kind,
+                        name: about.name,
+                        avatar_url: about.avatar_url,
+                        other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),
+                        last_sender: last_message
+                            .as_ref()
+                            .and_then(|message| profiles.get(&message.sender_id).cloned()),
+                        last_message,
+                        active_at_ms: row.last_at_ms,
+                        state: row.state.clone(),
+                    }
+                });
+        Ok(summaries.collect())
+    }
+}
+
+/// The user after whom a row of the caller is named.
+fn other_user(conversation_id: &str, caller: &UserId) -> Option<UserId> {
+    let id = ConversationId::copied(conversation_id).ok()?;
+    match id.direct_pair() {
+        Some((first, second)) => Some(if first == *caller { second } else { first }),
+        None => id.support_pair().map(|(_, customer)| customer),
+    }
+}
+
+fn page_token_after(row: &internal::ConversationRow) -> Result<String, Failure> {
+    let conversation = ConversationId::copied(&row.conversation_id).map_err(|error| {
+        Failure::internal(format!(
+            "the conversation list contains an invalid id: {error}"
+        ))
+    })?;
+    Ok(ConversationsPageToken {
+        pinned: row.state.as_ref().is_some_and(|state| state.pinned),
+        last_at_ms: row.last_at_ms,
+        conversation,
+    }
+    .token())
+}
+
+fn check_filter(filter: i32) -> Result<i32, Failure> {
+    match v1::ConversationFilter::try_from(filter) {
+        Ok(_) => Ok(filter),
+        Err(_) => {
+            let message = format!("unknown conversation filter {filter}");
+            Err(Failure::new(Reason::InvalidFilter, message))
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! `GetSettings` and `UpdateSettings`.
+
+use carillon_base::convert::user_settings;
+use carillon_base::error::Failure;
+use carillon_base::limits::time;
+use carillon_base::time_zones;
+use carillon_core::command::ChangeUserSettings;
+use carillon_core::text::Text;
+use carillon_core::user_settings::{
+    NotificationLevel, NotificationSetting, QuietHours, TIME_ZONE_BYTES_MAX, UserSettingsChange,
+};
+use carillon_proto::errors::Reason;
+use carillon_proto::{internal, v1};
+
+use super::Call;
+
+impl Call {
+    pub(super) async fn get_settings(
+        self,
+        _: v1::GetSettingsRequest,
+    ) -> Result<v1::GetSettingsResponse, Failure> {
+        let query = internal::SettingsQuery {
+            user_id: self.user_id(),
+        };
+        Ok(v1::GetSettingsResponse {
+            settings: Some(self.query(self.user.slot(), query).await?),
+        })
+    }
+
+    pub(super) async fn update_settings(
+        self,
+        request: v1::UpdateSettingsRequest,
+    ) -> Result<v1::UpdateSettingsResponse, Failure> {
+        let update = request.update.unwrap_or_default();
+        let command = ChangeUserSettings {
+            user: self.user.clone(),
+            change: UserSettingsChange {
+                hides_receipts: update.read_receipts.map(|is_shown| !is_shown),
+                hides_presence: update.presence.map(|is_shown| !is_shown),
+                notifications: update.notifications.map(notifications).transpose()?,
+                quiet_hours: update.quiet_hours.map(quiet_hours).transpose()?,
+                time_zone: update.time_zone.map(time_zone).transpose()?,
+            },
+        };
+        Ok(v1::UpdateSettingsResponse {
+            settings: Some(user_settings(&self.execute(&command).await?)),
+        })
+    }
+}
+
+/// Checks a choice of notifications; `None` removes the choice.
+pub(super) fn notifications(
+    setting: v1::NotificationSetting,
+) -> Result<Option<NotificationSetting>, Failure> {
+    let level = match v1::NotificationLevel::try_from(setting.level) {
+        Ok(v1::NotificationLevel::Unspecified) => return Ok(None),
+        Ok(v1::NotificationLevel::All) => NotificationLevel::All,
+        Ok(v1::NotificationLevel::Mentions) => NotificationLevel::Mentions,
+        Ok(v1::NotificationLevel::None) => NotificationLevel::None,
+        Err(_) => {
+            let message = format!("unknown notification level {}", setting.level);
+            return Err(Failure::new(Reason::InvalidRequest, message));
+        }
+    };
+    let until = time("until_ms", setting.until_ms)?;
+    Ok(Some(NotificationSetting { level, until }))
+}
+
+fn quiet_hours(hours: v1::QuietHours) -> Result<Option<QuietHours>, Failure> {
+    if hours.from_minute == hours.to_minute {
+        return Ok(None);
+    }
+    let minutes = hours
+        .from_minute
+        .try_into()
+        .ok()
+        .zip(hours.to_minute.try_into().ok());
+    match minutes.and_then(|(from, to)| QuietHours::new(from, to)) {
+        Some(hours) => Ok(Some(hours)),
+        None => Err(Failure::new(
+            Reason::InvalidRequest,
+            "quiet hours need minutes from 0 to 1439",
+        )),
+    }
+}
+
+fn time_zone(name: String) -> Result<Text<TIME_ZONE_BYTES_MAX>, Failure> {
+    let name = Text::parse(name)
+        .ok()
+        .filter(|name| time_zones::find(name.as_str()).is_some());
+    name.ok_or_else(|| {
+        let message = "unknown time zone; use a name of the IANA database, such as Europe/Berlin";
+        Failure::new(Reason::InvalidTimeZone, message)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_invalid_quiet_hours() {
+        let hours = |from_minute, to_minute| {
+            quiet_hours(v1::QuietHours {
+                from_minute,
+                to_minute,
+            })
+        };
+        assert_eq!(hours(5, 5), Ok(None));
+        assert!(hours(1_320, 420).expect("valid quiet hours").is_some());
+        for (from, to) in [(1_440, 0), (0, 100_000)] {
+            let failure = hours(from, to).expect_err("invalid quiet hours");
+            assert_eq!(failure.reason, Reason::InvalidRequest);
+        }
+    }
+}
