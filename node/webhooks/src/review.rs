@@ -177,7 +177,7 @@ mod tests {
         }
         let rejected = of(r#"{"rejection_reason": "no"}"#).expect("an answer");
         assert_eq!(rejected, ReviewOutcome::Rejected("no".to_owned()));
-        let changed = of(r#"{"content": {"text": {"body": "d***"}}}"#).expect("an answer");
+        let changed = of(r#"{"content": {"text": "d***"}}"#).expect("an answer");
         assert!(matches!(changed, ReviewOutcome::Changed(_)), "{changed:?}");
         assert!(of("yes").is_err() && of(r#"{"accepted": true}"#).is_err());
     }
