@@ -133,6 +133,7 @@ start
 # The first page of a long conversation list.
 bench reconnect --conversations 10000 --messages 1 --out "$out/list"
 bench open --out "$out"
+bench open --reacted 50 --out "$out/open-all-reacted"
 bench reactions --duration "$duration" --out "$out"
 stop
 start

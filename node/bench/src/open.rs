@@ -1,5 +1,5 @@
 //! Measures opening a conversation: its newest page, and then the changes after an old revision.
-//! Two groups have the same members and messages. In one of them, the messages of the page have many
+//! Two groups have the same members and messages. In one of them, some messages of the page have many
 //! reactions. The run opens the two in turn, so that both see the same machine.
 //!
 //! Latency counts from the call, because there is no queueing at this load.
@@ -34,6 +34,9 @@ pub struct OpenArguments {
     /// Reactions in one of the two conversations
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     reactions: u32,
+    /// Messages among which the reactions are spread
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=MESSAGES as i64))]
+    reacted: u32,
     /// Revisions that the device has missed
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(0..10_000))]
     missed: u64,
@@ -48,6 +51,7 @@ pub struct OpenArguments {
 #[derive(Debug, Serialize)]
 pub struct OpenReport {
     members: usize,
+    reacted: usize,
     missed: u64,
     rate: u32,
     conversations: Vec<ConversationReport>,
@@ -73,13 +77,14 @@ struct Opened {
 
 /// Fills both conversations, and opens them in turn.
 pub async fn run(arguments: &OpenArguments, targets: &Targets) -> anyhow::Result<OpenReport> {
-    let members = (arguments.reactions as usize).div_ceil(MESSAGES * REACTIONS.len());
+    let reacted = arguments.reacted as usize;
+    let members = (arguments.reactions as usize).div_ceil(reacted * REACTIONS.len());
     let mut both = Vec::new();
     for reactions in [0, arguments.reactions] {
         say(&format!("filling a group with {reactions} reactions"));
-        let id = format!("bench-open-{members}m-{reactions}r");
+        let id = format!("bench-open-{members}m-{reactions}r-{reacted}");
         let group = Group::create(id, members, &targets.endpoints).await?;
-        fill(&group, reactions).await?;
+        fill(&group, reactions, reacted).await?;
         both.push(Opened {
             group,
             reactions,
@@ -108,20 +113,22 @@ pub async fn run(arguments: &OpenArguments, targets: &Targets) -> anyhow::Result
     });
     Ok(OpenReport {
         members,
+        reacted,
         missed: arguments.missed,
         rate: arguments.rate,
         conversations: conversations.collect(),
     })
 }
 
-/// Sends the messages, and adds reactions to each in turn. A second run changes nothing.
-async fn fill(group: &Group, reactions: u32) -> anyhow::Result<()> {
+/// Sends the messages, and adds reactions to the first `reacted` in turn. A second run changes
+/// nothing.
+async fn fill(group: &Group, reactions: u32, reacted: usize) -> anyhow::Result<()> {
     let mut seqs = Vec::new();
     for number in 0..MESSAGES {
         seqs.push(group.send(&format!("message-{number}")).await?);
     }
     stream::iter(0..reactions as usize)
-        .map(|number| group.add_reaction(seqs[number % MESSAGES], number / MESSAGES))
+        .map(|number| group.add_reaction(seqs[number % reacted], number / reacted))
         .buffer_unordered(FILLING_MAX)
         .try_collect()
         .await
@@ -168,8 +175,9 @@ impl Opened {
 impl OpenReport {
     pub fn show(&self) -> io::Result<()> {
         output::line(&format!(
-            "the newest {MESSAGES} messages and the last {} revisions, groups of {}, {} times/s each",
-            self.missed, self.members, self.rate
+            "the newest {MESSAGES} messages, {} with reactions, and the last {} revisions; groups of \
+             {}, {} times/s each",
+            self.reacted, self.missed, self.members, self.rate
         ))?;
         let columns = [
             "reactions",

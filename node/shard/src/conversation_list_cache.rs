@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use carillon_core::UserId;
 use carillon_core::read::UserRows;
 use carillon_core::view::ReadView;
-use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use quick_cache::{OptionsBuilder, Weighter};
 
 /// Maximum number of cached conversations in all lists, 300 bytes each.
 const CACHED_ROWS_MAX: u64 = 20_000;
@@ -45,8 +45,15 @@ pub struct ConversationListCache {
 
 impl Default for ConversationListCache {
     fn default() -> Self {
+        // Each shard of the cache has a part of the capacity, and admits no list that is longer.
+        let options = OptionsBuilder::new()
+            .shards(1)
+            .estimated_items_capacity(LISTS_EXPECTED)
+            .weight_capacity(CACHED_ROWS_MAX)
+            .build();
+        let options = options.expect("the capacities are set");
         Self {
-            cached: Cache::with_weighter(LISTS_EXPECTED, CACHED_ROWS_MAX, Rows),
+            cached: Cache::with_options(options, Rows, Default::default(), Default::default()),
             ends: AtomicU64::new(0),
         }
     }
@@ -102,7 +109,7 @@ mod tests {
             unread: count,
             ..ConversationRow::default()
         };
-        for number in 0..ROWS_MIN {
+        for number in 0..10_000 {
             view.put(&keys.row(&group(number)), &unread(0).encoded());
         }
         let lists = ConversationListCache::default();
