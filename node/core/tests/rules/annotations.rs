@@ -129,7 +129,7 @@ fn reaction_costs_the_same_in_groups_of_any_size() {
         assert_eq!(
             read::outbox_marker(&chat.view, &team),
             None,
-            "nothing is to be delivered"
+            "nothing must be delivered"
         );
         assert_eq!(chat.keys_of(keys::INBOX), 0);
         costs
