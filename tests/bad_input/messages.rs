@@ -86,7 +86,8 @@ async fn rejects_malformed_unary_requests() -> Result<()> {
     assert_healthy(cluster).await
 }
 
-/// Every call that cannot decode a request returns a machine-readable reason, also in the admin API.
+/// Every call that cannot decode a request returns a machine-readable reason, also in the admin
+/// API.
 #[tokio::test]
 async fn all_calls_explain_undecodable_requests() -> Result<()> {
     const CHAT: [&str; 11] = [

@@ -43,8 +43,8 @@ struct SharedMessage {
     expires_after_read_s: u32,
 }
 
-/// What nodes need to know of a message that they pass to the streams of its recipients. It precedes
-/// the encoded `v1::Message` in deliveries and pushes.
+/// What nodes need to know of a message that they pass to the streams of its recipients. It
+/// precedes the encoded `v1::Message` in deliveries and pushes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Envelope {
     /// The id of the message, from which its trace derives.

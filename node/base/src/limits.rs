@@ -92,8 +92,8 @@ pub const MEDIA_MAX: usize = 100;
 /// Number of messages that are requested at a time to fill a page.
 pub const RESOLVE_CHUNK: usize = 128;
 
-/// The largest number that a client may store: JavaScript's `Number.MAX_SAFE_INTEGER`. So all numbers
-/// of a response are plain numbers in JSON.
+/// The largest number that a client may store: JavaScript's `Number.MAX_SAFE_INTEGER`. So all
+/// numbers of a response are plain numbers in JSON.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The latest time that a client may store, in milliseconds: the last one that JavaScript's `Date`
 /// takes.

@@ -1,6 +1,6 @@
 //! Measures opening a conversation: its newest page, and then the changes after an old revision.
-//! Two groups have the same members and messages. In one of them, some messages of the page have many
-//! reactions. The run opens the two in turn, so that both see the same machine.
+//! Two groups have the same members and messages. In one of them, some messages of the page have
+//! many reactions. The run opens the two in turn, so that both see the same machine.
 //!
 //! Latency counts from the call, because there is no queueing at this load.
 

@@ -501,8 +501,8 @@ impl Client {
     }
 
     /// Enters a room, which adds it to the watched conversations. Its messages arrive as
-    /// [`crate::Event::TimelineMessage`], also after reconnects, until [`Client::leave_room`]. After
-    /// the first [`crate::Event::TimelineHead`] of the room, read earlier messages with
+    /// [`crate::Event::TimelineMessage`], also after reconnects, until [`Client::leave_room`].
+    /// After the first [`crate::Event::TimelineHead`] of the room, read earlier messages with
     /// [`Api::list_messages`].
     pub async fn enter_room(
         &self,

@@ -33,10 +33,10 @@ pub enum Event {
     /// earlier ones with [`crate::Api::list_messages`]. Arrives once for each group and session.
     TimelineHead(TimelineHead),
     /// The next timeline entry of a large group. The entries arrive once each, in the order of
-    /// `seq`, and do not move the cursor. After a reconnect, or if the application is slow, unlisted
-    /// entries and hidden messages can be missing: [`Event::MessagesUpdated`] reports edits and
-    /// deletions reliably. An entry that concerns the user also arrives as [`Event::Message`]. Any
-    /// entry of a room can be missing.
+    /// `seq`, and do not move the cursor. After a reconnect, or if the application is slow,
+    /// unlisted entries and hidden messages can be missing: [`Event::MessagesUpdated`] reports
+    /// edits and deletions reliably. An entry that concerns the user also arrives as
+    /// [`Event::Message`]. Any entry of a room can be missing.
     TimelineMessage(Message),
     /// Edits, deletions, reactions and pins in a watched conversation ([`crate::Client::watch`]).
     /// If `after_revision` is beyond the revision that the application has, list the changes with

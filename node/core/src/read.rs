@@ -109,7 +109,8 @@ pub struct MessagesPage {
     pub next_seq: Seq,
 }
 
-/// Reads consecutive entries of a timeline, including unlisted ones. Empty for an unknown conversation.
+/// Reads consecutive entries of a timeline, including unlisted ones. Empty for an unknown
+/// conversation.
 pub fn messages_page(
     view: &impl ReadView,
     conversation: &ConversationId,

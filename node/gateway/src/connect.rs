@@ -197,7 +197,8 @@ impl Reader {
     /// Serves the stream after its hello, until it ends or a ban ends it.
     async fn serve(&mut self, identity: &Identity, listener: &Listener, mut activity: Activity) {
         let mut was_live = false;
-        // Rare steps are boxed: otherwise each idle stream would hold the memory of the largest one.
+        // Rare steps are boxed: otherwise each idle stream would hold the memory of the largest
+        // one.
         let served = Box::pin(async {
             was_live = Box::pin(self.welcome(identity)).await;
             if was_live {

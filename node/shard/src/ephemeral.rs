@@ -9,7 +9,8 @@ use crate::Replica;
 
 impl Replica {
     /// The other members who watch a conversation, by node. Empty if this replica does not lead, if
-    /// `sender` is no member or `is_writing` without the permission, or if the conversation has no ephemeral events now.
+    /// `sender` is no member or `is_writing` without the permission, or if the conversation has no
+    /// ephemeral events now.
     pub fn event_recipients(
         &self,
         conversation: &ConversationId,

@@ -1,6 +1,6 @@
 //! Pushes changes from the shard's leader to the nodes that subscribe to them: new entries of
-//! inboxes and of timelines, revisions, and changes of presence. Devices that are not reached read the entries
-//! later.
+//! inboxes and of timelines, revisions, and changes of presence. Devices that are not reached read
+//! the entries later.
 
 use bytes::Bytes;
 use carillon_core::annotations::Revision;

@@ -1,5 +1,5 @@
-//! Events that are useful only now: read positions, presence changes, reactions and pins. The node where they occur
-//! sends them once. They are lost if the node fails.
+//! Events that are useful only now: read positions, presence changes, reactions and pins. The node
+//! where they occur sends them once. They are lost if the node fails.
 //!
 //! Owner of the state: a bounded queue and the task that empties it. No caller waits for either.
 

@@ -93,8 +93,9 @@ impl Apply for ChangeAccount {
     }
 }
 
-/// Erases a user's profile, settings, contacts, devices, drafts and scheduled messages. The conversation rows
-/// stay. They show only that the user was in these conversations, which the other members see, too.
+/// Erases a user's profile, settings, contacts, devices, drafts and scheduled messages. The
+/// conversation rows stay. They show only that the user was in these conversations, which the other
+/// members see, too.
 fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserRecord {
     let keys = UserKeys::new(&user);
     let mut drafts = Vec::new();

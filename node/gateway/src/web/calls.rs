@@ -1,5 +1,5 @@
-//! Unary calls as HTTP requests, in the Connect protocol: `POST /carillon.v1.Chat/SendMessage` with the
-//! request as JSON or protobuf. <https://connectrpc.com/docs/protocol#unary-request>
+//! Unary calls as HTTP requests, in the Connect protocol: `POST /carillon.v1.Chat/SendMessage` with
+//! the request as JSON or protobuf. <https://connectrpc.com/docs/protocol#unary-request>
 
 use axum::Extension;
 use axum::body::to_bytes;
