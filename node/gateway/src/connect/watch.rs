@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use carillon_base::error::Failure;
 use carillon_base::limits::{WATCHED_CONVERSATIONS_MAX, WATCHED_USERS_MAX};
+use carillon_core::records::Side;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::errors::Reason;
 use carillon_proto::v1;
@@ -137,11 +138,10 @@ impl Reader {
 
 /// A direct conversation of the user before its first message; `None` for all other ids.
 fn unwritten(id: &ConversationId, user: &UserId) -> Option<v1::Conversation> {
-    let (first, second) = id.direct_pair()?;
-    (first == *user || second == *user).then(|| v1::Conversation {
+    Side::of(id, user).map(|_| v1::Conversation {
         conversation_id: id.as_str().to_owned(),
         kind: v1::ConversationKind::Direct.into(),
-        member_count: if first == second { 1 } else { 2 },
+        member_count: if id.is_notes() { 1 } else { 2 },
         first_seq: 1,
         ..Default::default()
     })

@@ -4,7 +4,7 @@ use carillon_base::convert;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use carillon_core::annotations::Revision;
 use carillon_core::read::{self, Membership, PageLimit, PageQuery, PageStart, VisibleTimeline};
-use carillon_core::records::MessageRecord;
+use carillon_core::records::{MessageRecord, Side};
 use carillon_core::{CommandError, ConversationId, ReadView, Seq, UserId};
 use carillon_proto::internal::{
     ChangesAnswer, ChangesQuery, MessagesAnswer, MessagesQuery, Watcher, WatcherView,
@@ -21,13 +21,6 @@ const UPDATE_LIMIT: PageLimit = PageLimit {
     bytes: 128 << 10,
 };
 
-/// Whether a conversation is a direct one of the user, which needs no creation.
-fn is_own_direct(conversation: &ConversationId, user: &UserId) -> bool {
-    conversation
-        .direct_pair()
-        .is_some_and(|(first, second)| first == *user || second == *user)
-}
-
 pub(super) fn page(
     reader: &impl ReadView,
     query: &MessagesQuery,
@@ -37,7 +30,8 @@ pub(super) fn page(
     let user = UserId::copied(&query.user_id)?;
     let member = match read::membership(reader, &conversation, &user) {
         Membership::Member(member) => member,
-        Membership::NoConversation if is_own_direct(&conversation, &user) => {
+        // A direct conversation needs no creation.
+        Membership::NoConversation if Side::of(&conversation, &user).is_some() => {
             let reset = matches!(request.start, Some(Start::ChangedAfterRevision(1..)));
             let page = Some(v1::ListMessagesResponse {
                 first_seq: 1,
@@ -175,7 +169,7 @@ fn view(
     let user = UserId::copied(&watcher.user_id)?;
     let Membership::Member(member) = read::membership(reader, conversation, &user) else {
         return Ok(WatcherView {
-            is_member: is_own_direct(conversation, &user),
+            is_member: Side::of(conversation, &user).is_some(),
             ..WatcherView::default()
         });
     };
