@@ -90,7 +90,6 @@ async fn replica_move_survives_controller_crash() {
                     .await?;
             }
             let leaving = 2;
-            let mut state = NodeState::Active;
             let deadline = Instant::now() + STEPS_LIMIT;
             let mut died = 0;
             // Each crashed node restarts with the next failpoint. Failpoints of nodes that are not
@@ -107,15 +106,8 @@ async fn replica_move_survives_controller_crash() {
                     cluster.spawn_with(dead, &crash_at(points.next()))?;
                     continue;
                 }
-                // Decommission and reactivate the node in turn, so that replicas always move. The
-                // call fails while a crashed node is needed.
-                if cluster.no_moves().await.unwrap_or(false) {
-                    state = match state {
-                        NodeState::Active => NodeState::Decommissioning,
-                        _ => NodeState::Active,
-                    };
-                    let _ = cluster.set_node_state(leaving, state).await;
-                }
+                // The calls fail while a crashed node is needed.
+                let _ = keep_replicas_moving(cluster, leaving).await;
                 sleep(POLL_INTERVAL).await;
             }
             // Kill all nodes at once. Otherwise a running node could crash at its failpoint while
@@ -127,6 +119,20 @@ async fn replica_move_survives_controller_crash() {
             load.wait_progress().await
         })
         .await;
+}
+
+/// Decommissions a node that has replicas, and reactivates it when it has none. An earlier change
+/// of its state could come before the controller has started a move.
+async fn keep_replicas_moving(cluster: &Cluster, node_id: u64) -> Result<()> {
+    let node = cluster.node_status(node_id).await?;
+    let state = match node.replicas_placed {
+        0 => NodeState::Active,
+        _ => NodeState::Decommissioning,
+    };
+    if node.state() != state && cluster.no_moves().await? {
+        cluster.set_node_state(node_id, state).await?;
+    }
+    Ok(())
 }
 
 /// Returns the failpoints of a node that crashes at this one, if one is given.

@@ -57,6 +57,10 @@ const START_TRIES_MAX: u32 = 3;
 /// Number of lines of each node's log that a failed test prints.
 const LOG_LINES_PRINTED: usize = 60;
 
+/// Size of a Raft log segment, unless a test sets it. A node fills two files at each start. With
+/// the default size, tests that restart nodes would keep the disk busy.
+const LOG_SEGMENT_BYTES: u64 = 8 << 20;
+
 /// Maximum number of clusters that run at the same time.
 const AT_ONCE: u32 = 2;
 
@@ -284,6 +288,10 @@ impl Cluster {
         let mut all: BTreeMap<String, String> = self.options.env.clone();
         if self.options.secured.is_none() {
             all.insert("CARILLON_DEV".to_owned(), "true".to_owned());
+        }
+        if !self.options.extra_config.contains("segment_bytes") {
+            let name = "CARILLON_NODE__LOG__SEGMENT_BYTES".to_owned();
+            all.insert(name, LOG_SEGMENT_BYTES.to_string());
         }
         all.extend(own.env);
         if !failpoints.is_empty() {

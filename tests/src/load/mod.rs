@@ -1,9 +1,9 @@
 //! Concurrent clients that use a cluster like chat apps, and record what they see.
 //!
 //! Each device has its own `Connect` stream to one of the nodes. It sends messages at a steady
-//! rate, with several in flight. When its stream breaks, it connects to another node and retries
-//! unanswered messages with the same ids. It also reads timelines from any node, marks
-//! conversations as read, and fills gaps in its inbox.
+//! rate, with several in flight, and slows down while acknowledgements are slow. When its stream
+//! breaks, it connects to another node and retries unanswered messages with the same ids. It also
+//! reads timelines from any node, marks conversations as read, and fills gaps in its inbox.
 
 mod calls;
 mod device;

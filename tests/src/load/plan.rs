@@ -39,7 +39,7 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// The standard load: 24 devices, about 480 sends a second.
+    /// The standard load: 24 devices, about 480 sends a second if the cluster is fast enough.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use carillon_proto::admin::{
-    GetDrainRequest, GetDrainResponse, ListNodesRequest, NodeState, RemoveNodeRequest,
-};
+use carillon_proto::admin::{GetDrainRequest, GetDrainResponse, NodeState, RemoveNodeRequest};
 use tokio::time::{Instant, sleep};
 
 use super::call;
@@ -135,11 +133,7 @@ impl Cluster {
         let deadline = Instant::now() + limit;
         loop {
             let moves = self.moves().await?;
-            let mut admin = self.admin()?;
-            let nodes = admin.list_nodes(call(ListNodesRequest {}));
-            let nodes = nodes.await?.into_inner().nodes;
-            let node = nodes.iter().find(|node| node.node_id == node_id);
-            let node = node.with_context(|| format!("node {node_id} is not registered"))?;
+            let node = self.node_status(node_id).await?;
             if moves.moves.is_empty()
                 && expected.contains(&node.replicas_placed)
                 && (!node.up || node.replicas == node.replicas_placed)

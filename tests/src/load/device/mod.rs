@@ -39,6 +39,10 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_LIMIT: Duration = Duration::from_secs(12);
 /// Delay before a retry on the same stream, and before the next node is tried.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Between two new messages, a device waits at least as long as its last acknowledgement took, up
+/// to this time. Otherwise the load would queue up on a slow machine, and tests of something else
+/// would fail from overload.
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
 /// Maximum number of parallel unary calls of a device, without `Sync`.
 const CALLS_MAX: usize = 2;
 
@@ -75,6 +79,10 @@ pub(super) struct Device {
     records: Vec<Record>,
     outstanding: VecDeque<OutgoingMessage>,
     sent: u64,
+    /// The time of the last new message.
+    sent_at: Instant,
+    /// The time from the last acknowledged attempt to its acknowledgement.
+    ack_latency: Duration,
     requests: u64,
     stream: StreamNumber,
     /// The last inbox entry that the stream has delivered or reported as skipped.
@@ -113,6 +121,8 @@ impl Device {
             records: Vec::new(),
             outstanding: VecDeque::new(),
             sent: 0,
+            sent_at: Instant::now(),
+            ack_latency: Duration::ZERO,
             requests: 0,
             stream: StreamNumber(0),
             streamed: InboxSeq(0),

@@ -5,7 +5,9 @@ use rand::Rng as _;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::{ANSWER_LIMIT, Device, OutgoingMessage, RETRY_AFTER, STREAM_TIMEOUT, StreamDecision};
+use super::{
+    ANSWER_LIMIT, BACKOFF_MAX, Device, OutgoingMessage, RETRY_AFTER, STREAM_TIMEOUT, StreamDecision,
+};
 use crate::history::{Event, Fingerprint, Seq};
 use crate::load::calls;
 use crate::load::stream::OpenStream;
@@ -13,10 +15,13 @@ use crate::rpc;
 
 impl Device {
     pub(super) fn send_new(&mut self, open: &OpenStream) -> StreamDecision {
-        if self.outstanding.len() >= self.parts.options.in_flight_max {
+        if self.outstanding.len() >= self.parts.options.in_flight_max
+            || self.sent_at.elapsed() < self.ack_latency.min(BACKOFF_MAX)
+        {
             return StreamDecision::Continue;
         }
         self.sent += 1;
+        self.sent_at = Instant::now();
         let which = self
             .parts
             .rng
@@ -127,6 +132,10 @@ impl Device {
             return;
         };
         if let Some(outgoing) = self.outstanding.remove(index) {
+            self.ack_latency = outgoing
+                .request
+                .map(|(_, at)| at.elapsed())
+                .unwrap_or_default();
             self.parts.progress.acknowledged(&outgoing.conversation);
             self.acked_through
                 .insert(outgoing.conversation.clone(), Seq(sent.seq));
