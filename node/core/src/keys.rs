@@ -49,7 +49,8 @@ pub const READER: u8 = 8;
 /// `conversation ‖ 0 ‖ user ‖ 0 ‖ block`: the messages that a reader has hidden,
 /// [`crate::records::SeqBlock`].
 pub const HIDDEN: u8 = 9;
-/// `conversation ‖ 0 ‖ seq ‖ reaction ‖ 0 ‖ user`: [`crate::records::AnnotationRecord`].
+/// `conversation ‖ 0 ‖ seq ‖ reaction ‖ 0 ‖ user`: [`crate::records::AnnotationRecord`]. With an
+/// empty reaction: [`crate::records::OwnReactions`].
 pub const REACTION: u8 = 10;
 /// `conversation ‖ 0 ‖ seq`: [`crate::records::AnnotationRecord`].
 pub const PIN: u8 = 11;

@@ -26,7 +26,7 @@ mod webhooks;
 use std::ops::ControlFlow;
 
 pub use self::annotations::{
-    HiddenMessages, annotations, has_reacted, pins, reactions_page, receipt,
+    HiddenMessages, annotations, own_reactions, pins, reactions_page, receipt,
 };
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
@@ -296,27 +296,34 @@ pub fn membership(
     conversation: &ConversationId,
     user: &UserId,
 ) -> Membership {
+    match head_and_member(view, conversation, user) {
+        None => Membership::NoConversation,
+        Some((_, None)) => Membership::NotAMember,
+        Some((_, Some(member))) => Membership::Member(member),
+    }
+}
+
+/// The head of a conversation, and the user's record if the user may read it.
+fn head_and_member(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    user: &UserId,
+) -> Option<(ConversationHead, Option<MemberRecord>)> {
     let keys = ConversationKeys::new(conversation);
     let member = || load::<MemberRecord>(view, &keys.member(user));
     let stored = member();
-    let Some(head) = load::<ConversationHead>(view, &keys.head()) else {
-        return Membership::NoConversation;
-    };
+    let head = load::<ConversationHead>(view, &keys.head())?;
     // If the conversation was created after the first read, read the member again.
     let member = head.find_member(stored.or_else(member));
     let pair = conversation.support_pair();
     let Some((team, _)) = pair.filter(|(_, customer)| customer != user) else {
-        return member.map_or(Membership::NotAMember, Membership::Member);
+        return Some((head, member));
     };
     // All members of a support team can read its conversations. An agent who has left the team
     // cannot, even if they handled the customer.
-    match membership(view, &team, user) {
-        Membership::Member(_) => {
-            let reader = || MemberRecord::joined(Role::Member, Seq(1));
-            Membership::Member(member.unwrap_or_else(reader))
-        }
-        _ => Membership::NotAMember,
-    }
+    let is_agent = matches!(membership(view, &team, user), Membership::Member(_));
+    let reader = || MemberRecord::joined(Role::Member, Seq(1));
+    Some((head, is_agent.then(|| member.unwrap_or_else(reader))))
 }
 
 /// The first entry of a timeline that a member may see.
@@ -326,7 +333,10 @@ pub fn visible_from(
     member: &MemberRecord,
 ) -> Seq {
     let head = load::<ConversationHead>(view, &ConversationKeys::new(conversation).head());
-    let head = head.unwrap_or_default();
+    first_visible(&head.unwrap_or_default(), member)
+}
+
+fn first_visible(head: &ConversationHead, member: &MemberRecord) -> Seq {
     let from = member.sees_from(head.rules);
     match head.rules.retention.entries {
         // Older entries still exist, but only until they cannot be sent again. New visitors do not

@@ -19,7 +19,7 @@ mod webhooks;
 pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 
-pub use self::annotations::{AnnotationRecord, MessageAnnotations, RevisionRecord};
+pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
@@ -69,6 +69,7 @@ records! {
     MessageRecord: "message",
     OffloadedRangeRecord: "offloaded range",
     OutboxRecord: "outbox marker",
+    OwnReactions: "own reactions",
     ReaderRecord: "reader",
     Relation: "relation",
     RevisionRecord: "revision",

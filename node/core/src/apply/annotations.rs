@@ -3,9 +3,9 @@
 //! Each change gets a revision, but no timeline entry, so it costs the same in a group of any size.
 //! It does not read the message, which may be in the cold tier.
 //!
-//! Invariants: the reaction counts of a message equal its reaction records; a deleted or trimmed
-//! message has no annotations, and a timer for the reaction records that remain; a conversation has
-//! at most [`PINS_MAX`] pins.
+//! Invariants: the reaction counts of a message, and the [`OwnReactions`] of its members, equal its
+//! reaction records; a deleted or trimmed message has no annotations, and a timer for the reaction
+//! records that remain; a conversation has at most [`PINS_MAX`] pins.
 
 use std::ops::ControlFlow;
 
@@ -19,9 +19,11 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
-use crate::records::{AnnotationRecord, ConversationHead, MessageAnnotations, SeqBlock};
+use crate::records::{
+    AnnotationRecord, ConversationHead, MessageAnnotations, OwnReactions, SeqBlock,
+};
 use crate::reply::MessageChanged;
-use crate::view::{View, load_plain};
+use crate::view::{View, load, load_plain};
 
 /// The maximum number of reaction records that are deleted together with their message.
 const PURGED_AT_ONCE_MAX: usize = 32;
@@ -121,8 +123,9 @@ fn react(
     change: &AnnotateMessage,
     reaction: &Reaction,
 ) -> Result<bool, CommandError> {
-    let key = keys.reaction(change.seq, reaction, &change.actor);
-    if view.get(&key).is_some() == change.is_set {
+    let own_key = keys.own_reactions(change.seq, &change.actor);
+    let mut own: OwnReactions = load(view, &own_key).unwrap_or_default();
+    if own.reactions.contains(reaction) == change.is_set {
         return Ok(false);
     }
     let reactions = &mut annotations.reactions;
@@ -140,14 +143,22 @@ fn react(
         }
         (None, _) => reactions.push((reaction.clone(), 1)),
     }
+    let key = keys.reaction(change.seq, reaction, &change.actor);
     if change.is_set {
         let record = AnnotationRecord {
             by: change.actor.clone(),
             at: cx.at,
         };
         cx.save(view, &key, &record);
+        own.reactions.push(reaction.clone());
     } else {
         view.delete(&key);
+        own.reactions.retain(|other| other != reaction);
+    }
+    if own.reactions.is_empty() {
+        view.delete(&own_key);
+    } else {
+        cx.save(view, &own_key, &own);
     }
     Ok(true)
 }
@@ -208,6 +219,7 @@ pub(super) fn erase_reactions(
         *members > 0
     });
     if is_changed && let Some(mut head) = load_plain::<ConversationHead>(view, &keys.head()) {
+        view.delete(&keys.own_reactions(seq, user));
         let revision = revise(view, cx, &keys, &mut head, seq, annotations);
         cx.save(view, &keys.head(), &head);
         cx.side_effect = Some(SideEffect::Revised {

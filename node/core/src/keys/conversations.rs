@@ -178,6 +178,14 @@ impl<'a> ConversationKeys<'a> {
         self.reactions_of(seq, reaction).with(user.as_bytes())
     }
 
+    /// The key of all reactions of a member to a message. It is within [`Self::reactions_to`].
+    pub fn own_reactions(&self, seq: Seq, user: &UserId) -> Key {
+        Key::new(self.slot, REACTION, self.id)
+            .with(&seq.0.to_be_bytes())
+            .with(&[0])
+            .with(user.as_bytes())
+    }
+
     /// The keys of one reaction to a message by all members, or by those after `after`.
     pub fn reactions(&self, seq: Seq, reaction: &Reaction, after: Option<&UserId>) -> KeyRange {
         KeyRange {

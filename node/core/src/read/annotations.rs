@@ -6,7 +6,9 @@ use std::ops::ControlFlow;
 use crate::annotations::Reaction;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, parse_pin};
-use crate::records::{AnnotationRecord, MessageAnnotations, ReaderRecord, Record as _, SeqBlock};
+use crate::records::{
+    AnnotationRecord, MessageAnnotations, OwnReactions, ReaderRecord, Record as _, SeqBlock,
+};
 use crate::view::{ReadView, intact, load};
 
 /// The messages that a reader has hidden.
@@ -79,16 +81,17 @@ pub fn annotations(
     load(view, &ConversationKeys::new(conversation).annotations(seq))
 }
 
-/// Whether a member has added this reaction to a message.
-pub fn has_reacted(
+/// The reactions of a user to a message. Those to a deleted message may remain for a while.
+pub fn own_reactions(
     view: &impl ReadView,
     conversation: &ConversationId,
     seq: Seq,
-    reaction: &Reaction,
     user: &UserId,
-) -> bool {
-    let key = ConversationKeys::new(conversation).reaction(seq, reaction, user);
-    view.get(&key).is_some()
+) -> Vec<Reaction> {
+    let key = ConversationKeys::new(conversation).own_reactions(seq, user);
+    load::<OwnReactions>(view, &key)
+        .unwrap_or_default()
+        .reactions
 }
 
 /// Reads at most `limit` members with this reaction to a message, by user id, after `after`. The

@@ -5,14 +5,17 @@
 
 use std::ops::ControlFlow;
 
-use super::{Direction, HiddenMessages, MESSAGE_OVERHEAD_BYTES, message, visible_from};
+use super::{
+    Direction, HiddenMessages, MESSAGE_OVERHEAD_BYTES, first_visible, head_and_member, message,
+};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, EntryClass, parse_message, parse_revision};
 use crate::records::{
     ConversationHead, MemberRecord, MessageRecord, Record, RevisionRecord, SEQ_BLOCK, SeqBlock,
 };
-use crate::view::{ReadView, intact, load_plain};
+use crate::reply::ConversationSummary;
+use crate::view::{ReadView, intact, load, load_plain};
 
 /// The minimum number of consecutive entries for which a scan is cheaper than single reads.
 const SCAN_ENTRIES_MIN: usize = 8;
@@ -90,9 +93,24 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         user: &UserId,
         member: &MemberRecord,
     ) -> Self {
-        let head = head(view, conversation);
+        Self::at(view, conversation, head(view, conversation), user, member)
+    }
+
+    /// The timeline for a user; none unless the user may read the conversation.
+    pub fn of_user(view: &'a V, conversation: &'a ConversationId, user: &UserId) -> Option<Self> {
+        let (head, member) = head_and_member(view, conversation, user)?;
+        Some(Self::at(view, conversation, head, user, &member?))
+    }
+
+    fn at(
+        view: &'a V,
+        conversation: &'a ConversationId,
+        head: ConversationHead,
+        user: &UserId,
+        member: &MemberRecord,
+    ) -> Self {
         let hidden = HiddenMessages::of(view, conversation, user);
-        let first = visible_from(view, conversation, member).max(hidden.begins());
+        let first = first_visible(&head, member).max(hidden.begins());
         let first = first.max(head.trimmed_through.next());
         VisibleTimeline {
             view,
@@ -101,6 +119,16 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
             hidden,
             first,
         }
+    }
+
+    /// The summary of the conversation, as of [`Self::last_seq`].
+    pub fn summary(&self) -> Option<ConversationSummary> {
+        let info = load(self.view, &ConversationKeys::new(self.conversation).info())?;
+        Some(ConversationSummary::new(
+            self.conversation,
+            info,
+            &self.head,
+        ))
     }
 
     /// The first entry that the member sees.

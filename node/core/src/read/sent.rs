@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::offloaded::conversations;
-use super::{annotations, has_reacted};
+use super::{annotations, own_reactions};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
 use crate::keys::{ConversationKeys, parse_message};
@@ -74,14 +74,10 @@ pub fn messages_by_sender(
                         page.messages.push((conversation.clone(), seq, message));
                     }
                 } else if head.revision > Revision(0)
-                    && let Some(annotations) = annotations(view, &conversation, seq)
+                    && annotations(view, &conversation, seq).is_some()
+                    && !own_reactions(view, &conversation, seq, sender).is_empty()
                 {
-                    let mut reactions = annotations.reactions.iter();
-                    if reactions.any(|(reaction, _)| {
-                        has_reacted(view, &conversation, seq, reaction, sender)
-                    }) {
-                        page.reacted.push((conversation.clone(), seq));
-                    }
+                    page.reacted.push((conversation.clone(), seq));
                 }
                 ControlFlow::Continue(())
             });

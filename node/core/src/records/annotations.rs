@@ -21,6 +21,15 @@ pub struct MessageAnnotations {
     pub reactions: Vec<(Reaction, u32)>,
 }
 
+/// The reactions of one member to a message. A page reads it once for each message, whatever the
+/// number of different reactions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct OwnReactions {
+    /// The reactions in the order in which the member added them. The record exists while there is
+    /// one.
+    pub reactions: Vec<Reaction>,
+}
+
 /// An annotation by a member: a reaction or a pin.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct AnnotationRecord {

@@ -9,7 +9,7 @@ use carillon_core::{
     CommandError, ConversationId, Reply, Seq, SideEffect, TimestampMs, UserId, read,
 };
 
-use crate::driver::Driver;
+use crate::driver::{Driver, user};
 use crate::oracle::Conversation;
 
 fn reactions() -> [Reaction; 3] {
@@ -172,6 +172,12 @@ impl Driver {
             }
             let expected = BTreeMap::from_iter(timeline.entry(seq).reactions.clone());
             assert_eq!(records, expected, "reactions to {seq} in {id}");
+            for reader in (0..crate::USERS).map(user) {
+                let own = read::own_reactions(&self.view, id, seq, &reader);
+                let has = expected.iter().filter(|(_, users)| users.contains(&reader));
+                let has: BTreeSet<_> = has.map(|(reaction, _)| reaction).collect();
+                assert_eq!(BTreeSet::from_iter(&own), has, "{reader} at {seq} in {id}");
+            }
         }
         let pins = read::pins(&self.view, id).into_iter();
         let pins: Vec<_> = pins.map(|(seq, _)| seq).collect();

@@ -11,6 +11,8 @@ use crate::chat::{Chat, changed, conversation, unchanged, user};
 const DAY_MS: i64 = 24 * 3_600_000;
 /// A number of reactions that takes several timers to delete.
 const MANY: usize = 2_500;
+/// The records of a member's only reaction to a message: the reaction, and the list of own ones.
+const RECORDS: usize = 2;
 
 /// Returns a command that pins a message.
 pub fn pin(of: &str, actor: &str, seq: u64) -> AnnotateMessage {
@@ -93,7 +95,7 @@ fn popular_message() -> (Chat, u64) {
     }
     chat.apply(pin("team", "al", seq));
     assert_eq!(chat.counts(seq), [MANY as u32 / 2; 2]);
-    assert_eq!(chat.keys_of(keys::REACTION), MANY);
+    assert_eq!(chat.keys_of(keys::REACTION), MANY * RECORDS);
     (chat, seq)
 }
 
@@ -118,7 +120,7 @@ fn reaction_costs_the_same_in_groups_of_any_size() {
                 effects.side_effect,
                 Some(SideEffect::Revised { .. })
             ));
-            assert!(cost.writes <= 5, "{cost:?} with {members} members");
+            assert!(cost.writes <= 6, "{cost:?} with {members} members");
             cost
         });
         let summary = read::conversation(&chat.view, &team).expect("the group exists");
@@ -138,7 +140,7 @@ fn reaction_costs_the_same_in_groups_of_any_size() {
 }
 
 #[test]
-fn reaction_makes_six_writes_when_the_oldest_revision_ends() {
+fn reaction_makes_seven_writes_when_the_oldest_revision_ends() {
     let (mut chat, first) = group(10);
     let (second, _) = chat.sent("team", "al", "second");
     chat.react("team", "u1", first, "👍");
@@ -146,7 +148,7 @@ fn reaction_makes_six_writes_when_the_oldest_revision_ends() {
     let (effects, cost) = chat.apply_counted(reaction("team", "u1", second, "👍"));
     assert_eq!(
         (effects.reply, cost.writes),
-        (changed(REVISIONS_MAX + 1), 6)
+        (changed(REVISIONS_MAX + 1), 7)
     );
     assert_eq!(chat.keys_of(keys::REVISION), 1);
 }
@@ -170,13 +172,13 @@ fn timers_purge_many_reactions_of_a_deleted_message() {
     chat.delete("team", "al", seq);
     assert_eq!(chat.counts(seq), []);
     assert!(
-        chat.keys_of(keys::REACTION) > MANY - 100,
+        chat.keys_of(keys::REACTION) > MANY * RECORDS - 100,
         "the deletion itself does little work"
     );
     assert!(chat.purge() > 1);
     assert_eq!(
         (chat.counts(other), chat.keys_of(keys::REACTION)),
-        (vec![1], 1)
+        (vec![1], RECORDS)
     );
     assert_eq!(
         [keys::PIN, keys::TIMER].map(|kind| chat.keys_of(kind)),
@@ -222,7 +224,7 @@ fn erasure_deletes_only_the_reactions_of_its_user() {
     assert_eq!(found(&chat), []);
     assert_eq!(
         (chat.counts(seq), chat.keys_of(keys::REACTION)),
-        (vec![1], 1)
+        (vec![1], RECORDS)
     );
     assert_eq!(chat.react("team", "u2", seq, "👍"), unchanged(4));
 }

@@ -6,6 +6,7 @@ use carillon_core::error::CommandError;
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::offloading::{BlockSize, SegmentId, SegmentLocation};
+use carillon_core::records::OwnReactions;
 use carillon_core::records::*;
 use carillon_core::settings::{Profile, Role};
 use carillon_core::support::SupportState;
@@ -215,7 +216,10 @@ fn add_message_records(forms: &mut Forms) {
         revision: Revision(300),
         record_revision: Revision(299),
         pinned: true,
-        reactions: vec![(reaction, 3)],
+        reactions: vec![(reaction.clone(), 3)],
+    });
+    forms.add(&OwnReactions {
+        reactions: vec![reaction],
     });
     forms.add(&RevisionRecord { seq: Seq(300) });
     forms.add(&AnnotationRecord {

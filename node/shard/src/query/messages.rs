@@ -4,10 +4,12 @@ use carillon_base::convert;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use carillon_core::annotations::Revision;
 use carillon_core::read::{self, Membership, PageLimit, PageQuery, PageStart, VisibleTimeline};
-use carillon_core::records::{MessageRecord, Side};
+use carillon_core::records::Side;
+use carillon_core::reply::ConversationSummary;
 use carillon_core::{CommandError, ConversationId, ReadView, Seq, UserId};
 use carillon_proto::internal::{
-    ChangesAnswer, ChangesQuery, MessagesAnswer, MessagesQuery, Watcher, WatcherView,
+    ChangesAnswer, ChangesQuery, MessageRef, MessagesAnswer, MessagesByRefAnswer, MessagesQuery,
+    Watcher, WatcherView,
 };
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, deletion};
@@ -116,18 +118,51 @@ pub(super) fn page(
     })
 }
 
-/// The newest message of a user through an entry that a member can see.
-pub(super) fn preview(
+/// Answers for rows of a user's conversation list: each conversation, and its newest message of a
+/// user through the reference that the reader can see.
+pub(super) fn previews(
     reader: &impl ReadView,
-    conversation: &ConversationId,
     user: &UserId,
-    through: Seq,
-) -> Option<(Seq, MessageRecord)> {
-    match read::membership(reader, conversation, user) {
-        Membership::Member(member) => {
-            VisibleTimeline::of(reader, conversation, user, &member).preview(through)
-        }
-        Membership::NotAMember | Membership::NoConversation => None,
+    refs: &[MessageRef],
+) -> Result<MessagesByRefAnswer, QueryError> {
+    let mut answer = MessagesByRefAnswer::default();
+    for reference in refs {
+        let id = ConversationId::copied(&reference.conversation_id)?;
+        let mut timeline = VisibleTimeline::of_user(reader, &id, user);
+        let preview = timeline
+            .as_mut()
+            .and_then(|timeline| timeline.preview(Seq(reference.seq)));
+        let message_id = preview.as_ref().map(|(_, record)| record.message_id.0);
+        answer.message_ids.push(message_id.unwrap_or_default());
+        let message = preview.map(|(seq, record)| v1::Message {
+            annotations: None,
+            ..convert::message(&id, seq, record)
+        });
+        answer.messages.push(message.unwrap_or_default());
+        answer.conversations.extend(match timeline {
+            Some(timeline) => timeline.summary().map(listed),
+            None => read::conversation(reader, &id)
+                .map(listed)
+                .map(for_outsider),
+        });
+    }
+    Ok(answer)
+}
+
+/// A conversation as lists show it.
+pub(super) fn listed(mut summary: ConversationSummary) -> v1::Conversation {
+    // Lists show neither of them, and they may be large.
+    summary.profile.announcement = Default::default();
+    summary.profile.attributes = Default::default();
+    convert::conversation(&summary)
+}
+
+/// A conversation for a former member, who learns nothing that has happened since.
+pub(super) fn for_outsider(conversation: v1::Conversation) -> v1::Conversation {
+    v1::Conversation {
+        conversation_id: conversation.conversation_id,
+        kind: conversation.kind,
+        ..Default::default()
     }
 }
 

@@ -331,22 +331,18 @@ fn messages_by_ref(
 ) -> Result<internal::MessagesByRefAnswer, QueryError> {
     let mut answer = internal::MessagesByRefAnswer::default();
     let user = UserId::copied(&query.user_id).ok();
+    if let Some(user) = user.as_ref().filter(|_| query.previews) {
+        return messages::previews(reader, user, &query.refs);
+    }
     let (mut viewers, mut added) = (HashMap::new(), HashSet::new());
     for reference in &query.refs {
         let id = ConversationId::copied(&reference.conversation_id)?;
         let seq = Seq(reference.seq);
-        let found = match (&user, query.previews) {
-            _ if seq == Seq(0) => None,
-            (Some(user), true) => messages::preview(reader, &id, user, seq),
-            _ => read::message(reader, &id, seq).map(|record| (seq, record)),
-        };
-        let message_id = found.as_ref().map(|(_, record)| record.message_id.0);
+        let found = (seq > Seq(0)).then(|| read::message(reader, &id, seq));
+        let found = found.flatten();
+        let message_id = found.as_ref().map(|record| record.message_id.0);
         answer.message_ids.push(message_id.unwrap_or_default());
-        let message = found.map(|(seq, record)| match &user {
-            Some(_) if query.previews => v1::Message {
-                annotations: None,
-                ..convert::message(&id, seq, record)
-            },
+        let message = found.map(|record| match &user {
             Some(user) => {
                 let viewer = viewers.entry(reference.conversation_id.as_str());
                 let viewer = viewer.or_insert_with(|| Viewer::new(reader, &id, user));
@@ -358,22 +354,13 @@ fn messages_by_ref(
         });
         answer.messages.push(message.unwrap_or_default());
         if added.insert(reference.conversation_id.as_str())
-            && let Some(mut summary) = read::conversation(reader, &id)
+            && let Some(shown) = read::conversation(reader, &id).map(messages::listed)
         {
-            // Lists show neither of them, and they may be large.
-            summary.profile.announcement = Default::default();
-            summary.profile.attributes = Default::default();
-            let shown = conversation(&summary);
             let is_outsider = user.is_some()
                 && !query.for_backend
                 && member(reader, &id, &query.user_id).is_err();
             answer.conversations.push(match is_outsider {
-                // A former member learns nothing that has happened since.
-                true => v1::Conversation {
-                    conversation_id: shown.conversation_id,
-                    kind: shown.kind,
-                    ..Default::default()
-                },
+                true => messages::for_outsider(shown),
                 false => shown,
             });
         }

@@ -1,7 +1,6 @@
 //! Messages as one reader sees them: without the content of messages that the reader has hidden,
 //! and with the reader's own reactions marked.
 
-use carillon_core::annotations::Reaction;
 use carillon_core::read::{self, HiddenMessages};
 use carillon_core::records::MessageRecord;
 use carillon_core::view::ReadView;
@@ -87,11 +86,10 @@ pub(super) fn own_reactions(
     user: &UserId,
     message: &v1::Message,
 ) -> Vec<bool> {
-    let has = |reaction: &v1::Reaction| {
-        let reaction = Reaction::parse(reaction.reaction.clone());
-        reaction.is_ok_and(|reaction| {
-            read::has_reacted(reader, conversation, Seq(message.seq), &reaction, user)
-        })
-    };
+    if message.reactions().is_empty() {
+        return Vec::new();
+    }
+    let own = read::own_reactions(reader, conversation, Seq(message.seq), user);
+    let has = |shown: &v1::Reaction| own.iter().any(|own| own.as_str() == shown.reaction);
     message.reactions().iter().map(has).collect()
 }
