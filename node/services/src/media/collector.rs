@@ -13,6 +13,9 @@ impl Media {
     pub async fn collect(&self) {
         self.delete_older(FileState::New, self.config.orphan_ttl)
             .await;
+        // An upload may be repeated until its URL expires.
+        let claim_ttl = self.config.url_ttl + self.config.orphan_ttl;
+        self.delete_older(FileState::Claimed, claim_ttl).await;
         if let Some(retention) = self.config.retention {
             self.delete_older(FileState::Referenced, retention).await;
         }
@@ -42,7 +45,9 @@ impl Media {
                 }
             }
         }
-        self.metrics.deleted.inc_by(deleted);
+        if !matches!(state, FileState::Claimed) {
+            self.metrics.deleted.inc_by(deleted);
+        }
         self.metrics.failures.inc_by(failures);
         if let Some(error) = last_failure {
             tracing::warn!(?state, deleted, failures, %error, "cannot delete expired uploads; will retry");

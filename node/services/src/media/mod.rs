@@ -3,10 +3,11 @@
 //!
 //! Owner of no state; Raft has none either. The path of a file is its state. A client uploads to
 //! `new/ID`, with a URL that a node signs. Before the first message that refers to the file is
-//! accepted, the node moves the file to `kept/ID`, where clients cannot change it. Files that stay
-//! in `new/` for too long are deleted ([`collector`]). Every client that knows an id, 128 random
-//! bits, may read the file.
+//! accepted, the node moves the file to `kept/ID`, where clients cannot change it ([`claim`]).
+//! Files that stay in `new/` for too long are deleted ([`collector`]). Every client that knows an
+//! id, 128 random bits, may read the file.
 
+mod claim;
 mod collector;
 mod failure;
 mod local;
@@ -47,6 +48,8 @@ const RETAIN_CONCURRENT_MAX: usize = 8;
 enum FileState {
     /// No message refers to the file.
     New,
+    /// A node is moving the file: see [`claim`].
+    Claimed,
     /// A message refers to the file, or did.
     Referenced,
 }
@@ -266,35 +269,16 @@ impl Media {
         Ok(())
     }
 
-    /// Moves a file from `new/` to `kept/`. Returns its size in bytes.
-    async fn move_new(&self, id: MediaId) -> Result<u64, MediaError> {
-        if let Some(actual) = self.size(FileState::New, id).await? {
-            self.check_size(actual)?;
-            let (new, referenced) = (
-                self.path(FileState::New, id),
-                self.path(FileState::Referenced, id),
-            );
-            match self.files.copy(&new, &referenced).await {
-                Ok(()) => {
-                    // The collector deletes what remains.
-                    if let Err(error) = self.files.delete(&new).await {
-                        tracing::debug!(%error, "cannot delete the temporary copy of an upload");
-                    }
-                    return Ok(actual);
-                }
-                Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(self.failed(&error)),
-            }
-        }
-        // Another message may have moved the file before.
-        let moved = self.size(FileState::Referenced, id).await?;
-        moved.ok_or(MediaError::NotFound(id))
-    }
-
     /// The size of a file in bytes; `None` if it does not exist.
     async fn size(&self, state: FileState, id: MediaId) -> Result<Option<u64>, MediaError> {
-        match self.files.head(&self.path(state, id)).await {
-            Ok(file) => Ok(Some(file.size)),
+        let file = self.found(self.files.head(&self.path(state, id)).await)?;
+        Ok(file.map(|file| file.size))
+    }
+
+    /// The result of a request; `None` if its file does not exist.
+    fn found<T>(&self, result: object_store::Result<T>) -> Result<Option<T>, MediaError> {
+        match result {
+            Ok(value) => Ok(Some(value)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed(&error)),
         }
@@ -326,6 +310,7 @@ impl Media {
     fn folder(&self, state: FileState) -> Path {
         self.prefix.clone().join(match state {
             FileState::New => "new",
+            FileState::Claimed => "claims",
             FileState::Referenced => "kept",
         })
     }

@@ -103,6 +103,45 @@ async fn referenced_upload_is_kept_and_immutable() {
 }
 
 #[tokio::test]
+async fn referenced_file_stays_when_a_slower_node_moves_another_upload() {
+    let store = Store::new("");
+    let upload = store.media.create("text/plain", 5).await;
+    let upload = upload.expect("an upload URL");
+    store.ask("PUT", upload.url.path(), "hello").await;
+    store.retain(upload.id, 5).await.expect("kept");
+    store.ask("PUT", upload.url.path(), "other").await;
+    // This node looked for the file before the first node had moved it.
+    store.media.move_new(upload.id).await.expect("kept already");
+    assert_eq!(store.read(upload.id).await.1, "hello");
+    let left = std::fs::read_dir(store.directory.path().join("new"));
+    assert_eq!(left.expect("the folder exists").count(), 0);
+}
+
+#[tokio::test]
+async fn deleted_file_cannot_be_replaced() {
+    let store = Store::new("");
+    let upload = store.media.create("text/plain", 5).await;
+    let upload = upload.expect("an upload URL");
+    store.ask("PUT", upload.url.path(), "hello").await;
+    store.retain(upload.id, 5).await.expect("kept");
+    let deleted = store.media.delete(&[upload.id].into()).await;
+    assert_eq!(deleted.expect("deleted"), 1);
+    store.ask("PUT", upload.url.path(), "other").await;
+    let again = store.retain(upload.id, 5).await;
+    assert!(matches!(again, Err(MediaError::NotFound(_))));
+}
+
+#[tokio::test]
+async fn concurrent_messages_all_get_their_file() {
+    let store = Store::new("");
+    let id = store.upload("hello").await;
+    let all = (0..16).map(|_| store.retain(id, 5));
+    let all = futures_util::future::try_join_all(all).await;
+    all.expect("kept");
+    assert_eq!(store.read(id).await.1, "hello");
+}
+
+#[tokio::test]
 async fn signed_url_allows_one_request_until_it_expires() {
     let store = Store::new("");
     let id = store.upload("hello").await;
@@ -181,8 +220,11 @@ async fn collector_deletes_expired_and_unreferenced_files() {
     store.retain(sent, 0).await.expect("kept");
     store.retain(old_sent, 0).await.expect("kept");
     store.age(FileState::Referenced, old_sent);
+    store.age(FileState::Claimed, old_sent);
     store.age(FileState::New, forgotten);
     store.media.collect().await;
+    let claims = std::fs::read_dir(store.directory.path().join("claims"));
+    assert_eq!(claims.expect("the folder exists").count(), 1);
     assert_eq!(store.media.metrics.deleted.get(), 2);
     assert_eq!(store.media.metrics.failures.get(), 0);
     assert_eq!(store.read(sent).await.1, "sent");
