@@ -16,10 +16,5 @@ scripts/rocksdb.sh --check
 run_cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 scripts/check-core-is-pure.sh
 "$cache/bin/cargo-deny" --log-level error --locked check licenses bans sources
-# The advisory database is a separate repository, which not every machine can reach.
-if timeout 60 "$cache/bin/cargo-deny" fetch db >/dev/null 2>&1; then
-    "$cache/bin/cargo-deny" --log-level error --locked check --disable-fetch advisories
-else
-    echo "skipped: advisories, because the advisory database is unreachable"
-fi
+scripts/check-advisories.sh
 echo "lint: ok"

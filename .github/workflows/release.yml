@@ -29,6 +29,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag matches the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: scripts/install-tools.sh lint && scripts/check-advisories.sh
       - run: make dist
       - uses: actions/upload-artifact@v4
         with:
