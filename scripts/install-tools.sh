@@ -87,6 +87,20 @@ if [ ${#packages[@]} -gt 0 ]; then
     "${run[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
 fi
 
+# The tests of proxies are skipped without these. Only extract them: an installed package starts its server.
+if [ "$what" = test ] && [ ! -d "$cache/proxies" ] && grep -qsx ID=debian /etc/os-release; then
+    echo "installs: nginx haproxy"
+    [ "$(id -u)" != 0 ] || apt-get update -qq
+    names=$(apt-get install --simulate --no-install-recommends nginx haproxy | awk '/^Inst/ {print $2}')
+    mkdir -p "$cache"
+    work=$(mktemp -d "$cache/proxies.XXXXXX")
+    for name in $names; do
+        (cd "$work" && apt-get download -qq -o APT::Sandbox::User="$(id -un)" "$name" &&
+            dpkg-deb -x "$name"_*.deb . && rm "$name"_*.deb)
+    done
+    mv "$work" "$cache/proxies"
+fi
+
 # cargo_program NAME VERSION: installs a cargo subcommand, compiled without optimization to save minutes.
 cargo_program() {
     local name=$1 version=$2 have

@@ -16,7 +16,9 @@
  * Requests and responses are the messages of chat.proto in JSON. docs/web.md has the rules.
  */
 
-const SERVICE = "/carillon.v1.Chat/";
+const SERVICE = "carillon.v1.Chat/";
+/** The URL of a call. It keeps the path of the endpoint, which a proxy may need. */
+const urlOf = (endpoint, call) => new URL(SERVICE + call, String(endpoint).replace(/\/?$/, "/"));
 /** The name and version of this client. node/gateway/src/web/mod.rs checks the version. */
 const LIBRARY = "carillon-js/0.3.0";
 /** The shortest and the longest delay before a retry. */
@@ -183,7 +185,7 @@ export class Chat {
 
   /**
    * @param {Object} options
-   * @param {string[]} options.endpoints URLs of the nodes' web ports; default: the page's own origin
+   * @param {string[]} options.endpoints URLs of the nodes' web ports, or of a proxy; default: the page's own origin
    * @param {string} options.user the user's id
    * @param {string} [options.device] an id that the device stores; two tabs are two devices. Default: a new device
    * @param {() => string | Promise<string>} [options.token] returns a token of the user. Runs for each call and stream,
@@ -433,7 +435,7 @@ export class Chat {
     const said = toJson(request);
     let answer, body;
     try {
-      answer = await fetch(new URL(SERVICE + name, endpoint), {
+      answer = await fetch(urlOf(endpoint, name), {
         method: "POST",
         headers: { "content-type": "application/json", "connect-timeout-ms": String(Math.ceil(timeoutMs)), ...whom },
         body: said,
@@ -496,7 +498,7 @@ export class Chat {
     const client = `${app} ${LIBRARY}`.trim();
     const token = await this.#token();
     if (this.#over) throw closed();
-    const url = new URL(SERVICE + "Connect", endpoint);
+    const url = urlOf(endpoint, "Connect");
     url.protocol = url.protocol.replace("http", "ws");
     // A page cannot set headers for a WebSocket, so the token is a protocol.
     const socket = new WebSocket(url, ["carillon.v1.json", ...(token ? [`bearer.${token}`] : [])]);

@@ -116,6 +116,15 @@ test("inbox entries arrive once and in order despite gaps and duplicates", async
   chat.close();
 });
 
+test("the path of an endpoint is kept", async () => {
+  for (const endpoint of ["https://example.com/chat", "https://example.com/chat/"]) {
+    streams = [];
+    const [chat, stream] = await begin({ endpoints: [endpoint] });
+    assert.equal(String(stream.url), "wss://example.com/chat/carillon.v1.Chat/Connect");
+    chat.close();
+  }
+});
+
 test("cursor advances after an entry is processed, and the next stream starts there", async () => {
   const saved = [];
   const [chat, stream] = await begin({ cursor: "0", saveCursor: async cursor => saved.push(cursor) });

@@ -137,6 +137,15 @@ pub fn validate(cluster: &CarillonCluster) -> Vec<ValidationError> {
             "spec.web.origins",
             "must omit default ports (80, 443), as browsers do",
         );
+        let mut schemes = web
+            .origins
+            .iter()
+            .filter_map(|origin| origin.split_once("://"));
+        check(
+            !schemes.any(|(scheme, _)| matches!(scheme, "file" | "ftp" | "ws" | "wss")),
+            "spec.web.origins",
+            "must have the scheme of the page, such as https",
+        );
     }
     if let Some(media) = &spec.media {
         check_media(media, &mut check);

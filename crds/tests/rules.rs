@@ -173,6 +173,10 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "spec.web.origins must omit",
         ),
         (
+            vec![("spec/web", json!({"origins": ["wss://chat.example.com"]}))],
+            "spec.web.origins must have the scheme",
+        ),
+        (
             vec![(
                 "spec/cold",
                 json!({"store": "s3://chat", "offloadAfter": "23h"}),

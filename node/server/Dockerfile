@@ -12,7 +12,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     CARGO_TARGET_DIR=/target scripts/build-release.sh \
  && install -D --target-directory /root-of-image/usr/local/bin \
     /target/release/carillon-node /target/release/carillon \
- && install -d --owner 65532 --group 65532 --mode 0750 /root-of-image/var/lib/carillon
+ && install -d --owner 65532 --group 65532 --mode 0700 /root-of-image/var/lib/carillon
 
 # Has glibc, libstdc++ and CA certificates, but no shell.
 FROM gcr.io/distroless/cc-debian12:nonroot

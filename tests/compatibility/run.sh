@@ -67,7 +67,7 @@ make_stubs
 flock --unlock 9
 exec 9>&-
 
-export CARILLON_GRPCURL=$cache/bin/grpcurl
+export CARILLON_GRPCURL=$cache/bin/grpcurl CARILLON_PROXIES=$cache/proxies
 export PYTHONPATH=$stubs PYTHONDONTWRITEBYTECODE=1
 cd "$here"
 exec "$venv/bin/python" -m pytest "$@"

@@ -9,7 +9,7 @@
 //!   [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`cork`]: batches their
-//!   writes. [`socket`]: the admin socket.
+//!   writes.
 //! - [`security`]: certificates, tokens and API keys.
 //! - [`disk`]: disk space. [`files`]: the limit of open files. [`objects`]: access to object
 //!   stores.
@@ -31,7 +31,6 @@ pub mod objects;
 pub mod overload;
 pub mod security;
 mod shareable;
-pub mod socket;
 pub mod time_zones;
 pub mod trace;
 pub mod uploads;

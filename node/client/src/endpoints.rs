@@ -131,9 +131,17 @@ fn entry(name: &str, tls: Option<&ClientTlsConfig>) -> Result<Entry, ClientError
     if let Some(tls) = tls {
         endpoint = endpoint.tls_config(tls.clone()).map_err(wrong)?;
     }
-    if endpoint.uri().host().is_none_or(str::is_empty) || endpoint.uri().port_u16().is_none() {
+    let uri = endpoint.uri();
+    // A scheme implies its port.
+    let has_port = uri.port_u16().is_some() || name.contains("://");
+    if uri.host().is_none_or(str::is_empty) || !has_port {
         return Err(ClientError::Config(format!(
             "endpoint {name}: expected host:port"
+        )));
+    }
+    if uri.path() != "/" {
+        return Err(ClientError::Config(format!(
+            "endpoint {name}: gRPC has no base path; use host:port"
         )));
     }
     let channel = endpoint
@@ -166,6 +174,7 @@ mod tests {
             names(&["a"]),
             names(&["a b:1"]),
             names(&[":7401"]),
+            names(&["a:1/chat"]),
             vec!["a:1".to_owned(); ENDPOINTS_MAX + 1],
         ] {
             let error = Endpoints::new(&bad, 0, Credentials::default()).expect_err("rejected");
@@ -176,7 +185,7 @@ mod tests {
         assert_eq!((good.len(), good.preferred()), (2, 1));
         assert_eq!(good.name(good.preferred() + 1), "a:1");
         let closed = Credentials::default().system_cas();
-        Endpoints::new(&names(&["a:1", "https://b:2"]), 0, closed.clone()).expect("encrypted");
+        Endpoints::new(&names(&["a:1", "https://b"]), 0, closed.clone()).expect("encrypted");
         let error = Endpoints::new(&names(&["http://b:2"]), 0, closed).expect_err("rejected");
         assert!(matches!(error, ClientError::Config(_)), "{error}");
     }

@@ -9,8 +9,9 @@ use crate::ConfigError;
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebConfig {
-    /// Origins of the pages that may connect, such as `https://chat.example.com`. Default: none; in
-    /// development mode also pages of the same machine.
+    /// Origins of the pages that may connect, such as `https://chat.example.com`, or
+    /// `capacitor://localhost` for a packaged app. Default: none; in development mode also pages of
+    /// the same machine.
     #[serde(default)]
     pub origins: Vec<String>,
 }
@@ -43,11 +44,15 @@ fn is_origin(text: &str) -> bool {
         return false;
     };
     let usual = match scheme {
-        "http" => 80,
-        "https" => 443,
-        _ => return false,
+        "http" => Some(80),
+        "https" => Some(443),
+        // Browsers send `null` for files, and the scheme of the page for WebSockets.
+        "file" | "ftp" | "ws" | "wss" => return false,
+        // Packaged apps and browser extensions have schemes of their own.
+        _ => None,
     };
-    let is_named = authority.port_u16() != Some(usual) && !authority.as_str().contains('@');
+    let has_usual_port = usual.is_some() && authority.port_u16() == usual;
+    let is_named = !has_usual_port && !authority.as_str().contains(['@', '*']);
     is_named && text == format!("{scheme}://{authority}").to_lowercase()
 }
 
@@ -61,6 +66,9 @@ mod tests {
             "https://chat.example.com",
             "http://localhost:5173",
             "https://[::1]:8443",
+            "capacitor://localhost",
+            "tauri://localhost",
+            "chrome-extension://abcdefghijklmnop",
         ] {
             assert!(is_origin(origin), "{origin}");
         }
@@ -74,6 +82,9 @@ mod tests {
             "https://Chat.example.com",
             "https://chat.example.com:443",
             "ftp://chat.example.com",
+            "wss://chat.example.com",
+            "https://*.example.com",
+            "capacitor://localhost/",
             "https://me@chat.example.com",
         ] {
             assert!(!is_origin(wrong), "{wrong}");

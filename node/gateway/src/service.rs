@@ -114,7 +114,7 @@ where
 /// The HTTP service of `carillon.v1.Chat`. Handles `Connect` itself and passes other calls on.
 #[derive(Clone)]
 pub struct ChatService {
-    gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<Gateway>,
     unary: ChatServer<UnaryService>,
 }
 

@@ -11,7 +11,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use carillon_base::socket;
 use carillon_config::Config;
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::admin::{
@@ -24,6 +23,8 @@ use tonic::Code;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower_service::Service;
 
+use crate::socket;
+
 /// Interval between progress checks. The controller does not check more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of each call.
@@ -35,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// When the node may not stop in time (the error lists the blockers), or does not answer.
 pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     let deadline = Instant::now() + timeout;
-    let mut admin = connect(socket::path(&config.data_dir)).await?;
+    let mut admin = connect(config.data_dir.clone()).await?;
     let cluster = admin.get_cluster(GetClusterRequest {}).await?.into_inner();
     if cluster.nodes <= 1 {
         println!("the cluster has a single node: nothing to drain");
@@ -103,18 +104,18 @@ async fn step(
     }))
 }
 
-async fn connect(path: PathBuf) -> anyhow::Result<AdminClient<Channel>> {
+async fn connect(data_dir: PathBuf) -> anyhow::Result<AdminClient<Channel>> {
     // The address is not used: the connector opens the socket.
     let endpoint = Endpoint::from_static("http://local").timeout(ANSWER_TIMEOUT);
-    let shown = path.display().to_string();
-    let channel = endpoint.connect_with_connector(Socket(path)).await;
+    let shown = data_dir.join(socket::SOCKET).display().to_string();
+    let channel = endpoint.connect_with_connector(Socket(data_dir)).await;
     let channel = channel.with_context(|| {
         format!("no node answers at {shown}; is it running, with this data_dir?")
     })?;
     Ok(AdminClient::new(channel))
 }
 
-/// A connector that opens the socket for every address.
+/// A connector that opens the socket in a data directory for every address.
 struct Socket(PathBuf);
 
 impl Service<Uri> for Socket {
@@ -127,7 +128,7 @@ impl Service<Uri> for Socket {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let path = self.0.clone();
-        Box::pin(async move { UnixStream::connect(path).await.map(TokioIo::new) })
+        let data_dir = self.0.clone();
+        Box::pin(async move { socket::connect(&data_dir).await.map(TokioIo::new) })
     }
 }

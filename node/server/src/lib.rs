@@ -3,9 +3,12 @@
 //! - [`node`] creates the components, starts and stops them, starts and deletes replicas, and serves
 //!   clients, operators, metrics and probes.
 //! - [`drain`] and [`probe`] are commands for the node that runs on the same machine.
+//! - [`permissions`] keeps the data from other accounts. `socket` is the admin socket.
 //!
 //! Only the program `carillon-node` uses this crate. No other crate of the node may depend on it.
 
 pub mod drain;
 pub mod node;
+pub mod permissions;
 pub mod probe;
+mod socket;

@@ -92,6 +92,7 @@ fn main() -> anyhow::Result<ExitCode> {
 /// Runs the node until it receives SIGTERM or SIGINT, or must restart.
 fn run(config: Config) -> anyhow::Result<ExitCode> {
     start_logging(&config.logging)?;
+    carillon_node::permissions::set_umask();
     // Raise the limit before any file is opened. The client port warns when the limit is too low.
     carillon_base::files::raise_limit();
     // A task that panics would leave the other tasks running with inconsistent state: end the

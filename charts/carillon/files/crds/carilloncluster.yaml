@@ -984,10 +984,10 @@ spec:
                   origins:
                     description: |-
                       Origins of the pages that may connect: scheme, host, and the port unless it is the default
-                      one, such as https://chat.example.com.
+                      one, such as https://chat.example.com, or capacitor://localhost for a packaged app.
                     items:
                       maxLength: 255
-                      pattern: ^https?://[a-z0-9.-]+(:[0-9]{1,5})?$
+                      pattern: ^[a-z][a-z0-9+.-]*://[a-z0-9.-]+(:[0-9]{1,5})?$
                       type: string
                     maxItems: 64
                     minItems: 1
@@ -995,6 +995,8 @@ spec:
                     x-kubernetes-validations:
                     - message: spec.web.origins must omit default ports (80, 443), as browsers do
                       rule: self.all(origin, !origin.matches('^(http://.*:80|https://.*:443)$'))
+                    - message: spec.web.origins must have the scheme of the page, such as https
+                      rule: self.all(origin, !origin.matches('^(file|ftp|ws|wss)://'))
                 required:
                 - origins
                 type: object

@@ -8,6 +8,7 @@ mod calls;
 mod contract;
 mod errors;
 mod frames;
+mod health;
 mod origins;
 mod stream;
 
@@ -26,6 +27,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::transport::server::Connected as _;
 use tower_http::cors::{AllowOrigin, CorsLayer};
@@ -88,8 +90,10 @@ pub async fn serve(
     listener: GuardedListener,
     (chat, backend): (ChatService, BackendService),
     (origins, security): (Origins, Arc<Security>),
+    ready: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
     let origins_are_local = origins.local();
+    let health = health::routes(chat.gateway.clone(), ready, origins_are_local);
     let web = Web {
         chat,
         backend,
@@ -116,7 +120,8 @@ pub async fn serve(
         .route("/carillon.js", get(async || ([JAVASCRIPT], CLIENT)))
         .layer(cors)
         .with_state(web)
-        .merge(page);
+        .merge(page)
+        .merge(health);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(HEADERS_WITHIN)

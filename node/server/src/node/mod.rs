@@ -39,7 +39,6 @@ use carillon_base::http::bind;
 use carillon_base::metrics::{ConnectionMetrics, MetricsPage, NodeMetrics, registry};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
-use carillon_base::socket;
 use carillon_base::trace::Tracer;
 use carillon_config::reserve::Reserve;
 use carillon_config::{Config, Mode};
@@ -82,6 +81,7 @@ use tokio::sync::{Notify, watch};
 use crate::node::controller::NodeLiveness;
 use crate::node::local::LocalReplicas;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
+use crate::{permissions, socket};
 
 /// Delay between attempts of work that must succeed eventually.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -268,7 +268,13 @@ async fn run_until(
     if let Some(archive) = node.config.log_archive.clone() {
         tokio::spawn(run_log_archiver(node.job_context(), archive));
     }
-    tokio::spawn(serve_local(node.clone()));
+    let local_listener = socket::bind(&node.config.data_dir).with_context(|| {
+        format!(
+            "cannot create the admin socket in data_dir {}; use a local file system",
+            node.config.data_dir.display()
+        )
+    })?;
+    tokio::spawn(serve_local(node.clone(), local_listener));
     if let Some(listener) = admin_listener {
         tokio::spawn(serve_operators(node.clone(), listener));
     }
@@ -286,7 +292,7 @@ async fn run_until(
         // This blocks for up to two seconds if the collector does not answer.
         tokio::task::spawn_blocking(move || tracer.stop()).await?;
     }
-    socket::remove(&socket::path(&node.config.data_dir));
+    socket::remove(&node.config.data_dir);
     Ok(ended)
 }
 
@@ -487,8 +493,8 @@ impl Node {
 /// Creates the data directory, and adapts configured sizes to its disk.
 fn prepare_disk(config: &mut Config) -> anyhow::Result<()> {
     let data = &config.data_dir;
-    std::fs::create_dir_all(data)
-        .with_context(|| format!("cannot create data_dir {}", data.display()))?;
+    permissions::create_private(data)
+        .with_context(|| format!("cannot prepare data_dir {}", data.display()))?;
     let disk = Disk::of(data).context("cannot read the disk usage of data_dir")?;
     config.fit(disk.bytes);
     Ok(())
@@ -503,8 +509,8 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     options.warm = match &config.store.warm_dir {
         None => None,
         Some(dir) => {
-            std::fs::create_dir_all(dir)
-                .with_context(|| format!("cannot create store.warm_dir {}", dir.display()))?;
+            permissions::create_private(dir)
+                .with_context(|| format!("cannot prepare store.warm_dir {}", dir.display()))?;
             let path = dir.join("state");
             // The store would delete the files as garbage.
             let has_files = std::fs::read_dir(&path).is_ok_and(|mut files| files.next().is_some());

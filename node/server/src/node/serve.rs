@@ -10,7 +10,6 @@ use carillon_base::cork::CorkedStream;
 use carillon_base::exit::die;
 use carillon_base::limits::REQUEST_BYTES_MAX;
 use carillon_base::listen::{GuardedListener, HTTP2_BEGIN_BYTES, IdleTimeout, permits};
-use carillon_base::socket;
 use carillon_gateway::web::{self, Origins};
 use carillon_gateway::{AuthenticatedService, ErrorDetailsService, unknown_call};
 use carillon_peer::{PeerService, Peers, SnapshotInbox};
@@ -20,7 +19,7 @@ use carillon_routing::dial::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 use futures_util::StreamExt as _;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{Semaphore, watch};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::service::RoutesBuilder;
@@ -154,7 +153,8 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Se
     let is_open = node.security.tls().is_none();
     let origins = Origins::new(&node.config.web.origins, is_open);
     let services = (gateway.service(), gateway.backend_service());
-    if let Err(error) = web::serve(listener, services, (origins, node.security.clone())).await {
+    let access = (origins, node.security.clone());
+    if let Err(error) = web::serve(listener, services, access, node.ready.subscribe()).await {
         die(&format!("the server for browsers stopped: {error}"));
     }
 }
@@ -190,16 +190,7 @@ pub(super) async fn serve_operators(node: Arc<Node>, listener: TcpListener) {
 
 /// Serves the socket in the data directory. A process that may open it can read the data as well,
 /// so it needs no credential.
-pub(super) async fn serve_local(node: Arc<Node>) {
-    let path = socket::path(&node.config.data_dir);
-    let listener = match socket::bind(&path) {
-        Ok(listener) => listener,
-        Err(error) => {
-            let path = path.display();
-            tracing::warn!(%path, %error, "cannot open the local socket; carillon-node drain does not work");
-            return;
-        }
-    };
+pub(super) async fn serve_local(node: Arc<Node>, listener: UnixListener) {
     let served = Server::builder()
         .add_service(admin(&node, AdminTransport::Socket))
         .serve_with_incoming(UnixListenerStream::new(listener))

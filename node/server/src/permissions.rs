@@ -1,0 +1,71 @@
+//! Keeps the node's data from the other accounts of the machine: directories have mode 0700, and
+//! files 0600.
+//!
+//! Has no state. Invariant: the node changes the modes of its own files only, so a data directory
+//! such as `/tmp` does no harm.
+
+use std::fs::{self, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use rustix::fs::Mode;
+use rustix::process::geteuid;
+
+use crate::socket::SOCKET;
+
+/// The permission bits of the group and of all others.
+const OTHERS: u32 = 0o077;
+/// The entries that a node creates in its directories.
+const OWN_ENTRIES: [&str; 6] = ["cold-cache", "log", "search", "snapshots", "state", SOCKET];
+/// A new ext4 file system has this directory.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// Makes all files private that this process creates from now on.
+pub fn set_umask() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// Creates a directory of the node, or makes the node's files in it private. The directory itself
+/// becomes private unless it has other entries.
+pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    let (mut pending, mut is_shared) = (Vec::new(), false);
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        if OWN_ENTRIES.iter().any(|own| name == *own) {
+            pending.push(directory.join(name));
+        } else {
+            is_shared |= name != LOST_AND_FOUND;
+        }
+    }
+    if !is_shared {
+        restrict(directory, &fs::metadata(directory)?)?;
+    }
+    let mut files = 0_u64;
+    while let Some(path) = pending.pop() {
+        let metadata = fs::symlink_metadata(&path)?;
+        files += u64::from(restrict(&path, &metadata)?);
+        if metadata.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                pending.push(entry?.path());
+            }
+        }
+    }
+    if files > 0 {
+        let directory = directory.display();
+        tracing::info!(%directory, files, "made files private that other accounts could read");
+    }
+    Ok(())
+}
+
+/// Takes all permissions from other accounts. Returns false if they had none, or if the file is a
+/// link or belongs to another account.
+fn restrict(path: &Path, metadata: &Metadata) -> io::Result<bool> {
+    let is_own = metadata.uid() == geteuid().as_raw() && !metadata.is_symlink();
+    if !is_own || metadata.mode() & OTHERS == 0 {
+        return Ok(false);
+    }
+    fs::set_permissions(path, Permissions::from_mode(metadata.mode() & !OTHERS))?;
+    Ok(true)
+}
