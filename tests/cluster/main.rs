@@ -3,6 +3,7 @@
 mod archive;
 mod backup;
 mod bans;
+mod clocks;
 mod combined_failures;
 mod containers;
 mod crash_points;

@@ -6,6 +6,7 @@
 //! * [`verify`]: the final scans and the check. * [`sends`]: latencies of acknowledgements.
 //! * [`scenario`]: a test with a cluster, a load and a time limit.
 //! * [`session`]: a `Connect` stream for protocol tests. * [`timeline`]: reads every entry.
+//! * [`times`]: checks schedules, expiries and dates against the clock of the test.
 //!
 //! The load uses the generated protocol and not the SDK, so that tests check the protocol itself.
 
@@ -20,4 +21,5 @@ pub mod scenario;
 pub mod sends;
 pub mod session;
 pub mod timeline;
+pub mod times;
 pub mod verify;

@@ -178,6 +178,24 @@ groups:
           summary: 'the disk of {{ $labels.pod }} in {{ $labels.namespace }} is nearly full'
           description: The node rejects messages until it has free space, and transfers its leaders to other nodes.
           runbook_url: docs/runbooks/CarillonDiskPressure.md
+      - alert: CarillonClockSkew
+        expr: carillon_clock_skewed > 0
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the clock of {{ $labels.pod }} in {{ $labels.namespace }} is skewed'
+          description: The node transfers its leaders to other nodes, and runs no timers until its clock is right.
+          runbook_url: docs/runbooks/CarillonClockSkew.md
+      - alert: CarillonClockDrift
+        expr: carillon_clock_warning > 0 unless carillon_clock_skewed > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the clock of {{ $labels.pod }} in {{ $labels.namespace }} differs from other clocks'
+          description: Users notice nothing yet. Check the time synchronization of the machines.
+          runbook_url: docs/runbooks/CarillonClockDrift.md
       - alert: CarillonHighFsyncDuration
         expr: |
           rate(carillon_log_fsync_seconds_total[5m])

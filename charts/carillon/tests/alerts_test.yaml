@@ -275,6 +275,37 @@ tests:
               description: The node rejects messages until it has free space, and transfers its leaders to other nodes.
               runbook_url: docs/runbooks/CarillonDiskPressure.md
 
+  - name: one clock is skewed; another one drifts
+    interval: 30s
+    input_series:
+      - series: carillon_clock_skewed{namespace="n", job="a", pod="a-1"}
+        values: 0x4 1x36
+      - series: carillon_clock_warning{namespace="n", job="a", pod="a-1"}
+        values: 0x4 1x36
+      - series: carillon_clock_skewed{namespace="n", job="a", pod="a-2"}
+        values: 0x40
+      - series: carillon_clock_warning{namespace="n", job="a", pod="a-2"}
+        values: 1x40
+    alert_rule_test:
+      - {eval_time: 2m, alertname: CarillonClockSkew}
+      - eval_time: 5m
+        alertname: CarillonClockSkew
+        exp_alerts:
+          - exp_labels: {namespace: n, job: a, pod: a-1, severity: warning}
+            exp_annotations:
+              summary: the clock of a-1 in n is skewed
+              description: The node transfers its leaders to other nodes, and runs no timers until its clock is right.
+              runbook_url: docs/runbooks/CarillonClockSkew.md
+      - {eval_time: 5m, alertname: CarillonClockDrift}
+      - eval_time: 18m
+        alertname: CarillonClockDrift
+        exp_alerts:
+          - exp_labels: {namespace: n, job: a, pod: a-2, severity: warning}
+            exp_annotations:
+              summary: the clock of a-2 in n differs from other clocks
+              description: Users notice nothing yet. Check the time synchronization of the machines.
+              runbook_url: docs/runbooks/CarillonClockDrift.md
+
   - name: writes stall on one node; on another only briefly
     interval: 30s
     input_series:

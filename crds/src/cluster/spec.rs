@@ -235,6 +235,10 @@ pub struct NodeConfig {
     #[serde(default, skip_serializing_if = "Section::is_empty")]
     #[schemars(schema_with = "section")]
     pub raft: Section,
+    /// Section [clock]: bounds for the wall clock.
+    #[serde(default, skip_serializing_if = "Section::is_empty")]
+    #[schemars(schema_with = "section")]
+    pub clock: Section,
     /// Section [log]: the Raft log.
     #[serde(default, skip_serializing_if = "Section::is_empty")]
     #[schemars(schema_with = "section")]

@@ -1,8 +1,8 @@
 //! Admin calls that create, list, verify and delete backups, and repair segments.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
 
+use carillon_base::clock;
 use carillon_base::error::{Failure, Reason};
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
@@ -98,7 +98,7 @@ impl AdminService {
         let backup_store = self.backup_store(&request.store)?;
         let name = match request.name.is_empty() {
             true => {
-                let time = humantime::format_rfc3339_millis(SystemTime::now());
+                let time = humantime::format_rfc3339_millis(clock::system_time());
                 time.to_string().replace([':', '.'], "-")
             }
             false => request.name,

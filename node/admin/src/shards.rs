@@ -102,6 +102,18 @@ impl AdminService {
                 return Err(status_with_reason(Reason::TargetNotReady, text, metadata));
             }
         }
+        let target = self.jobs.calls.status_of(NodeId(target_node_id)).await;
+        if target.as_ref().is_some_and(carillon_peer::is_clock_skewed) {
+            let text = format!(
+                "node {target_node_id} cannot lead shard {shard_id}: its clock is skewed; \
+                 synchronize the clock first"
+            );
+            let metadata = [
+                ("shard_id", shard_id.to_string()),
+                ("node_id", target_node_id.to_string()),
+            ];
+            return Err(status_with_reason(Reason::TargetNotReady, text, metadata));
+        }
         let deadline = tokio::time::Instant::now() + LEADER_TIMEOUT;
         // The leader may change before it receives the request, especially after an outage: retry.
         while let Err(status) = self.transfer_once(shard, NodeId(target_node_id)).await {

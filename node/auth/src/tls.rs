@@ -8,8 +8,11 @@ mod files;
 mod stream;
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, ServerConfig};
 
 pub use files::{CertificateFiles, TlsError, TlsFiles};
@@ -33,10 +36,27 @@ struct TlsConfigs {
     bytes: Vec<Vec<u8>>,
 }
 
+/// The time at which certificates must be valid.
+#[derive(Debug, Clone, Copy)]
+struct Clock(fn() -> SystemTime);
+
+impl Clock {
+    fn since_epoch(self) -> Duration {
+        (self.0)().duration_since(UNIX_EPOCH).unwrap_or_default()
+    }
+}
+
+impl TimeProvider for Clock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(UnixTime::since_unix_epoch(self.since_epoch()))
+    }
+}
+
 /// The TLS configuration of this node.
 pub struct Tls {
     cluster: String,
     files: TlsFiles,
+    clock: Clock,
     current: ArcSwap<TlsConfigs>,
 }
 
@@ -46,10 +66,24 @@ impl Tls {
     /// # Errors
     /// [`TlsError`].
     pub fn load(cluster: &str, files: TlsFiles) -> Result<Self, TlsError> {
-        let current = files.read(cluster)?;
+        Self::with_clock(cluster, files, SystemTime::now)
+    }
+
+    /// Like [`Tls::load`], but certificates must be valid at the time that `now` returns.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn with_clock(
+        cluster: &str,
+        files: TlsFiles,
+        now: fn() -> SystemTime,
+    ) -> Result<Self, TlsError> {
+        let clock = Clock(now);
+        let current = files.read(cluster, clock)?;
         Ok(Self {
             cluster: cluster.to_owned(),
             files,
+            clock,
             current: ArcSwap::from_pointee(current),
         })
     }
@@ -60,7 +94,7 @@ impl Tls {
     /// # Errors
     /// [`TlsError`]. The configuration is then unchanged.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let current = self.files.read(&self.cluster)?;
+        let current = self.files.read(&self.cluster, self.clock)?;
         let changed = current.bytes != self.current.load().bytes;
         if changed {
             self.current.store(Arc::new(current));
@@ -108,7 +142,7 @@ impl Tls {
     /// If the node is unreachable or its certificate does not match.
     pub async fn dial(&self, address: &str) -> std::io::Result<Transport> {
         let config = self.current.load().dial.clone();
-        stream::dial(config, address, |owner| {
+        stream::dial(config, self.clock, address, |owner| {
             self.admit(ClientCertPolicy::Nodes, owner)
         })
         .await

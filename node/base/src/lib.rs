@@ -4,7 +4,7 @@
 //! here knows of shards, sessions or other nodes.
 //!
 //! Code map:
-//! - [`clock`]: the current time. [`leader_epoch`]: the order of a shard's leaders.
+//! - [`clock`]: the cluster time. [`leader_epoch`]: the order of a shard's leaders.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
@@ -18,6 +18,7 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use tokio::sync::watch;
 
+use crate::clock;
 use crate::error::{Failure, Reason};
 use crate::listen::ConnectionInfo;
 use carillon_config::Config;
@@ -55,7 +56,7 @@ impl Security {
                 if auth.jwks.is_some() && auth.audience.is_none() {
                     tracing::warn!("tokens for any audience are accepted: set auth.audience");
                 }
-                let tls = Tls::load(&config.cluster_name, tls.files());
+                let tls = Tls::with_clock(&config.cluster_name, tls.files(), clock::system_time);
                 let credentials = Credentials::load(auth.files(), auth.rules());
                 Some(SecurityState {
                     tls: Arc::new(tls.context("configuration section tls")?),
@@ -193,8 +194,7 @@ impl Security {
 }
 
 fn now_s() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.unwrap_or_default().as_secs()
+    u64::try_from(clock::now().0 / 1_000).unwrap_or(0)
 }
 
 fn unknown(unknown: AuthenticationError) -> Failure {

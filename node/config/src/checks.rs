@@ -290,6 +290,7 @@ impl Config {
         if let Err(error) = self.log.options(&self.data_dir).validate() {
             return invalid("log", error.to_string());
         }
+        self.clock.validate()?;
         self.validate_tracing()?;
         self.validate_webhooks()?;
         self.clients.rate_limits()?;

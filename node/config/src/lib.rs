@@ -19,6 +19,7 @@
 
 pub mod address;
 mod checks;
+mod clock;
 mod cold;
 mod fit;
 mod limits;
@@ -45,6 +46,7 @@ use carillon_core::ids::NodeId;
 use carillon_log::failpoint;
 use serde::Deserialize;
 
+pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
@@ -132,6 +134,9 @@ pub struct Config {
     /// The disk of `data_dir`.
     #[serde(default)]
     pub disk: DiskConfig,
+    /// Bounds for the wall clock.
+    #[serde(default)]
+    pub clock: ClockConfig,
     /// Limits and rules for clients.
     #[serde(default)]
     pub clients: ClientConfig,

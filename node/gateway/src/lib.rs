@@ -71,7 +71,7 @@ pub mod web;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
@@ -615,10 +615,7 @@ impl Sessions for Gateway {
     }
 }
 
-/// This node's clock, milliseconds since the Unix epoch.
+/// The cluster time, milliseconds since the Unix epoch.
 fn now_ms() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    carillon_base::clock::now().0
 }

@@ -8,6 +8,7 @@
 //! Owner of the state: each link's task. Each pair of nodes has two links with separate
 //! connections: one for Raft, and one for everything else. The node with the smaller id connects.
 
+mod clocks;
 mod node_control;
 mod receive;
 mod service;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_base::clock;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::Packet;
@@ -35,7 +37,7 @@ use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
 use tonic::{Request, Status};
 
-pub use crate::node_control::{NodeControl, supported_by};
+pub use crate::node_control::{NodeControl, is_clock_skewed, supported_by};
 pub use crate::receive::SnapshotInbox;
 pub use crate::service::PeerService;
 
@@ -326,6 +328,8 @@ impl Peers {
                 sessions.on_ephemeral_frame(frame.kind, frame.shard, frame.body);
                 return;
             }
+            frames::CLOCK_REQUEST => return clocks::on_request(link, frame.body),
+            frames::CLOCK_ANSWER => return clocks::on_answer(link, frame.body),
             frames::LEADERSHIP => {
                 let mut body = frame.body;
                 let Some(epoch) = LeaderEpoch::read(&mut body) else {
@@ -412,7 +416,8 @@ impl Peers {
     }
 
     /// The position of this node among the surviving voters of a shard. The order rotates with the
-    /// shard, so that each survivor is first for about as many shards.
+    /// shard, so that each survivor is first for about as many shards. A node with a skewed clock
+    /// comes after all others.
     fn turn(&self, replica: &Replica, dead: NodeId) -> u32 {
         let mut survivors: Vec<NodeId> = replica
             .group()
@@ -428,6 +433,6 @@ impl Peers {
             .iter()
             .position(|node| *node == self.cluster.me())
             .unwrap_or(0) as u32;
-        (rank + replica.shard().0) % count
+        (rank + replica.shard().0) % count + count * u32::from(clock::is_skewed())
     }
 }

@@ -2,7 +2,7 @@
 
 use carillon_control::map::{Merge, SupportedVersions};
 use carillon_core::ids::{ReplicaId, ShardId};
-use carillon_proto::admin::{GetDrainRequest, GetDrainResponse};
+use carillon_proto::admin::{ClockState, GetDrainRequest, GetDrainResponse};
 use carillon_proto::internal::StatusResponse;
 use carillon_raft::LogEnd;
 use carillon_shard::Replica;
@@ -61,4 +61,10 @@ pub fn supported_by(status: &StatusResponse) -> SupportedVersions {
     let versions = node.map(|node| (node.cluster_version_min, node.cluster_version_max));
     let (min, max) = versions.unwrap_or_default();
     SupportedVersions::new(min, max)
+}
+
+/// Whether a node reports that its clock is skewed.
+pub fn is_clock_skewed(status: &StatusResponse) -> bool {
+    let node = status.node.as_ref();
+    node.is_some_and(|node| node.clock_state() == ClockState::Skewed)
 }

@@ -43,6 +43,7 @@ pub use read::ReadError;
 pub use status::{FollowerStatus, GroupStatus, Role};
 
 use crate::codec::CodecError;
+use crate::deferral::ElectionDeferral;
 use crate::link::Links;
 use crate::log::{LogRecord, ShardLog};
 use crate::machine::{Machine, Progress, Raft, StateMachine};
@@ -141,6 +142,7 @@ struct Inner {
     raft: Raft,
     links: Arc<Links>,
     forced: Arc<ForcedElection>,
+    deferral: Arc<ElectionDeferral>,
     progress: Progress,
     log: GroupLog<LogRecord>,
     reads: Arc<read::Reads>,
@@ -222,11 +224,13 @@ impl Group {
             });
         }
         let forced = Arc::new(ForcedElection::default());
+        let deferral = Arc::new(ElectionDeferral::new(options.election_timeout_max));
         let network = Network {
             shard,
             links: Arc::clone(&links),
             snapshots,
             forced: Arc::clone(&forced),
+            deferral: Arc::clone(&deferral),
         };
         let raft = Raft::new(
             me.replica.0,
@@ -254,6 +258,7 @@ impl Group {
             raft,
             links,
             forced,
+            deferral,
             progress,
             log,
             reads,

@@ -13,7 +13,7 @@
 //! `append` implement openraft's three interfaces, and `receive` is the remote end of `network`.
 //! `link` and `frame` transport bytes, `codec` and `applied` define their format. `recovery`
 //! recreates a group from one replica after a loss of quorum. `types` and `options` have the
-//! configuration.
+//! configuration. `deferral` lets a replica leave elections to the others.
 //!
 //! This crate adds safeguards that openraft does not have. Each is explained in its module:
 //! - Requests name the replica that they are for (`network`).
@@ -29,6 +29,7 @@
 mod append;
 mod applied;
 mod codec;
+mod deferral;
 mod frame;
 mod group;
 mod link;

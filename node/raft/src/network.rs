@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use carillon_core::ids::{NodeId, ShardId};
@@ -22,6 +23,7 @@ use openraft::{OptionalSend, RaftNetworkFactory};
 use crate::append::{AppendStream, answered, unreachable};
 use crate::applied::AppliedRecord;
 use crate::codec;
+use crate::deferral::ElectionDeferral;
 use crate::frame::FrameKind;
 use crate::link::{Link, Links};
 use crate::machine::{SnapshotContent, SnapshotData};
@@ -74,6 +76,7 @@ pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
     pub(crate) snapshots: Arc<dyn SnapshotSender>,
     pub(crate) forced: Arc<ForcedElection>,
+    pub(crate) deferral: Arc<ElectionDeferral>,
 }
 
 /// Sends requests to one replica.
@@ -83,6 +86,7 @@ pub(crate) struct Client {
     link: Arc<Link>,
     snapshots: Arc<dyn SnapshotSender>,
     forced: Arc<ForcedElection>,
+    deferral: Arc<ElectionDeferral>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -95,6 +99,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             link: self.links.link(NodeId(node.node)),
             snapshots: Arc::clone(&self.snapshots),
             forced: Arc::clone(&self.forced),
+            deferral: Arc::clone(&self.deferral),
         }
     }
 }
@@ -170,6 +175,9 @@ impl NetVote<TypeConfig> for Client {
         rpc: VoteRequest,
         _option: RPCOption,
     ) -> Result<VoteResponse, Error> {
+        if self.deferral.drops_pre_vote(Instant::now()) {
+            return Err(unreachable(&self.link, "this replica defers elections"));
+        }
         self.request_vote(FrameKind::PRE_VOTE, rpc).await
     }
 }

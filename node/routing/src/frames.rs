@@ -7,6 +7,7 @@
 //! - answer: status (u8), and the data that belongs to it
 //! - push: see [`crate::pushes`]
 //! - leadership: the [`LeaderEpoch`] in which the sending node leads the frame's shard
+//! - clocks: see the module `clocks` of `carillon-peer`
 //!
 //! A node ignores frames of unknown kinds. So a later release may send a new kind to nodes of this
 //! one, if losing the frame does no harm. Everything that must arrive goes through the router,
@@ -40,6 +41,10 @@ pub const LEADERSHIP: FrameKind = FrameKind(FrameKind::USER_FIRST + 5);
 pub const EPHEMERAL: FrameKind = FrameKind(FrameKind::USER_FIRST + 6);
 /// An ephemeral event for watchers on the receiving node.
 pub const EPHEMERAL_STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 8);
+/// A request for the clocks of the receiving node.
+pub const CLOCK_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 16);
+/// The clocks of the sending node.
+pub const CLOCK_ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 17);
 
 /// Followed by an encoded core reply.
 const STATUS_REPLY: u8 = 0;

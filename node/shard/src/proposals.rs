@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use carillon_control::map::META_SHARD;
+use carillon_core::TimestampMs;
 use carillon_core::apply::{Effects, SideEffect};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
@@ -23,7 +24,7 @@ use crate::fanout::DeliverBatch;
 use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
 use crate::queue::{EnqueueError, Origin, Proposal};
 use crate::replication_benchmark::ReplicationBenchmark;
-use carillon_base::clock::now;
+use carillon_base::clock;
 use carillon_base::convert::Envelope;
 use carillon_base::disk;
 use carillon_base::leader_epoch::LeaderEpoch;
@@ -211,6 +212,10 @@ impl Replica {
         self.armed.store(false, Ordering::Release);
         let mut entries = 0;
         loop {
+            let Some(at) = self.entry_time() else {
+                self.arm_when_time_is_trusted();
+                return entries;
+            };
             let epoch;
             let proposals = {
                 let mut queue = self.queue.lock();
@@ -222,7 +227,7 @@ impl Replica {
                 queue.dequeue(self.config.entry_bytes_max)
             };
             self.services.batcher.dequeued(proposals.len(), true);
-            let (payload, origins) = encode_entry(proposals, self.batch_context());
+            let (payload, origins) = encode_entry(proposals, self.batch_context(), at);
             self.services.metrics.entry_proposed(origins.len());
             let (me, proposed) = (self.clone(), Instant::now());
             self.group
@@ -234,6 +239,31 @@ impl Replica {
             self.group.decided().await;
             entries += 1;
         }
+    }
+
+    /// The time for the next log entry; `None` until the clocks are compared. The meta group does
+    /// not wait: it ignores this time, and nodes learn from it whose clocks count.
+    fn entry_time(&self) -> Option<TimestampMs> {
+        match self.shard {
+            META_SHARD => Some(clock::now()),
+            _ => clock::trusted_now(),
+        }
+    }
+
+    /// Keeps the waiting commands in the queue until the clocks are compared. The replica counts as
+    /// armed meanwhile, so at most one task waits.
+    fn arm_when_time_is_trusted(&self) {
+        if self.armed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let me = self.me.clone();
+        tokio::spawn(async move {
+            clock::until_trusted().await;
+            if let Some(me) = me.upgrade() {
+                me.armed.store(false, Ordering::Release);
+                me.arm();
+            }
+        });
     }
 
     /// The settings that apply to all commands proposed now.
@@ -413,13 +443,17 @@ impl Replica {
     }
 }
 
-fn encode_entry(proposals: Vec<Proposal>, batch_context: BatchContext) -> (Bytes, Vec<Origin>) {
+fn encode_entry(
+    proposals: Vec<Proposal>,
+    batch_context: BatchContext,
+    at: TimestampMs,
+) -> (Bytes, Vec<Origin>) {
     let size: usize = proposals
         .iter()
         .map(|proposal| pushed_bytes(proposal.command.len()))
         .sum();
     let mut payload = BytesMut::with_capacity(BATCH_HEADER_BYTES_MAX + size);
-    encode_batch_header(&mut payload, batch_context, now(), proposals.len() as u32);
+    encode_batch_header(&mut payload, batch_context, at, proposals.len() as u32);
     let mut origins = Vec::with_capacity(proposals.len());
     for proposal in proposals {
         push_command(&mut payload, &proposal.command);

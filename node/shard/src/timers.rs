@@ -2,7 +2,8 @@
 //! conversations and inboxes, and sends scheduled messages.
 //!
 //! The timers in a shard's state are the truth (`carillon_core::timers`). This worker sleeps until
-//! the next timer is due. When a shard applies an earlier timer, it wakes the worker.
+//! the next timer is due. When a shard applies an earlier timer, it wakes the worker. A node with a
+//! skewed clock runs no timers.
 //!
 //! Owner of the state: one task for each shard led here. It shares [`TimerWakeup`] with the shard.
 
@@ -21,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Replica;
-use carillon_base::clock::now;
+use carillon_base::clock::{self, now};
 use carillon_routing::operation::{CommandResult, OperationError};
 use carillon_routing::router::Router;
 
@@ -31,6 +32,9 @@ const DUE_MAX: usize = 1_024;
 const CONCURRENT_MAX: usize = 64;
 /// Minimum interval between two scans, which is also the maximum delay of a timer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which a waiting worker reads the time. A longer sleep would miss the time that passes
+/// while the machine sleeps.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
 
@@ -86,16 +90,24 @@ impl TimerWakeup {
 
     /// Waits until the next timer is due or the worker is woken.
     async fn wait(&self) {
-        let wait_ms = self.next_ms.load(Ordering::Acquire).saturating_sub(now().0);
-        let wait = Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0));
-        match Instant::now().checked_add(wait) {
-            // In both cases the caller scans again.
-            Some(at) => {
-                let _ = tokio::time::timeout_at(at, self.changed.notified()).await;
+        loop {
+            let next_ms = self.next_ms.load(Ordering::Acquire);
+            let wait = match timer_time() {
+                Some(now) if now.0 >= next_ms => return,
+                Some(now) => CLOCK_INTERVAL.min(Duration::from_millis(next_ms.abs_diff(now.0))),
+                None => CLOCK_INTERVAL,
+            };
+            let woken = tokio::time::timeout(wait, self.changed.notified());
+            if woken.await.is_ok() {
+                return;
             }
-            None => self.changed.notified().await,
         }
     }
+}
+
+/// The time through which timers are due; `None` while this node must not run timers.
+fn timer_time() -> Option<TimestampMs> {
+    clock::trusted_now().filter(|_| !clock::is_skewed())
 }
 
 /// Runs the timers of the shards that this node leads: expiry, retention and scheduled messages.
@@ -135,10 +147,16 @@ impl Timers {
             let (shard, reader) = (replica.shard(), replica.reader().clone());
             // The replica may be deleted while this task sleeps.
             drop(replica);
+            let Some(through) = timer_time() else {
+                // Scan as soon as timers may run again.
+                wakeup.expect(TimestampMs(0));
+                wakeup.wait().await;
+                continue;
+            };
             let scan = reader.clone();
             let after = last.take();
             let scan =
-                move || read::due_timers(&scan, scan.slots(), now(), after.as_ref(), DUE_MAX);
+                move || read::due_timers(&scan, scan.slots(), through, after.as_ref(), DUE_MAX);
             let due = match tokio::task::spawn_blocking(scan).await {
                 Ok(due) => due,
                 Err(error) => {
@@ -158,7 +176,7 @@ impl Timers {
                 })
                 .await;
             // If timers were due, some may have failed: scan again at once.
-            if let Some(next) = (count > 0).then(now).or(due.next) {
+            if let Some(next) = (count > 0).then_some(through).or(due.next) {
                 wakeup.expect(next);
             }
             if last.is_none() {

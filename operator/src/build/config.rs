@@ -292,6 +292,7 @@ fn sections(config: &NodeConfig) -> Map<String, Value> {
         .or_insert_with(|| json!("json"));
     let named = [
         ("raft", &config.raft),
+        ("clock", &config.clock),
         ("log", &config.log),
         ("store", &config.store),
         ("clients", &config.clients),

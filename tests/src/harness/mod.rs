@@ -7,6 +7,7 @@
 
 mod addresses;
 mod admin;
+mod clocks;
 mod config;
 mod disk;
 pub mod http;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep};
 
 pub use addresses::Addresses;
 pub use admin::MergeEnd;
+pub use clocks::{ClockFault, Clocks};
 pub use config::{ClusterOptions, NodeOptions, SmallDisk};
 pub use disk::{fill_disk_except, may_mount};
 pub use http::{get as http_get, put as http_put};

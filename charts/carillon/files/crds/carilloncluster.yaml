@@ -338,6 +338,10 @@ spec:
                     description: 'Section [clients]: client connections and limits.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  clock:
+                    description: 'Section [clock]: bounds for the wall clock.'
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   disk:
                     description: 'Section [disk]: the disk reserve.'
                     type: object

@@ -669,6 +669,27 @@ spec:
         for: 1m
         labels:
           severity: critical
+      - alert: CarillonClockSkew
+        annotations:
+          description: The node transfers its leaders to other nodes, and runs no timers
+            until its clock is right.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonClockSkew.md
+          summary: the clock of {{ $labels.pod }} in {{ $labels.namespace }} is skewed
+        expr: carillon_clock_skewed > 0
+        for: 30s
+        labels:
+          severity: warning
+      - alert: CarillonClockDrift
+        annotations:
+          description: Users notice nothing yet. Check the time synchronization of the
+            machines.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonClockDrift.md
+          summary: the clock of {{ $labels.pod }} in {{ $labels.namespace }} differs from
+            other clocks
+        expr: carillon_clock_warning > 0 unless carillon_clock_skewed > 0
+        for: 10m
+        labels:
+          severity: warning
       - alert: CarillonHighFsyncDuration
         annotations:
           description: Each message waits for the fsyncs of a quorum.

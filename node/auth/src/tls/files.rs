@@ -10,7 +10,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::TlsConfigs;
+use super::{Clock, TlsConfigs};
 use crate::identity::{Identity, Role, not_after_s};
 
 /// HTTP/2, the only protocol on the gRPC ports.
@@ -64,7 +64,7 @@ struct LoadedCertificate {
 }
 
 impl TlsFiles {
-    pub(super) fn read(&self, cluster: &str) -> Result<TlsConfigs, TlsError> {
+    pub(super) fn read(&self, cluster: &str, clock: Clock) -> Result<TlsConfigs, TlsError> {
         let ca_bytes = read(&self.ca)?;
         let roots = Arc::new(roots(&self.ca, &ca_bytes)?);
         let own = self.own.read()?;
@@ -105,13 +105,13 @@ impl TlsFiles {
             _ => (&own, path),
         };
         let no_client_auth = WebPkiClientVerifier::no_client_auth();
-        let mut pages = server(serving, serving_path, no_client_auth)?;
+        let mut pages = server(serving, serving_path, no_client_auth, clock)?;
         pages.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
         Ok(TlsConfigs {
-            closed: Arc::new(server(&own, path, verifier(false)?)?),
-            open: Arc::new(server(serving, serving_path, verifier(true)?)?),
+            closed: Arc::new(server(&own, path, verifier(false)?, clock)?),
+            open: Arc::new(server(serving, serving_path, verifier(true)?, clock)?),
             pages: Arc::new(pages),
-            dial: Arc::new(client(&own, path, roots)?),
+            dial: Arc::new(client(&own, path, roots, clock)?),
             expires_at_s,
             bytes,
         })
@@ -151,6 +151,7 @@ fn server(
     serving: &LoadedCertificate,
     path: &Path,
     verifier: Arc<dyn ClientCertVerifier>,
+    clock: Clock,
 ) -> Result<ServerConfig, TlsError> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -159,6 +160,7 @@ fn server(
         .with_single_cert(serving.chain.clone(), serving.key.clone_key())
         .map_err(|error| TlsError::new(path, error))?;
     config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+    config.time_provider = Arc::new(clock);
     Ok(config)
 }
 
@@ -166,6 +168,7 @@ fn client(
     serving: &LoadedCertificate,
     path: &Path,
     roots: Arc<RootCertStore>,
+    clock: Clock,
 ) -> Result<ClientConfig, TlsError> {
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
@@ -174,6 +177,7 @@ fn client(
         .with_client_auth_cert(serving.chain.clone(), serving.key.clone_key())
         .map_err(|error| TlsError::new(path, error))?;
     config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+    config.time_provider = Arc::new(clock);
     Ok(config)
 }
 

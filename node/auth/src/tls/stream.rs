@@ -9,7 +9,6 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -17,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{Accept, TlsAcceptor, TlsConnector, TlsStream};
 
-use super::Tls;
+use super::{Clock, Tls};
 use crate::identity::{Identity, is_valid_at};
 
 /// Which client certificates a port accepts.
@@ -107,7 +106,7 @@ impl Handshake {
     ) -> io::Result<TlsStream<TcpStream>> {
         let certificates = stream.get_ref().1.peer_certificates();
         if let Some(certificate) = certificates.and_then(<[_]>::first) {
-            let owner = owner_of(certificate)?;
+            let owner = owner_of(certificate, self.tls.clock)?;
             self.tls.admit(self.policy, &owner).map_err(rejected)?;
             // Only this handshake sets the value, so it cannot be set already.
             let _ = self.owner.set(owner);
@@ -118,9 +117,8 @@ impl Handshake {
 
 /// Returns the owner of a certificate if it is valid now. The handshake of a resumed session does
 /// not check this.
-fn owner_of(certificate: &CertificateDer<'_>) -> io::Result<Identity> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_s = since.map_or(0, |since| since.as_secs());
+fn owner_of(certificate: &CertificateDer<'_>, clock: Clock) -> io::Result<Identity> {
+    let now_s = clock.since_epoch().as_secs();
     if !is_valid_at(certificate, i64::try_from(now_s).unwrap_or(i64::MAX)) {
         return Err(rejected("the certificate has expired or is not valid yet"));
     }
@@ -133,6 +131,7 @@ fn rejected(why: impl ToString) -> io::Error {
 
 pub(super) async fn dial(
     config: Arc<ClientConfig>,
+    clock: Clock,
     address: &str,
     admit: impl Fn(&Identity) -> Result<(), String>,
 ) -> io::Result<Transport> {
@@ -143,7 +142,7 @@ pub(super) async fn dial(
     let certificates = stream.get_ref().1.peer_certificates();
     let certificate = certificates.and_then(<[_]>::first);
     let certificate = certificate.ok_or_else(|| rejected("the node presented no certificate"))?;
-    let owner = owner_of(certificate)?;
+    let owner = owner_of(certificate, clock)?;
     admit(&owner).map_err(rejected)?;
     let state = State::Encrypted(Box::new(stream.into()));
     Ok(Transport { state })

@@ -316,3 +316,19 @@ fn invalid_tls_files_are_rejected_with_reason() {
         .to_string();
     assert!(error.contains("cannot be read"), "{error}");
 }
+
+#[tokio::test]
+async fn certificates_are_checked_against_the_given_clock() {
+    let ca = CertificateAuthority::new();
+    let expired = ca.issue_with(&["carillon://demo/node/n2"], &["x"], |params| {
+        params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    });
+    let in_2000 = || UNIX_EPOCH + Duration::from_secs(960_000_000);
+    let (_folder, files) = party(&ca, NODE, "127.0.0.1");
+    let earlier = Arc::new(Tls::with_clock("demo", files, in_2000).expect("usable"));
+    for (server, is_valid) in [(earlier, true), (node(&ca), false)] {
+        let client = with_certificate(&ca, &expired);
+        let met = meet(&server, ClientCertPolicy::Nodes, client).await;
+        assert_eq!(met.is_ok(), is_valid, "{met:?}");
+    }
+}

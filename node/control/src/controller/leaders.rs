@@ -174,7 +174,8 @@ impl Planner<'_> {
         let may = |node: &NodeId| {
             may_lead(*node) && self.observed.stays_up(*node) && meta.is_caught_up(*node)
         };
-        meta.voters.iter().copied().filter(may).min()
+        let voters = meta.voters.iter().copied().filter(may);
+        voters.min_by_key(|node| (self.observed.is_clock_skewed(*node), *node))
     }
 
     pub(super) fn is_draining(&self, node: NodeId) -> bool {

@@ -269,7 +269,8 @@ impl Planner<'_> {
         nodes.min_by_key(|node| {
             let may_lead = self.node_state(*node).is_some_and(NodeState::may_lead);
             let good = may_lead && self.observed.stays_up(*node);
-            (!good, *node != preferred, *node)
+            let is_skewed = self.observed.is_clock_skewed(*node);
+            (!good, is_skewed, *node != preferred, *node)
         })
     }
 }

@@ -36,6 +36,8 @@ pub struct NodeObservation {
     pub unreachable_ms: u64,
     /// The node has reported that it is about to stop.
     pub is_stopping: bool,
+    /// The node has reported that its clock is skewed, so it would transfer leaderships again.
+    pub is_clock_skewed: bool,
     /// The free disk space, in bytes; none if it is unknown.
     pub disk_free_bytes: Option<u64>,
     /// The number of client streams; 0 if the node is unreachable.
@@ -104,6 +106,12 @@ impl ClusterObservation {
     pub(super) fn stays_up(&self, node: NodeId) -> bool {
         let observed = self.nodes.get(&node);
         observed.is_some_and(|node| node.up && !node.is_stopping)
+    }
+
+    /// Whether the node has reported that its clock is skewed.
+    pub(super) fn is_clock_skewed(&self, node: NodeId) -> bool {
+        let observed = self.nodes.get(&node);
+        observed.is_some_and(|node| node.is_clock_skewed)
     }
 
     /// The cluster versions that a reachable node supports.

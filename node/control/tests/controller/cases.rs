@@ -139,6 +139,7 @@ pub fn make_unreachable(
         up: false,
         unreachable_ms: seconds * 1_000,
         is_stopping: false,
+        is_clock_skewed: false,
         disk_free_bytes: None,
         sessions: 0,
         supported: Some(SupportedVersions::default()),
@@ -337,6 +338,23 @@ fn draining_for_restart_transfers_leaders_and_moves_no_replicas() {
     };
     assert_eq!(second.iter().filter(|step| hands_over(step)).count(), 3);
     assert!(second.iter().all(hands_over), "{second:?}");
+}
+
+#[test]
+fn drain_transfers_no_leader_to_node_with_skewed_clock() {
+    let mut state = cluster(3, 6, 3);
+    set(&mut state, 1, NodeState::Draining, false);
+    let mut observed = healthy(&state);
+    let skewed = observed.nodes.get_mut(&NodeId(2)).expect("a node");
+    skewed.is_clock_skewed = true;
+    for step in plan(&state, &observed).steps {
+        if let Step::Propose(command) = step {
+            apply_meta(&mut state, command);
+        }
+    }
+    let steps = plan(&state, &observed).steps;
+    let goes_to_3 = |step: &Step| matches!(step, Step::TransferLeader { to: NodeId(3), .. });
+    assert_eq!(steps.iter().filter(|step| goes_to_3(step)).count(), 3);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use carillon_backup::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
-use carillon_base::clock::now;
+use carillon_base::clock::{now, until_trusted};
 use carillon_config::LogArchiveConfig;
 use carillon_control::map::META_SHARD;
 use carillon_log::failpoint;
@@ -135,6 +135,8 @@ impl LogArchiver {
                 self.last.insert(last.unwrap_or_default())
             }
         };
+        // A checkpoint with a wrong time would drag all later ones along.
+        until_trusted().await;
         let began = Instant::now();
         let mut parts = pause_all(&self.context).await?;
         // All shards are paused now. The clock of a previous leader may have been ahead.

@@ -269,6 +269,12 @@ impl Group {
         Ok(true)
     }
 
+    /// Sets whether this replica leaves elections to the others. It still votes, and it campaigns
+    /// if the group stays without a leader for several election timeouts.
+    pub fn defer_elections(&self, defers: bool) {
+        self.inner.deferral.set(defers);
+    }
+
     /// Starts a normal election at once, for a group without a leader. Does nothing if this replica
     /// is not a voter.
     ///

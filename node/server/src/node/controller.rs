@@ -22,7 +22,7 @@ use carillon_control::map::{
 use carillon_core::ids::{LogPosition, NodeId, ReplicaId, ShardId};
 use carillon_core::merge::MergeId;
 use carillon_log::failpoint;
-use carillon_peer::supported_by;
+use carillon_peer::{is_clock_skewed, supported_by};
 use carillon_proto::admin::{DrainPhase, GetDrainRequest, GetDrainResponse, NodeState};
 use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::{
@@ -86,6 +86,7 @@ impl NodeLiveness {
                 up: false,
                 unreachable_ms: u64::try_from(unreachable_ms).unwrap_or(u64::MAX),
                 is_stopping: false,
+                is_clock_skewed: false,
                 disk_free_bytes: None,
                 sessions: 0,
                 supported: self.supported.get(&node).copied(),
@@ -100,6 +101,7 @@ impl NodeLiveness {
             up: true,
             unreachable_ms: 0,
             is_stopping: status.node.as_ref().is_some_and(|node| node.stopping),
+            is_clock_skewed: is_clock_skewed(status),
             disk_free_bytes: disk.map(|node| node.disk_free_bytes),
             sessions: status.node.as_ref().map_or(0, |node| node.sessions),
             supported: Some(supported),
@@ -227,13 +229,16 @@ impl Node {
     }
 
     /// The meta group's replica if this node is its confirmed leader and has applied everything
-    /// committed before.
+    /// committed before. The time is trusted then, so the caller may act on it.
     pub(super) async fn meta_group_if_leader(&self) -> Option<Arc<Replica>> {
         let replica = self.replicas().get(META_SHARD)?;
         if !replica.is_leader() || !self.cluster().meta().exists() {
             return None;
         }
-        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, replica.group().read_index());
+        let confirmed = tokio::time::timeout(CONFIRM_TIMEOUT, async {
+            clock::until_trusted().await;
+            replica.group().read_index().await
+        });
         matches!(confirmed.await, Ok(Ok(()))).then_some(replica)
     }
 

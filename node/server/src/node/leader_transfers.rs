@@ -1,5 +1,5 @@
-//! Transfers all leaderships of this node to other nodes, for `disk_pressure` and
-//! `partial_partitions`.
+//! Transfers all leaderships of this node to other nodes, for `disk_pressure`,
+//! `partial_partitions` and `clock_skew`.
 //!
 //! Has no state. Invariant: a leadership goes only to a node that can lead.
 
@@ -8,6 +8,7 @@ use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use carillon_core::ids::NodeId;
+use carillon_peer::is_clock_skewed;
 use carillon_proto::internal::StatusResponse;
 
 use crate::node::Node;
@@ -62,12 +63,13 @@ impl Node {
         }
     }
 
-    /// The status of another node; `None` if it does not answer, is stopping, or its disk is nearly
-    /// full: it would transfer leaderships again.
+    /// The status of another node; `None` if it does not answer, is stopping, its disk is nearly
+    /// full, or its clock is skewed: it would transfer leaderships again.
     pub(super) async fn status_if_able_to_lead(&self, node: NodeId) -> Option<StatusResponse> {
         let response = self.calls.status_of(node).await?;
         let status = response.node.as_ref()?;
-        (!status.stopping && !status.disk_pressure).then_some(response)
+        let is_able = !status.stopping && !status.disk_pressure && !is_clock_skewed(&response);
+        is_able.then_some(response)
     }
 }
 

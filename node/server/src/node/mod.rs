@@ -1,12 +1,13 @@
 //! Runs a node from start to stop: opens the data on disk, joins or creates the cluster, and starts
 //! the replicas that the shard map (`replicas`) or splits (`split_replicas`) place here. It ends
 //! merged replicas (`merge_cleanup`), serves clients (`serve`, `http`, `status`), and transfers
-//! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`). Other nodes control it
-//! through `control`. While it leads the meta group it runs the controller (`controller`). It ends
-//! with a graceful stop (`shutdown`).
+//! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
+//! nodes control it through `control`. While it leads the meta group it runs the controller
+//! (`controller`). It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
+mod clock_skew;
 mod cold;
 mod control;
 mod controller;
@@ -33,6 +34,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use carillon_base::clock;
 use carillon_base::disk::{Disk, DiskMonitor};
 use carillon_base::exit::die;
 use carillon_base::http::bind;
@@ -85,6 +87,9 @@ use crate::{permissions, socket};
 
 /// Delay between attempts of work that must succeed eventually.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum time that clients of a starting node wait for the first comparison of clocks. Their tokens
+/// and their commands depend on the time.
+const FIRST_COMPARISON_WAIT_MAX: Duration = Duration::from_secs(2);
 /// With a warm disk, the store rewrites all state at this interval: 4 MB/s for each terabyte.
 const WARM_REWRITTEN_AFTER: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 
@@ -255,12 +260,14 @@ async fn run_until(
     }
     node.start_meta().await?;
     tokio::spawn(peers.clone().watch_nodes());
+    tokio::spawn(peers.clone().compare_clocks());
     tokio::spawn(node.clone().run_meta_group());
     tokio::spawn(node.clone().watch_shard_map());
     tokio::spawn(node.clone().run_rerouting());
     tokio::spawn(node.clone().restore_preferred_leaders());
     tokio::spawn(node.clone().transfer_leaders_on_disk_pressure());
     tokio::spawn(node.clone().transfer_leaders_on_partial_partition());
+    tokio::spawn(node.clone().transfer_leaders_on_clock_skew());
     tokio::spawn(node.clone().run_controller());
     tokio::spawn(node.clone().drain_clients());
     tokio::spawn(node.clone().collect_media());
@@ -278,6 +285,8 @@ async fn run_until(
     if let Some(listener) = admin_listener {
         tokio::spawn(serve_operators(node.clone(), listener));
     }
+    // Without a majority the node serves nevertheless: operators may use the client port.
+    let _ = tokio::time::timeout(FIRST_COMPARISON_WAIT_MAX, clock::until_trusted()).await;
     let serving = tokio::spawn(serve_clients(node.clone(), client_listener, web_listener));
     let ended = tokio::select! {
         served = serving => {
@@ -316,6 +325,7 @@ impl Node {
             DiskMonitor::new(data, warm, reserve).context("cannot read disk usage")?;
 
         let mut metrics = registry();
+        clock::start(config.node(), &config.clock, &mut metrics);
         let node_metrics = NodeMetrics::register(&mut metrics);
         let connection_metrics = ConnectionMetrics::register(&mut metrics);
         let gateway_metrics = Arc::new(GatewayMetrics::default());

@@ -5,11 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carillon_core::ids::NodeId;
+use carillon_peer::is_clock_skewed;
+use futures_util::future::join_all;
 
 use crate::node::Node;
 
 /// Timeout of one leadership transfer during the stop.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that the transfers wait for the status of other nodes.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 /// Time over which clients are told to reconnect.
 const RECONNECT_SPREAD: Duration = Duration::from_millis(500);
 
@@ -77,7 +81,19 @@ impl Node {
         }
     }
 
+    /// The reachable nodes that report a skewed clock in time.
+    async fn skewed_nodes(&self) -> Vec<NodeId> {
+        let mut others = self.cluster().reachable_nodes();
+        others.remove(&self.config.node());
+        let skewed = others.into_iter().map(async |node| {
+            let status = tokio::time::timeout(STATUS_TIMEOUT, self.calls.status_of(node));
+            is_clock_skewed(&status.await.ok()??).then_some(node)
+        });
+        join_all(skewed).await.into_iter().flatten().collect()
+    }
+
     async fn transfer_all_leaders(&self) {
+        let skewed = self.skewed_nodes().await;
         for replica in self.replicas().all() {
             if !replica.is_leader() {
                 continue;
@@ -91,6 +107,7 @@ impl Node {
                 .collect();
             let targets_count = targets.len().max(1);
             targets.rotate_left(replica.shard().0 as usize % targets_count);
+            targets.sort_by_key(|node| skewed.contains(node));
             for target in targets {
                 match replica
                     .group()

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use carillon_base::clock;
 use carillon_base::metrics::MetricValues;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState, Standby};
 use carillon_core::ids::{LogPosition, ShardId};
@@ -20,6 +21,7 @@ use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
 use carillon_shard::snapshot::merge_state_to_proto;
 use carillon_shard::{Replica, flush};
 
+use crate::node::clock_skew::clock_state;
 use crate::node::{Node, RETRY_INTERVAL};
 
 /// A starting node waits at most this long for the leaders of all its shards. Then half of them are
@@ -61,6 +63,9 @@ impl Node {
         }
         if !self.confirmed.load(Ordering::Acquire) {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
+        }
+        if !self.has_served.load(Ordering::Acquire) && clock::trusted_now().is_none() {
+            return Some("waiting for the clocks of other nodes".to_owned());
         }
         let shards = meta.map.shards.iter();
         let here: Vec<ShardId> = shards
@@ -276,6 +281,8 @@ impl Node {
             cluster_version_max: self.config.supported().max.0,
             disk_reserve_bytes: self.disk_monitor.reserve_bytes(),
             disk_pressure: !self.disk_monitor.accepts_commands(),
+            clock_state: clock_state().into(),
+            clock_offset_ms: clock::offset_ms(),
             requests: self.gateway.metrics().requests(),
             requests_failed: self.gateway.metrics().server_errors(),
         };

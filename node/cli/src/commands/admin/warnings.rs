@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use carillon_client::admin_proto as proto;
-use proto::NodeState;
+use proto::{ClockState, NodeState};
 
 use super::observation::{ClusterResponses, counted};
 use crate::format;
@@ -48,6 +48,7 @@ pub(super) fn warnings(seen: &ClusterResponses) -> Vec<Warning> {
     for node in &seen.nodes {
         away(seen, node, &mut all);
         full(node, &mut all);
+        all.extend(clock(node));
     }
     few(seen, &mut all);
     versions(seen, &mut all);
@@ -233,6 +234,38 @@ fn full(node: &proto::NodeStatus, all: &mut Vec<Warning>) {
     }
 }
 
+fn clock(node: &proto::NodeStatus) -> Option<Warning> {
+    let (id, state) = (node.node_id, node.clock_state());
+    let offset = match node.clock_offset_ms.unsigned_abs() {
+        ms @ ..10_000 => format!("{ms}ms"),
+        ms => format::duration((ms + 500) / 1_000),
+    };
+    let side = match node.clock_offset_ms {
+        ..0 => "behind",
+        _ => "ahead of",
+    };
+    let differs = format!("the clock of node {id} is {offset} {side} the cluster time");
+    let what = match state {
+        ClockState::Unspecified | ClockState::Synchronized => return None,
+        ClockState::Drifting => differs,
+        ClockState::Disputed => {
+            format!("node {id} finds no majority of clocks that agree; a clock is wrong")
+        }
+        ClockState::Skewed => format!(
+            "{differs}: the node is skewed, runs no timers, and leads only shards that no other \
+             node can lead"
+        ),
+    };
+    Some(Warning {
+        urgent: state == ClockState::Skewed,
+        node: Some(id),
+        shard: None,
+        what,
+        todo: "check the time synchronization of the machines, for example with: timedatectl"
+            .to_owned(),
+    })
+}
+
 /// Returns the percentage, or `None` if the total is unknown or unlimited.
 fn percent(part: u64, whole: u64) -> Option<u64> {
     part.saturating_mul(100).checked_div(whole)
@@ -314,6 +347,21 @@ mod tests {
         assert!(warnings(&seen)[0].what.contains("as soon as that is safe"));
         seen.settings.lost_nodes_max = 0;
         assert!(warnings(&seen)[0].what.contains("only you"));
+    }
+
+    #[test]
+    fn clock_warning_has_offset_and_direction() {
+        let mut seen = cluster();
+        seen.nodes[0].clock_state = ClockState::Drifting.into();
+        seen.nodes[0].clock_offset_ms = -700;
+        seen.nodes[1].clock_state = ClockState::Skewed.into();
+        seen.nodes[1].clock_offset_ms = 40 * 86_400_000 - 1;
+        let warned = warnings(&seen);
+        assert!(warned[0].urgent && !warned[1].urgent, "{warned:?}");
+        let skewed = "the clock of node 2 is 40d 0h ahead of the cluster time: the node is skewed";
+        assert!(warned[0].what.starts_with(skewed), "{warned:?}");
+        let drifting = "the clock of node 1 is 700ms behind the cluster time";
+        assert_eq!(warned[1].what, drifting);
     }
 
     #[test]

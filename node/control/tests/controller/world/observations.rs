@@ -35,6 +35,7 @@ impl World {
                 up,
                 unreachable_ms: if up { 0 } else { (self.now - heard) * 1_000 },
                 is_stopping: host.stopping,
+                is_clock_skewed: false,
                 disk_free_bytes: up.then(|| self.disk_free_bytes(host)),
                 sessions: 0,
                 supported: Some(SupportedVersions::default()),
