@@ -22,6 +22,7 @@ pub mod cluster;
 pub mod controller;
 pub mod discovery;
 pub mod events;
+mod http_server;
 pub mod known;
 pub mod lease;
 pub mod observe;

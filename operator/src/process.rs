@@ -112,7 +112,7 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         .await
         .with_context(|| format!("cannot listen on {}", options.listen))?;
     let served = telemetry::router(telemetry.clone());
-    let serving = tokio::spawn(async move { axum::serve(listener, served).await });
+    let serving = tokio::spawn(crate::http_server::serve(listener, served));
     let scope = match options.namespace {
         Some(namespace) => Scope::Namespace(namespace),
         None => Scope::All,

@@ -4,6 +4,7 @@
 
 mod bytes_on_ports;
 mod connections;
+mod hostile;
 mod messages;
 mod peers;
 mod probe;

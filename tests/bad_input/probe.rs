@@ -16,7 +16,7 @@ const CONFIG: &str = "\n[clients]\nhello_timeout = \"12s\"\n";
 /// rest.
 pub const OPEN_FILES: u64 = 16_384;
 
-static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
+pub static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
 /// Returns the cluster that all tests here share. Only one test runs at a time, because connections

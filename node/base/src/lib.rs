@@ -8,14 +8,15 @@
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
-//! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`cork`]: batches their
-//!   writes.
+//! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
+//!   their number. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
 //! - [`disk`]: disk space. [`files`]: the limit of open files. [`objects`]: access to object
 //!   stores.
 //! - [`metrics`], [`trace`], [`exit`], [`shareable!`].
 
 pub mod clock;
+pub mod connections;
 pub mod convert;
 pub mod cork;
 pub mod disk;

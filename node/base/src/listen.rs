@@ -1,7 +1,8 @@
-//! Limits for incoming connections: their number for each port, and an idle timeout.
+//! Accepts connections, and closes those that are evicted or miss a deadline.
 //!
-//! A connection costs memory and a file descriptor before its first byte. So a connection that
-//! sends nothing in time is closed, and their number never exceeds the limit.
+//! A connection costs memory and a file descriptor before its first byte. Only calls keep it open:
+//! bytes do not, because a client can send pings, or one byte of a header, without end.
+//! [`crate::connections`] limits their number.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,88 +15,76 @@ use carillon_auth::identity::Identity;
 use carillon_auth::tls::{ClientCertPolicy, Tls, Transport};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
 
+use crate::connections::{CallInFlight, Client, Connection, Connections, OpenConnection};
 use crate::metrics::PortMetrics;
 use crate::overload::OverloadMonitor;
 
 /// Delay before a retry after a failed accept, for example when no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
 /// The first bytes that an HTTP/2 client must send: the preface, and the header of its SETTINGS
-/// frame. After that, HTTP/2 keep-alive detects dead connections.
-pub const HTTP2_BEGIN_BYTES: usize = 24 + 9;
+/// frame.
+const HTTP2_BEGIN_BYTES: u8 = 24 + 9;
+/// Idle timeout of HTTP/2 connections that have had anonymous calls only. Longer than the intervals
+/// of health checks.
+const ANONYMOUS_IDLE_MAX: Duration = Duration::from_secs(120);
+/// Maximum time for which an HTTP/1.1 client reads nothing of the bytes that wait for it.
+const WRITE_STALL_MAX: Duration = Duration::from_secs(60);
 
-/// When a connection that sends nothing is closed.
+/// The protocol of a port, with its time limits.
 #[derive(Debug, Clone, Copy)]
-pub enum IdleTimeout {
-    /// The client must send its first bytes in time. After that it may be idle.
-    AtFirst {
-        /// Number of bytes.
-        bytes: usize,
-        /// Timeout for them.
-        within: Duration,
+pub enum Protocol {
+    /// HTTP/2 between nodes. Only a node completes the TLS handshake, and keep-alive pings detect
+    /// dead connections.
+    Peer {
+        /// Time limit for the preface.
+        begins_within: Duration,
     },
-    /// The client must never be idle for longer.
-    Always {
-        /// Maximum idle time.
-        within: Duration,
+    /// gRPC. After an authenticated call, a connection may be idle without limit.
+    Http2 {
+        /// Time limit for the headers of the first call.
+        begins_within: Duration,
     },
-}
-
-impl IdleTimeout {
-    fn within(self) -> Duration {
-        match self {
-            IdleTimeout::AtFirst { within, .. } | IdleTimeout::Always { within } => within,
-        }
-    }
-}
-
-/// Permits for ports that share one connection limit.
-pub fn permits(connections_max: usize) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS)))
+    /// HTTP/1.1 and WebSockets.
+    Http1 {
+        /// Time limit for the headers of a request, from their first byte. For the first request it
+        /// begins when the connection opens.
+        headers_within: Duration,
+        /// Time limit between two requests.
+        idle_max: Duration,
+    },
 }
 
 /// Accepts connections within a limit.
 pub struct GuardedListener {
     listener: TcpListener,
-    permits: Arc<Semaphore>,
-    /// Name of the limit, for errors.
-    limit: &'static str,
-    idle_timeout: IdleTimeout,
-    metrics: PortMetrics,
+    connections: Arc<Connections>,
+    port: Arc<Port>,
     encryption: Option<(Arc<Tls>, ClientCertPolicy)>,
     /// Closes new connections while the node is overloaded.
     overload: Option<Arc<OverloadMonitor>>,
 }
 
+/// What all connections of a port share.
+struct Port {
+    protocol: Protocol,
+    metrics: PortMetrics,
+}
+
 impl GuardedListener {
-    /// Accepts at most `connections_max` connections. `limit` names this limit in errors.
+    /// Accepts connections within the limits of `connections`, which several ports may share.
     pub fn new(
         listener: TcpListener,
-        (limit, connections_max): (&'static str, usize),
-        idle_timeout: IdleTimeout,
-        metrics: PortMetrics,
-    ) -> Self {
-        let permits = permits(connections_max);
-        Self::sharing(listener, (limit, permits), idle_timeout, metrics)
-    }
-
-    /// Like [`GuardedListener::new`], with a limit that other ports share.
-    pub fn sharing(
-        listener: TcpListener,
-        (limit, permits): (&'static str, Arc<Semaphore>),
-        idle_timeout: IdleTimeout,
+        connections: Arc<Connections>,
+        protocol: Protocol,
         metrics: PortMetrics,
     ) -> Self {
         Self {
             listener,
-            permits,
-            limit,
-            idle_timeout,
-            metrics,
+            connections,
+            port: Arc::new(Port { protocol, metrics }),
             encryption: None,
             overload: None,
         }
@@ -124,7 +113,10 @@ impl GuardedListener {
         })
     }
 
-    async fn next(&self) -> GuardedStream {
+    /// Waits for the next connection.
+    pub async fn next(&self) -> GuardedStream {
+        // Lets an evicted connection close before the next one opens.
+        tokio::task::yield_now().await;
         loop {
             let (stream, from) = match self.listener.accept().await {
                 Ok(accepted) => accepted,
@@ -141,7 +133,7 @@ impl GuardedListener {
             match self.admit(stream, from) {
                 Ok(stream) => return stream,
                 Err(error) => {
-                    let total = self.metrics.connection_refused();
+                    let total = self.port.metrics.connection_refused();
                     if total.is_power_of_two() {
                         tracing::warn!(%from, total, %error, "connection refused");
                     }
@@ -151,113 +143,194 @@ impl GuardedListener {
     }
 
     fn admit(&self, stream: TcpStream, remote: SocketAddr) -> io::Result<GuardedStream> {
-        let permit = self
-            .permits
-            .clone()
-            .try_acquire_owned()
-            .map_err(|_| io::Error::other(format!("limit {} is reached", self.limit)))?;
         stream.set_nodelay(true)?;
-        let info = ConnectionInfo {
-            remote,
-            owner: Arc::default(),
-        };
+        let connection = self.connections.open(remote).ok_or_else(|| {
+            let limit = self.connections.limits().name;
+            io::Error::other(format!("limit {limit} is reached"))
+        })?;
+        let owner = Arc::<OnceLock<Identity>>::default();
         let stream = match &self.encryption {
             None => Transport::plain(stream),
-            Some((tls, policy)) => {
-                Transport::accepted(stream, tls.clone(), *policy, info.owner.clone())
-            }
+            Some((tls, policy)) => Transport::accepted(stream, tls.clone(), *policy, owner.clone()),
         };
+        let due = Instant::now()
+            + match self.port.protocol {
+                Protocol::Peer { begins_within } | Protocol::Http2 { begins_within } => {
+                    begins_within
+                }
+                Protocol::Http1 { headers_within, .. } => headers_within,
+            };
         Ok(GuardedStream {
             stream,
             // Without TLS there is no handshake that could fail.
             greeted: self.encryption.is_none(),
-            idle_timer: Some(Box::pin(tokio::time::sleep(self.idle_timeout.within()))),
-            idle_timeout: self.idle_timeout,
-            metrics: self.metrics.clone(),
-            info,
-            _permit: permit,
+            closed_because: None,
+            preface_bytes_missing: HTTP2_BEGIN_BYTES,
+            deadlines: Some(Box::new(Deadlines {
+                timer: Box::pin(tokio::time::sleep_until(due)),
+                headers: Some((due, 0)),
+                stalled_since: None,
+            })),
+            port: self.port.clone(),
+            owner,
+            peer_call: None,
+            connection,
         })
     }
 }
 
 /// The peer of a connection.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct ConnectionInfo {
-    remote: SocketAddr,
+    connection: Arc<Connection>,
     owner: Arc<OnceLock<Identity>>,
 }
 
 impl ConnectionInfo {
     /// The peer's address.
     pub fn remote(&self) -> SocketAddr {
-        self.remote
+        self.connection.remote()
     }
 
     /// The identity in the client certificate, if the peer presented one.
     pub fn owner(&self) -> Option<&Identity> {
         self.owner.get()
     }
+
+    /// The connection. Each call must be counted there, or the connection is closed as idle.
+    pub fn connection(&self) -> &Arc<Connection> {
+        &self.connection
+    }
 }
 
-/// A connection with an idle timeout.
+/// The deadlines of a connection.
+struct Deadlines {
+    /// Fires no later than the next deadline. Calls do not move it.
+    timer: Pin<Box<Sleep>>,
+    /// When the headers of a call are due, and the number of calls before that call.
+    headers: Option<(Instant, u32)>,
+    /// Since when a write waits for the client.
+    stalled_since: Option<Instant>,
+}
+
+impl Deadlines {
+    /// The time of the next check. The connection has missed a deadline if that is not after `now`.
+    /// `None` if it has no further deadlines.
+    fn next(&self, protocol: Protocol, connection: &Connection, now: Instant) -> Option<Instant> {
+        if let Some((due, calls_before)) = self.headers
+            && calls_before == connection.calls_begun()
+        {
+            return Some(due);
+        }
+        let idle_since = connection.idle_since().unwrap_or(now);
+        match protocol {
+            Protocol::Peer { .. } | Protocol::Http2 { .. } => {
+                let is_anonymous = connection.is_anonymous();
+                is_anonymous.then(|| idle_since + ANONYMOUS_IDLE_MAX)
+            }
+            Protocol::Http1 { idle_max, .. } => {
+                let stalled_since = self.stalled_since.unwrap_or(now);
+                Some((idle_since + idle_max).min(stalled_since + WRITE_STALL_MAX))
+            }
+        }
+    }
+}
+
+/// Why the node closes a connection.
+#[derive(Debug, Clone, Copy)]
+enum CloseReason {
+    Evicted,
+    TimedOut,
+}
+
+impl From<CloseReason> for io::Error {
+    fn from(reason: CloseReason) -> Self {
+        match reason {
+            CloseReason::Evicted => io::ErrorKind::ConnectionAborted.into(),
+            CloseReason::TimedOut => io::ErrorKind::TimedOut.into(),
+        }
+    }
+}
+
+/// A connection whose reads and writes fail once it is evicted or has missed a deadline.
 pub struct GuardedStream {
     stream: Transport,
     /// Whether the TLS handshake is done, if there is one.
     greeted: bool,
-    /// Runs while the client must send something.
-    idle_timer: Option<Pin<Box<Sleep>>>,
-    idle_timeout: IdleTimeout,
-    metrics: PortMetrics,
-    info: ConnectionInfo,
-    _permit: OwnedSemaphorePermit,
+    closed_because: Option<CloseReason>,
+    preface_bytes_missing: u8,
+    /// `None` once the connection may be idle without limit.
+    deadlines: Option<Box<Deadlines>>,
+    port: Arc<Port>,
+    owner: Arc<OnceLock<Identity>>,
+    /// The connection of a node is in use for its whole life.
+    peer_call: Option<CallInFlight>,
+    connection: OpenConnection,
 }
 
 impl Connected for GuardedStream {
     type ConnectInfo = ConnectionInfo;
 
     fn connect_info(&self) -> ConnectionInfo {
-        self.info.clone()
+        ConnectionInfo {
+            connection: Arc::clone(&self.connection),
+            owner: self.owner.clone(),
+        }
     }
 }
 
 impl GuardedStream {
     /// Handles the result of a read or write. Until the TLS handshake is done, each of them drives
-    /// the handshake. HTTP/2 servers begin with a write, so the idle timeout applies to writes as
-    /// well.
-    fn greeting<T>(
+    /// the handshake.
+    fn guarded<T>(
         &mut self,
         cx: &mut Context<'_>,
         polled: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        if self.greeted {
-            return polled;
+        match &polled {
+            Poll::Ready(Err(error)) if !self.greeted => self.not_greeted(error),
+            Poll::Ready(_) => self.greeted = true,
+            Poll::Pending => self.connection.wake_on_eviction(cx.waker()),
         }
-        match polled {
-            Poll::Ready(Ok(done)) => {
-                self.greeted = true;
-                Poll::Ready(Ok(done))
-            }
-            Poll::Ready(Err(error)) => {
-                self.not_greeted(&error);
-                Poll::Ready(Err(error))
-            }
-            Poll::Pending => match self.poll_idle(cx) {
-                Some(error) => Poll::Ready(Err(error)),
-                None => Poll::Pending,
-            },
+        if self.closed_because.is_none() {
+            self.closed_because = self.poll_close(cx, polled.is_pending());
+        }
+        match self.closed_because {
+            Some(reason) => Poll::Ready(Err(reason.into())),
+            None => polled,
         }
     }
 
-    /// Returns an error once the idle timeout has expired.
-    fn poll_idle(&mut self, cx: &mut Context<'_>) -> Option<io::Error> {
-        let idle_timer = self.idle_timer.as_mut()?;
-        if idle_timer.as_mut().poll(cx).is_pending() {
-            return None;
+    /// Returns and counts the reason if the connection must close now.
+    fn poll_close(&mut self, cx: &mut Context<'_>, waits: bool) -> Option<CloseReason> {
+        if self.connection.is_evicted() {
+            let total = self.port.metrics.connection_evicted();
+            if total.is_power_of_two() {
+                let from = self.connection.remote();
+                tracing::warn!(%from, total, "unused connection evicted for a new one");
+            }
+            return Some(CloseReason::Evicted);
         }
-        self.idle_timer = None;
-        self.metrics.idle_closed();
-        let why = "the client sent too few bytes before the idle timeout";
-        Some(io::Error::new(io::ErrorKind::TimedOut, why))
+        // A client that sends without pause also makes the task wait, when the task has used up its
+        // budget in the runtime. The timer must not depend on that budget.
+        let deadlines = self.deadlines.as_mut().filter(|_| waits)?;
+        loop {
+            let timer = tokio::task::coop::unconstrained(deadlines.timer.as_mut());
+            if std::pin::pin!(timer).poll(cx).is_pending() {
+                return None;
+            }
+            let now = Instant::now();
+            match deadlines.next(self.port.protocol, &self.connection, now) {
+                Some(next) if next > now => deadlines.timer.as_mut().reset(next),
+                Some(_) => {
+                    self.port.metrics.idle_closed();
+                    return Some(CloseReason::TimedOut);
+                }
+                None => break,
+            }
+        }
+        self.deadlines = None;
+        None
     }
 
     /// Counts and logs a failed TLS handshake.
@@ -267,44 +340,53 @@ impl GuardedStream {
         if error.kind() == io::ErrorKind::UnexpectedEof {
             return;
         }
-        let failed = self.metrics.handshake_failed();
+        let failed = self.port.metrics.handshake_failed();
         if failed.is_power_of_two() {
-            let from = self.info.remote;
+            let from = self.connection.remote();
             tracing::warn!(%from, failed, %error, "TLS handshake failed");
         }
     }
 
-    fn spoke(&mut self, count: usize) {
-        match &mut self.idle_timeout {
-            _ if count == 0 => {}
-            IdleTimeout::AtFirst { bytes, .. } => {
-                *bytes = bytes.saturating_sub(count);
-                if *bytes == 0 {
-                    self.idle_timer = None;
+    fn on_read(&mut self, bytes: usize) {
+        let Some(deadlines) = self.deadlines.as_mut().filter(|_| bytes > 0) else {
+            return;
+        };
+        match self.port.protocol {
+            Protocol::Peer { .. } => {
+                let bytes = u8::try_from(bytes).unwrap_or(u8::MAX);
+                self.preface_bytes_missing = self.preface_bytes_missing.saturating_sub(bytes);
+                if self.preface_bytes_missing == 0 {
+                    self.peer_call = Some(self.connection.begin_call(Client::Trusted));
+                    self.deadlines = None;
                 }
             }
-            IdleTimeout::Always { within } => {
-                let until = Instant::now() + *within;
-                if let Some(idle_timer) = &mut self.idle_timer {
-                    idle_timer.as_mut().reset(until);
+            Protocol::Http2 { .. } if !self.connection.is_anonymous() => self.deadlines = None,
+            Protocol::Http2 { .. } => {}
+            Protocol::Http1 { headers_within, .. } => {
+                let calls = self.connection.calls_begun();
+                let have_begun = deadlines.headers.is_some_and(|(_, before)| before == calls);
+                if !have_begun && self.connection.idle_since().is_some() {
+                    let due = Instant::now() + headers_within;
+                    deadlines.headers = Some((due, calls));
+                    if due < deadlines.timer.deadline() {
+                        deadlines.timer.as_mut().reset(due);
+                    }
                 }
             }
         }
     }
-}
 
-impl axum::serve::Listener for GuardedListener {
-    type Io = GuardedStream;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        let stream = self.next().await;
-        let from = stream.info.remote;
-        (stream, from)
-    }
-
-    fn local_addr(&self) -> io::Result<Self::Addr> {
-        self.listener.local_addr()
+    /// Like [`GuardedStream::guarded`], and records whether the client reads.
+    fn written<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        polled: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if let Some(deadlines) = &mut self.deadlines {
+            let since = || deadlines.stalled_since.unwrap_or_else(Instant::now);
+            deadlines.stalled_since = polled.is_pending().then(since);
+        }
+        self.guarded(cx, polled)
     }
 }
 
@@ -316,12 +398,10 @@ impl AsyncRead for GuardedStream {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.spoke(buffer.filled().len() - before);
-        let read = self.greeting(cx, read);
-        if read.is_pending()
-            && let Some(error) = self.poll_idle(cx)
-        {
-            return Poll::Ready(Err(error));
+        self.on_read(buffer.filled().len() - before);
+        let read = self.guarded(cx, read);
+        if let Poll::Ready(Err(_)) = read {
+            buffer.set_filled(before);
         }
         read
     }
@@ -334,7 +414,7 @@ impl AsyncWrite for GuardedStream {
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(cx, data);
-        self.greeting(cx, written)
+        self.written(cx, written)
     }
 
     fn poll_write_vectored(
@@ -343,7 +423,7 @@ impl AsyncWrite for GuardedStream {
         data: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, data);
-        self.greeting(cx, written)
+        self.written(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -351,138 +431,17 @@ impl AsyncWrite for GuardedStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
-        self.greeting(cx, flushed)
+        match Pin::new(&mut self.stream).poll_flush(cx) {
+            Poll::Pending => self.written(cx, Poll::Pending),
+            // A plain socket is always flushed, so this says nothing about the client.
+            flushed => self.guarded(cx, flushed),
+        }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::StreamExt as _;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-    use super::*;
-    use crate::metrics::{ConnectionMetrics, MetricValues, MetricsPage, registry};
-
-    const SILENCE_MAX: Duration = Duration::from_millis(100);
-
-    #[tokio::test]
-    async fn counts_refused_and_idle_connections() {
-        let mut registry = registry();
-        let metrics = ConnectionMetrics::register(&mut registry).of("client");
-        let page = MetricsPage::new(registry);
-        let counted = |name: &str, count: u64| {
-            let text = page.render(&MetricValues::default()).expect("text");
-            let port = "{port=\"client\"}";
-            let line = format!("carillon_{name}_total{port} {count}\n");
-            assert!(text.contains(&line), "{line} in\n{text}");
-        };
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let incoming = GuardedListener::new(
-            listener,
-            ("connections_max", 1),
-            IdleTimeout::AtFirst {
-                bytes: 3,
-                within: SILENCE_MAX,
-            },
-            metrics,
-        )
-        .incoming();
-        let mut incoming = std::pin::pin!(incoming);
-        counted("connections_refused", 0);
-        counted("connections_idle_closed", 0);
-
-        let _client = TcpStream::connect(address).await.expect("accepted");
-        let mut idle = incoming.next().await.expect("a stream").expect("accepted");
-        // The limit is one connection: the second one is closed, and the listener does not return
-        // it.
-        let mut second = TcpStream::connect(address).await.expect("by the kernel");
-        let mut byte = [0];
-        tokio::select! {
-            _ = incoming.next() => panic!("two connections at a time"),
-            read = second.read(&mut byte) => assert!(matches!(read, Ok(0) | Err(_)), "{read:?}"),
+        match Pin::new(&mut self.stream).poll_shutdown(cx) {
+            Poll::Pending => self.written(cx, Poll::Pending),
+            done => done,
         }
-        counted("connections_refused", 1);
-
-        let ended = idle.read(&mut byte).await.expect_err("sent nothing");
-        assert_eq!(ended.kind(), io::ErrorKind::TimedOut);
-        counted("connections_idle_closed", 1);
-        drop(idle);
-
-        // A client that sends fewer than the required bytes is idle, too.
-        let mut client = TcpStream::connect(address).await.expect("accepted");
-        let mut partial = incoming.next().await.expect("a stream").expect("accepted");
-        client.write_all(b"xy").await.expect("written");
-        let mut two = [0; 2];
-        partial.read_exact(&mut two).await.expect("two bytes");
-        let ended = partial.read(&mut byte).await.expect_err("sent too few");
-        assert_eq!(ended.kind(), io::ErrorKind::TimedOut);
-        counted("connections_idle_closed", 2);
-        drop(partial);
-
-        // After the required bytes, a client may be idle.
-        let mut client = TcpStream::connect(address).await.expect("accepted");
-        let mut greeted = incoming.next().await.expect("a stream").expect("accepted");
-        client.write_all(b"xyz").await.expect("written");
-        let mut three = [0; 3];
-        greeted.read_exact(&mut three).await.expect("three bytes");
-        let more = tokio::time::timeout(SILENCE_MAX * 3, greeted.read(&mut byte)).await;
-        assert!(more.is_err(), "{more:?}");
-        counted("connections_refused", 1);
-        counted("connections_idle_closed", 2);
-    }
-
-    #[tokio::test]
-    async fn closes_new_connections_while_overloaded() {
-        // Each task starts later than after 1 ns, so the node always counts as overloaded.
-        let overload = OverloadMonitor::new(Duration::from_nanos(1), &mut registry());
-        tokio::spawn(overload.clone().run());
-        let metrics = ConnectionMetrics::register(&mut registry()).of("client");
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let idle_timeout = IdleTimeout::Always {
-            within: SILENCE_MAX,
-        };
-        let listener =
-            GuardedListener::new(listener, ("connections_max", 9), idle_timeout, metrics);
-        let listener = listener.under(Some(&overload));
-        let _before = TcpStream::connect(address).await.expect("accepted");
-        let _early = listener.next().await;
-        while overload.accepts_connections() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        let mut late = TcpStream::connect(address).await.expect("by the kernel");
-        let mut byte = [0];
-        tokio::select! {
-            _ = listener.next() => panic!("accepted while overloaded"),
-            read = late.read(&mut byte) => assert!(matches!(read, Ok(0) | Err(_)), "{read:?}"),
-        }
-    }
-
-    #[tokio::test]
-    async fn closes_connection_when_it_becomes_idle() {
-        let metrics = ConnectionMetrics::register(&mut registry()).of("http");
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        let idle_timeout = IdleTimeout::Always {
-            within: SILENCE_MAX,
-        };
-        let listener =
-            GuardedListener::new(listener, ("connections_max", 1), idle_timeout, metrics);
-        let mut client = TcpStream::connect(address).await.expect("accepted");
-        let mut stream = listener.next().await;
-        let mut byte = [0];
-        for _ in 0..4 {
-            tokio::time::sleep(SILENCE_MAX / 2).await;
-            client.write_all(b"x").await.expect("written");
-            stream.read_exact(&mut byte).await.expect("one byte");
-        }
-        let ended = stream.read(&mut byte).await.expect_err("idle");
-        assert_eq!(ended.kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -63,6 +63,7 @@ pub struct Port {
 /// Counters of rejected, idle and failed connections, by port.
 pub struct ConnectionMetrics {
     connections_refused: Family<Port, Counter>,
+    connections_evicted: Family<Port, Counter>,
     idle_closed: Family<Port, Counter>,
     handshakes_failed: Family<Port, Counter>,
 }
@@ -71,6 +72,7 @@ pub struct ConnectionMetrics {
 #[derive(Clone)]
 pub struct PortMetrics {
     connections_refused: Counter,
+    connections_evicted: Counter,
     idle_closed: Counter,
     handshakes_failed: Counter,
 }
@@ -80,6 +82,7 @@ impl ConnectionMetrics {
     pub fn register(registry: &mut Registry) -> Arc<Self> {
         let metrics = Self {
             connections_refused: Family::default(),
+            connections_evicted: Family::default(),
             idle_closed: Family::default(),
             handshakes_failed: Family::default(),
         };
@@ -89,8 +92,13 @@ impl ConnectionMetrics {
             metrics.connections_refused.clone(),
         );
         registry.register(
+            "connections_evicted",
+            "Anonymous and idle connections closed in favor of new ones",
+            metrics.connections_evicted.clone(),
+        );
+        registry.register(
             "connections_idle_closed",
-            "Connections closed by the idle timeout",
+            "Connections closed by the idle timeout or the time limit for headers",
             metrics.idle_closed.clone(),
         );
         registry.register(
@@ -106,6 +114,7 @@ impl ConnectionMetrics {
         let port = Port { port };
         PortMetrics {
             connections_refused: self.connections_refused.get_or_create(&port).clone(),
+            connections_evicted: self.connections_evicted.get_or_create(&port).clone(),
             idle_closed: self.idle_closed.get_or_create(&port).clone(),
             handshakes_failed: self.handshakes_failed.get_or_create(&port).clone(),
         }
@@ -116,6 +125,11 @@ impl PortMetrics {
     /// Counts a refused connection. Returns the new total.
     pub fn connection_refused(&self) -> u64 {
         self.connections_refused.inc() + 1
+    }
+
+    /// Counts an evicted connection. Returns the new total.
+    pub fn connection_evicted(&self) -> u64 {
+        self.connections_evicted.inc() + 1
     }
 
     /// Counts a failed TLS handshake. Returns the new total.

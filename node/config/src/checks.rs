@@ -16,6 +16,8 @@ const COMPACTION_RATE_BYTES_PER_S_MIN: u64 = 8_000_000;
 const SESSION_QUEUE_BYTES_MIN: u64 = 64 << 10;
 /// Minimum of client timeouts: shorter heartbeats and answers are not possible.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(100);
+/// Minimum of a caller's budget of bytes: the largest response must fit, also as JSON.
+const BUDGET_BYTES_MIN: u64 = 8 << 20;
 /// Minimum of `clients.inbox_ttl`, unless it is 0.
 const INBOX_TTL_MIN: Duration = Duration::from_secs(1);
 const INBOX_TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
@@ -254,6 +256,16 @@ impl Config {
                 self.clients.connections_max as u64,
                 1,
             ),
+            (
+                "clients.user_bytes_max",
+                self.clients.user_bytes_max as u64,
+                BUDGET_BYTES_MIN,
+            ),
+            (
+                "clients.connection_bytes_max",
+                self.clients.connection_bytes_max as u64,
+                BUDGET_BYTES_MIN,
+            ),
             ("clients.sessions_max", self.clients.sessions_max as u64, 1),
             (
                 "clients.streams_per_user_max",
@@ -270,6 +282,16 @@ impl Config {
             (
                 "clients.hello_timeout",
                 self.clients.hello_timeout,
+                HEARTBEAT_MIN,
+            ),
+            (
+                "clients.request_timeout",
+                self.clients.request_timeout,
+                HEARTBEAT_MIN,
+            ),
+            (
+                "clients.web_idle_timeout",
+                self.clients.web_idle_timeout,
                 HEARTBEAT_MIN,
             ),
             (

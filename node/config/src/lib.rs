@@ -303,11 +303,20 @@ pub struct ClientConfig {
     /// Interval in which each stream must send something; `Welcome` contains it. Default: 15s.
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
-    /// Maximum time until a stream sends `Hello`, and until a connection speaks HTTP/2. Default:
-    /// 10s.
+    /// Maximum time until a stream sends `Hello`, and until a gRPC connection begins its first
+    /// call. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub hello_timeout: Duration,
-    /// Maximum number of connections. The node closes further ones at once. Default: 65536.
+    /// Maximum time for the headers of an HTTP/1.1 request, and the longest pause in the body of any
+    /// unary request. Default: 10s.
+    #[serde(with = "humantime_serde")]
+    pub request_timeout: Duration,
+    /// Time for which a connection to `listen.web` stays open between two requests. It must be longer
+    /// than the idle timeout of a load balancer in front of the port. Default: 120s.
+    #[serde(with = "humantime_serde")]
+    pub web_idle_timeout: Duration,
+    /// Maximum number of connections. A further one evicts an unused one, or is closed at once.
+    /// Default: 65536.
     pub connections_max: usize,
     /// Maximum number of streams and waiting calls. Further ones fail with RESOURCE_EXHAUSTED.
     /// Default: 65536.
@@ -318,6 +327,11 @@ pub struct ClientConfig {
     /// Maximum queue size in bytes of a stream that does not read. Beyond it the client gets
     /// `Resync`. Default: 1048576.
     pub session_queue_bytes_max: usize,
+    /// Maximum size of one user's requests, unread responses and queued frames on this node, in
+    /// bytes. Default: 16777216.
+    pub user_bytes_max: usize,
+    /// The same for one connection of an application backend or operator. Default: 67108864.
+    pub connection_bytes_max: usize,
     /// Timeout of calls without a deadline. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub call_timeout: Duration,
@@ -337,6 +351,9 @@ pub struct ClientConfig {
     pub sends_per_s: Option<u32>,
     /// The same for all other calls. Default: 50, in development mode no limit.
     pub calls_per_s: Option<u32>,
+    /// Estimated processor time of a user's calls per second, in milliseconds. Default: 100, in
+    /// development mode no limit unless `calls_per_s` is set.
+    pub work_ms_per_s: Option<u32>,
     /// Messages of one device per second. Default: 15, in development mode no limit.
     pub device_sends_per_s: Option<u32>,
     /// The same for all other calls. Default: 40, in development mode no limit.
@@ -388,16 +405,21 @@ impl Default for ClientConfig {
         Self {
             heartbeat: Duration::from_secs(15),
             hello_timeout: Duration::from_secs(10),
+            request_timeout: Duration::from_secs(10),
+            web_idle_timeout: Duration::from_secs(120),
             connections_max: 65_536,
             sessions_max: 65_536,
             streams_per_user_max: 20,
             session_queue_bytes_max: 1 << 20,
+            user_bytes_max: 16 << 20,
+            connection_bytes_max: 64 << 20,
             call_timeout: Duration::from_secs(10),
             drain_time: Duration::from_secs(10),
             message_change_window: Duration::from_secs(24 * 60 * 60),
             allow_messages_from_non_contacts: true,
             sends_per_s: None,
             calls_per_s: None,
+            work_ms_per_s: None,
             device_sends_per_s: None,
             device_calls_per_s: None,
             conversation_sends_per_s: None,

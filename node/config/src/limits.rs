@@ -97,6 +97,7 @@ impl ClientConfig {
         let mut rate_limits = RateLimits {
             sends_per_s: self.sends_per_s,
             calls_per_s: self.calls_per_s,
+            work_ms_per_s: self.work_ms_per_s,
             device_sends_per_s: self.device_sends_per_s,
             device_calls_per_s: self.device_calls_per_s,
             conversation_sends_per_s: self.conversation_sends_per_s,

@@ -16,6 +16,14 @@ const DEVICE_SENDS_DEFAULT: u32 = 15;
 const DEVICE_CALLS_DEFAULT: u32 = 40;
 /// Default limit of messages per second to one conversation.
 const CONVERSATION_SENDS_DEFAULT: u32 = 500;
+/// Default limit of a user's work, in milliseconds per second: a tenth of a core.
+const WORK_MS_DEFAULT: u32 = 100;
+/// The work that each call of a user's own `calls_per_s` may cause, in milliseconds.
+const WORK_MS_PER_CALL: u32 = WORK_MS_DEFAULT / CALLS_DEFAULT;
+/// Frames per second that a node reads from the streams of a user, besides those for messages.
+const FRAMES_BASE: u32 = 1_000;
+/// Further frames for each message that the user may send. The largest one counts as 17.
+const FRAMES_PER_SEND: u32 = 50;
 /// The burst of a limit, in seconds of its rate.
 pub const BURST_SECONDS: u32 = 10;
 /// Separates user and device in the key of a device's limit. Ids do not contain it.
@@ -57,6 +65,10 @@ pub enum RateLimitKey<'a> {
     Method(&'a str),
     /// Messages to a conversation.
     ConversationSend,
+    /// Estimated processor time of a user's calls, in milliseconds.
+    Work,
+    /// Frames that the node reads from a user's streams.
+    Frame,
 }
 
 impl RateLimitKey<'_> {
@@ -69,6 +81,8 @@ impl RateLimitKey<'_> {
             RateLimitKey::DeviceCall => "device_calls_per_s",
             RateLimitKey::Method(_) => "method_calls_per_s",
             RateLimitKey::ConversationSend => "conversation_sends_per_s",
+            RateLimitKey::Work => "work_ms_per_s",
+            RateLimitKey::Frame => "frames_per_s",
         }
     }
 }
@@ -101,6 +115,8 @@ pub struct RateLimits {
     pub sends_per_s: Option<u32>,
     /// Other calls per second of a user.
     pub calls_per_s: Option<u32>,
+    /// Milliseconds of work per second of a user.
+    pub work_ms_per_s: Option<u32>,
     /// Messages per second from a device.
     pub device_sends_per_s: Option<u32>,
     /// Other calls per second from a device.
@@ -139,6 +155,22 @@ impl RateLimits {
                 let configured = own.or(self.conversation_sends_per_s);
                 (configured, CONVERSATION_SENDS_DEFAULT)
             }
+            RateLimitKey::Work => {
+                let limits_calls = own.calls_per_s.or(self.calls_per_s).is_some_and(|n| n > 0);
+                let default = (is_user || limits_calls).then_some(WORK_MS_DEFAULT);
+                let general = self.work_ms_per_s.or(default)?;
+                let scaled = match own.calls_per_s {
+                    Some(calls) if calls == 0 || general == 0 => 0,
+                    Some(calls) => general.max(calls.saturating_mul(WORK_MS_PER_CALL)),
+                    None => general,
+                };
+                (Some(scaled), 0)
+            }
+            RateLimitKey::Frame => {
+                let sends = self.rate(RateLimitKey::Send, caller, id)?.per_second;
+                let frames = sends.saturating_mul(FRAMES_PER_SEND);
+                (Some(frames.saturating_add(FRAMES_BASE)), 0)
+            }
         };
         let per_second = configured.unwrap_or(if is_user { usual } else { 0 });
         (per_second > 0).then(|| Rate::of(per_second))
@@ -173,6 +205,7 @@ mod tests {
         let rate_limits = RateLimits {
             sends_per_s: Some(20),
             calls_per_s: Some(50),
+            work_ms_per_s: None,
             device_sends_per_s: Some(15),
             device_calls_per_s: Some(40),
             conversation_sends_per_s: Some(500),
@@ -209,6 +242,9 @@ mod tests {
             "the override replaces the device's limit"
         );
         assert_eq!(of(RateLimitKey::DeviceCall, &bot), 40);
+        assert_eq!(of(RateLimitKey::Work, b"al"), 100);
+        assert_eq!(of(RateLimitKey::Frame, b"al"), 2_000);
+        assert_eq!(of(RateLimitKey::Frame, b"bot"), 11_000);
         assert_eq!(of(RateLimitKey::ConversationSend, b"hall"), 5_000);
         assert_eq!(
             of(RateLimitKey::ConversationSend, b"bot"),

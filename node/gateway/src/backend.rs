@@ -40,7 +40,6 @@ use carillon_base::error::Failure;
 use carillon_base::limits::{
     BAN_SECONDS_MAX, QUERIES_CONCURRENT_MAX, REQUEST_BYTES_MAX, USER_TAGS_MAX, text,
 };
-use carillon_base::listen::ConnectionInfo;
 use carillon_base::security::denied;
 
 const MS_PER_SECOND: i64 = 1_000;
@@ -64,9 +63,7 @@ impl BackendService {
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Failure> {
-        let connection = request.extensions().get::<ConnectionInfo>();
-        let security = &self.gateway.security;
-        let caller = security.caller(request.headers(), connection)?;
+        let caller = crate::guard::caller(&self.gateway.security, request)?;
         let allowed = caller.may_manage_users();
         allowed.map_err(|why| denied(&why))?;
         request.extensions_mut().insert(caller);

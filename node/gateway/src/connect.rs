@@ -24,10 +24,12 @@ use tonic::codec::Streaming;
 use tonic::{Code, Status};
 
 use crate::active_users::Activity;
+use crate::budget::{Class, Holder};
 use crate::connect::device::DiscardReplies;
 use crate::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::frames;
 use crate::frames::{ClientFrame, Frame, FrameDecoder, Hello};
+use crate::guard::Admitted;
 use crate::presence::Watch;
 use crate::queue::ReadGate;
 use crate::rate_limiter::Bucket;
@@ -68,6 +70,11 @@ pub(super) fn connect(
         Ok(opened) => opened,
         Err(failure) => return failure.into_status().into_http(),
     };
+    if let Some(admitted) = parts.extensions.get::<Admitted>()
+        && admitted.permit.is_stream_of_user()
+    {
+        session.charge_to(admitted.permit.clone());
+    }
     let frames = Streaming::new_request(FrameDecoder, body, None, Some(FRAME_BYTES_MAX));
     let now = Instant::now();
     let reader = Reader {
@@ -241,7 +248,7 @@ impl Reader {
             Wake::Frame(Some(Ok(ClientFrame {
                 frame: Some(Frame::Hello(hello)),
                 ..
-            }))) => match Identity::check(hello, self.session.caller()) {
+            }))) => match self.identify(hello) {
                 Ok(identity) => return Some(identity),
                 Err(failure) => failure,
             },
@@ -268,6 +275,17 @@ impl Reader {
         };
         self.session.reject(failure);
         None
+    }
+
+    /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
+    fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
+        let identity = Identity::check(hello, self.session.caller())?;
+        if !matches!(self.session.caller(), Caller::User(_)) {
+            let user = Holder::User(identity.user.as_bytes().into());
+            let permit = self.gateway.budgets.admit(user, Class::Stream, None)?;
+            self.session.charge_to(permit);
+        }
+        Ok(identity)
     }
 
     /// Subscribes to the inbox and answers the hello. Returns false when the stream has ended.

@@ -14,7 +14,7 @@ use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
 use carillon_routing::pushes::EntryKind;
 
 /// Initial size of a stream's receive buffer, in bytes. It grows when needed.
-const RECEIVE_BUFFER_BYTES: usize = 512;
+const RECEIVE_BUFFER_BYTES: usize = 64;
 /// Only the encoder of tonic's codec uses this value.
 const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 /// The gRPC message prefix: a flag and a length.

@@ -6,6 +6,8 @@
 //! directly into the session's queue. All other calls are unary.
 //!
 //! Code map:
+//! - [`guard`]: the layer in front of all services. It admits calls to the [`budget`] of their
+//!   caller. [`request_size`], [`work`] and [`pacer`] limit the processor time of a user.
 //! - [`service`]: the tower service. It passes `Connect` to [`connect`] and all other calls to
 //!   [`unary`].
 //! - [`connect`]: reads a stream's frames. [`session`]: the state that the parts of a stream share.
@@ -40,6 +42,7 @@
 mod account_changes;
 mod active_users;
 mod backend;
+mod budget;
 mod connect;
 mod content;
 mod direct;
@@ -47,14 +50,17 @@ mod emoji;
 mod ephemeral;
 mod features;
 mod frames;
+pub mod guard;
 pub mod limits;
 mod media;
 mod metrics;
+mod pacer;
 mod presence;
 mod pushes;
 mod queue;
 mod rate_limiter;
 mod registry;
+mod request_size;
 mod resolve;
 mod reviews;
 mod rooms;
@@ -67,6 +73,7 @@ mod unary;
 mod users;
 mod watchers;
 pub mod web;
+mod work;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -86,6 +93,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use crate::backend::BackendService;
+use crate::budget::Budgets;
 use crate::ephemeral::EphemeralEvents;
 pub use crate::features::Features;
 use crate::frames::Entry;
@@ -104,6 +112,7 @@ use crate::subscriptions::Subscriptions;
 pub use crate::users::ACCOUNT_CACHE_TTL;
 use crate::users::Accounts;
 use crate::watchers::Watchers;
+use crate::work::Turns;
 use carillon_base::convert::Envelope;
 use carillon_base::error::Failure;
 use carillon_base::overload::OverloadMonitor;
@@ -173,6 +182,8 @@ pub struct Gateway {
     pushes: Arc<Pushes>,
     ephemeral_events: EphemeralEvents,
     rate_limiter: RateLimiter,
+    budgets: Arc<Budgets>,
+    turns: Turns,
     accounts: Arc<Accounts>,
     permits: Arc<SessionPermits>,
     sessions: Mutex<HashMap<u64, Weak<Session>>>,
@@ -205,6 +216,8 @@ carillon_base::shareable! {
         pushes,
         ephemeral_events,
         rate_limiter,
+        budgets,
+        turns,
         accounts,
         permits,
         sessions,
@@ -260,6 +273,8 @@ impl Gateway {
         Arc::new_cyclic(|myself| Self {
             node: node_id,
             rate_limiter: RateLimiter::new(limits.rate_limits.clone()),
+            budgets: Budgets::new(&limits),
+            turns: Turns::default(),
             limits,
             features,
             router,

@@ -13,6 +13,12 @@ pub struct Limits {
     pub heartbeat_interval: Duration,
     /// The time in which the first frame of a stream must arrive.
     pub hello_timeout: Duration,
+    /// The longest pause in the body of a unary request.
+    pub request_timeout: Duration,
+    /// Maximum size of a user's requests, unread responses and queued frames, in bytes.
+    pub user_bytes_max: usize,
+    /// The same for a connection of an application backend or operator.
+    pub connection_bytes_max: usize,
     /// Maximum size of a stream's queue, in bytes. Entries beyond it become a Resync.
     pub session_queue_bytes_max: usize,
     /// Maximum number of streams and waiting `Sync` calls on this node.
@@ -36,6 +42,9 @@ impl Default for Limits {
         Self {
             heartbeat_interval: Duration::from_secs(15),
             hello_timeout: Duration::from_secs(10),
+            request_timeout: Duration::from_secs(10),
+            user_bytes_max: 16 << 20,
+            connection_bytes_max: 64 << 20,
             session_queue_bytes_max: 1 << 20,
             sessions_max: 65_536,
             streams_per_user_max: 20,

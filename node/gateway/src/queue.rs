@@ -10,8 +10,8 @@
 //!   or by a Resync.
 //! - A stream gets every entry of a large group after a `TimelineHead` once and in order, or
 //!   another `TimelineHead`.
-//! - Deliveries fill the queue up to `bytes_max`. Answers may exceed it; they are bounded because
-//!   frames are read only while the queue is shorter.
+//! - Deliveries fill the queue up to `bytes_max`, as far as the user's budget allows. Answers may
+//!   exceed both; they are bounded because frames are read only while the queue is shorter.
 //! - `in_flight ≤ SENDS_IN_FLIGHT_MAX`.
 
 use std::collections::BTreeMap;
@@ -22,6 +22,7 @@ use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, Resync, TimelineHead, resync};
 use tonic::{Code, Status};
 
+use crate::budget::{Charge, UNCHARGED_BYTES};
 use crate::frames::{Entry, inbox_entry_len, put_frame, put_inbox_entry};
 use crate::rooms::Rooms;
 use carillon_base::limits::SENDS_IN_FLIGHT_MAX;
@@ -106,6 +107,8 @@ pub(super) struct SessionQueue {
     /// that size, and an idle stream has none.
     buffer: BytesMut,
     bytes_max: usize,
+    /// The buffer in its user's budget, once the user is known.
+    charge: Option<Charge>,
     phase: Phase,
     /// The last inbox entry that was queued, covered by a Resync, or dropped.
     last: u64,
@@ -124,6 +127,7 @@ impl SessionQueue {
         Self {
             buffer: BytesMut::new(),
             bytes_max,
+            charge: None,
             phase: Phase::Registering { dropped_max: 0 },
             last: 0,
             overflowed_after: None,
@@ -131,6 +135,18 @@ impl SessionQueue {
             rooms: Rooms::default(),
             in_flight: 0,
         }
+    }
+
+    /// Counts the queue in its user's budget from now on.
+    pub fn set_charge(&mut self, charge: Charge) {
+        self.charge = Some(charge);
+    }
+
+    /// Whether the buffer may grow by these bytes. If so, they are charged.
+    fn reserve(&mut self, bytes: usize) -> bool {
+        let bytes = self.buffer.len() + bytes;
+        let charge = self.charge.as_mut().filter(|_| bytes > UNCHARGED_BYTES);
+        bytes <= self.bytes_max && charge.is_none_or(|charge| charge.try_resize(bytes).is_ok())
     }
 
     /// Starts deliveries. `head` is the inbox's end; returns the end after which deliveries start.
@@ -164,7 +180,7 @@ impl SessionQueue {
         if self.overflowed_after.is_some() {
             return PushOutcome::Dropped;
         }
-        if self.buffer.len() + inbox_entry_len(entry) > self.bytes_max {
+        if !self.reserve(inbox_entry_len(entry)) {
             self.overflowed_after = Some(after);
             return PushOutcome::Overflowed;
         }
@@ -202,7 +218,7 @@ impl SessionQueue {
             *last = seq;
             return PushOutcome::Dropped;
         }
-        if self.buffer.len() + frame.len() > self.bytes_max {
+        if !self.reserve(frame.len()) {
             self.pending_heads.insert(group.clone(), seq);
             return PushOutcome::Overflowed;
         }
@@ -339,6 +355,10 @@ impl SessionQueue {
         }
         if !self.buffer.is_empty() {
             let bytes = std::mem::take(&mut self.buffer).freeze();
+            // The guard charges the bytes from here on.
+            if let Some(charge) = &mut self.charge {
+                charge.resize(0);
+            }
             self.queue_missed();
             return NextFrame::Frames(bytes);
         }
@@ -349,10 +369,10 @@ impl SessionQueue {
     }
 
     /// Whether more frames may be read from the client.
-    pub fn gate(&self) -> ReadGate {
+    pub fn gate(&mut self) -> ReadGate {
         if self.is_ending() {
             ReadGate::Closed
-        } else if self.buffer.len() >= self.bytes_max {
+        } else if !self.reserve(1) {
             ReadGate::Full
         } else {
             ReadGate::Open

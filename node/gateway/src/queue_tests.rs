@@ -272,3 +272,32 @@ fn stream_end_is_final() {
     assert_eq!(queue.go_live(3), None);
     assert_eq!(drain(&mut queue), ["end"]);
 }
+
+#[test]
+fn queues_of_a_user_share_one_budget() {
+    use crate::budget::{Budgets, Class, Holder};
+    let budgets = Budgets::new(&crate::limits::Limits {
+        user_bytes_max: 100_000,
+        ..Default::default()
+    });
+    let [mut first, mut second] = [(); 2].map(|()| {
+        let permit = budgets.admit(Holder::User(b"eve"[..].into()), Class::Stream, None);
+        let mut queue = live(0, 1 << 20);
+        queue.set_charge(Charge::new(permit.expect("a stream")));
+        queue
+    });
+    let mut inbox_seq = 0;
+    let mut fill = |queue: &mut SessionQueue| {
+        let fits = |_: &u32| {
+            inbox_seq += 1;
+            queue.push(&entry(inbox_seq, &[0; 50_000])) != PushOutcome::Overflowed
+        };
+        (0..100).take_while(fits).count()
+    };
+    assert_eq!(fill(&mut first), 3);
+    assert_eq!(fill(&mut second), 1, "one message always fits");
+    // Sent frames leave the budget.
+    first.next_frame();
+    second.next_frame();
+    assert_eq!(fill(&mut second), 3);
+}

@@ -113,6 +113,21 @@ struct Buckets {
     sends: Option<Bucket>,
     calls: Option<Bucket>,
     conversation_sends: Option<Bucket>,
+    work: Option<Bucket>,
+    frames: Option<Bucket>,
+}
+
+impl Buckets {
+    fn are_full(&self, now: Instant) -> bool {
+        let all = [
+            &self.sends,
+            &self.calls,
+            &self.conversation_sends,
+            &self.work,
+            &self.frames,
+        ];
+        all.into_iter().flatten().all(|one| one.is_full(now))
+    }
 }
 
 type Stripe = HashMap<Box<[u8]>, Buckets>;
@@ -242,13 +257,44 @@ impl RateLimiter {
         let Some(rate) = self.rate_limits.rate(what, caller, id) else {
             return Ok(());
         };
+        self.change(what, rate, id, now, |bucket| {
+            if acquired(bucket, rate, now) {
+                return Ok(());
+            }
+            let max = u64::from(rate.per_second);
+            Err(Failure::rate_limited(what.limit(), max, max + 1).after(bucket.wait(rate)))
+        })
+    }
+
+    /// Charges tokens, even below zero. Returns the time in which the debt is paid.
+    pub fn charge(
+        &self,
+        what: RateLimitKey<'_>,
+        rate: Rate,
+        id: &[u8],
+        tokens: u64,
+        now: Instant,
+    ) -> Duration {
+        self.change(what, rate, id, now, |bucket| {
+            bucket.fill(rate, now);
+            bucket.tokens = bucket.tokens.saturating_sub_unsigned(tokens);
+            Duration::from_secs(bucket.tokens.min(0).unsigned_abs()) / rate.per_second
+        })
+    }
+
+    /// Changes the bucket of `id`. A new one is full.
+    fn change<R>(
+        &self,
+        what: RateLimitKey<'_>,
+        rate: Rate,
+        id: &[u8],
+        now: Instant,
+        change: impl FnOnce(&mut Bucket) -> R,
+    ) -> R {
         let mut stripe = self.stripes[(xxh3_64(id) % STRIPES as u64) as usize].lock();
         if !stripe.contains_key(id) {
             if stripe.len() >= BUCKETS_SWEEP_MIN && stripe.len().is_power_of_two() {
-                stripe.retain(|_, buckets| {
-                    let all = [&buckets.sends, &buckets.calls, &buckets.conversation_sends];
-                    all.into_iter().flatten().any(|one| !one.is_full(now))
-                });
+                stripe.retain(|_, buckets| !buckets.are_full(now));
             }
             stripe.insert(id.into(), Buckets::default());
         }
@@ -259,13 +305,10 @@ impl RateLimiter {
                 &mut buckets.calls
             }
             RateLimitKey::ConversationSend => &mut buckets.conversation_sends,
+            RateLimitKey::Work => &mut buckets.work,
+            RateLimitKey::Frame => &mut buckets.frames,
         };
-        let bucket = bucket.get_or_insert_with(|| Bucket::full(rate, now));
-        if acquired(bucket, rate, now) {
-            return Ok(());
-        }
-        let max = u64::from(rate.per_second);
-        Err(Failure::rate_limited(what.limit(), max, max + 1).after(bucket.wait(rate)))
+        change(bucket.get_or_insert_with(|| Bucket::full(rate, now)))
     }
 }
 

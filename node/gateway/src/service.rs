@@ -14,19 +14,20 @@ use carillon_proto::codec::UNKNOWN_CONTENT_FIELD;
 use carillon_proto::methods::{Method, Quota};
 use carillon_proto::v1::chat_server::{ChatServer, SERVICE_NAME};
 use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body_util::Full;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::Gateway;
 use crate::connect::connect;
 use crate::metrics::GatewayMetrics;
 use crate::unary::{UnaryService, parse_timeout};
+use crate::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
+use crate::{Gateway, guard, request_size};
 use carillon_base::error::{self, Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, REQUEST_BYTES_MAX};
-use carillon_base::listen::ConnectionInfo;
 use carillon_base::overload::CallClass;
 use carillon_base::security::{Security, access, denied};
 use carillon_config::rate_limits::device_key;
@@ -103,8 +104,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let connection = request.extensions().get::<ConnectionInfo>();
-        match self.security.caller(request.headers(), connection) {
+        match guard::caller(&self.security, &request) {
             Ok(_) => Box::pin(self.inner.call(request)),
             Err(failure) => Box::pin(ready(Ok(failure.into_status().into_http()))),
         }
@@ -114,7 +114,7 @@ where
 /// The HTTP service of `carillon.v1.Chat`. Handles `Connect` itself and passes other calls on.
 #[derive(Clone)]
 pub struct ChatService {
-    pub(crate) gateway: Arc<Gateway>,
+    gateway: Arc<Gateway>,
     unary: ChatServer<UnaryService>,
 }
 
@@ -126,6 +126,10 @@ impl ChatService {
         Self { gateway, unary }
     }
 
+    pub(super) fn gateway(&self) -> &Arc<Gateway> {
+        &self.gateway
+    }
+
     /// Authenticates and authorizes the caller. If the request names no user, the user of the token
     /// is added.
     fn admit(
@@ -133,11 +137,7 @@ impl ChatService {
         method: Option<&Method>,
         request: &mut Request<Body>,
     ) -> Result<Caller, Failure> {
-        let connection = request.extensions().get::<ConnectionInfo>();
-        let caller = self
-            .gateway
-            .security
-            .caller(request.headers(), connection)?;
+        let caller = guard::caller(&self.gateway.security, request)?;
         request.extensions_mut().insert(caller.clone());
         if caller == Caller::Anyone {
             return Ok(caller);
@@ -219,25 +219,63 @@ impl Service<Request<Body>> for ChatService {
         let admitted = admitted.and_then(|caller| {
             self.gateway.check_standby(method)?;
             self.acquire_quota(method, &caller, &request)?;
-            Ok(caller)
+            let meter = self.gateway.meter(&caller, request.headers());
+            if let Some(meter) = meter.as_ref().filter(|_| is_connect(method)) {
+                meter.prepay(STREAM_PRICE)?;
+            }
+            Ok((caller, meter))
         });
-        let caller = match admitted {
-            Ok(caller) => caller,
+        let (caller, meter) = match admitted {
+            Ok(admitted) => admitted,
             Err(failure) => return Box::pin(ready(Ok(failure.into_status().into_http()))),
         };
         if is_connect(method) {
             let response = connect(&self.gateway, caller, request);
             return Box::pin(std::future::ready(Ok(response)));
         }
-        let method = method.map(Method::name);
+        let Some(method) = method else {
+            return Box::pin(ready(Ok(unknown_call())));
+        };
         let metrics = self.gateway.metrics.clone();
         let timeout = timeout(request.headers());
+        let server = self.unary.clone();
         Box::pin(counted(
             metrics,
-            (method, timeout),
-            self.unary.call(request),
+            (Some(method.name()), timeout),
+            async move {
+                let response = run_unary(server, method, meter, request).await;
+                Ok(response.unwrap_or_else(Status::into_http))
+            },
         ))
     }
+}
+
+/// Runs a unary call. Its request is measured and paid for before it is decoded.
+async fn run_unary(
+    mut server: ChatServer<UnaryService>,
+    method: &'static Method,
+    meter: Option<Meter>,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let (parts, body) = request.into_parts();
+    let body = request_size::read_body(body).await?;
+    let message = body.get(guard::PREFIX_BYTES..).unwrap_or_default();
+    pay_request(meter.as_ref(), method, message)?;
+    let call = server.call(Request::from_parts(parts, Body::new(Full::new(body))));
+    let Ok(response) = match meter {
+        Some(meter) => meter.run(method, call).await?,
+        None => call.await,
+    };
+    Ok(response)
+}
+
+/// Checks the size of an encoded request. Counting its fields is work, too, so its bytes are paid
+/// first.
+fn pay_request(meter: Option<&Meter>, method: &Method, message: &[u8]) -> Result<(), Failure> {
+    let prepay = |each, items| meter.map_or(Ok(()), |one| one.prepay(work::price(each, items)));
+    prepay(REQUEST_KIB_PRICE, message.len() >> 10)?;
+    let fields = request_size::count_fields(&method.descriptor().input(), message)?;
+    prepay(FIELD_PRICE, fields)
 }
 
 fn is_connect(method: Option<&Method>) -> bool {

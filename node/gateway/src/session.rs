@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
+use crate::budget::{Charge, Permit};
 use crate::frames::Entry;
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
 use crate::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
@@ -132,6 +133,11 @@ impl Session {
     /// The caller who opened the stream.
     pub fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    /// Counts the stream and its queue in its user's budget, for as long as the session exists.
+    pub fn charge_to(&self, permit: Arc<Permit>) {
+        self.inner.lock().queue.set_charge(Charge::new(permit));
     }
 
     /// Changes the queue and wakes the response body if it waits for frames.

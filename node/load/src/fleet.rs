@@ -139,16 +139,28 @@ impl Fleet {
         listener: Arc<dyn Listener>,
     ) -> Result<Arc<Self>, WireError> {
         let channels = channels.clamp(1, users.len().max(1));
-        let connections: Vec<Connection> = futures_util::stream::iter(0..channels)
-            .map(|channel| Connection::dial(&addresses[channel % addresses.len()]))
+        // A node closes a connection that begins no call in time. So each one opens its first stream
+        // at once.
+        let dialed: Vec<_> = futures_util::stream::iter(0..channels)
+            .map(|channel| async move {
+                let connection = Connection::dial(&addresses[channel % addresses.len()]).await?;
+                let first = match users.get(channel) {
+                    Some(id) => Some(open(channel, id, &connection).await?),
+                    None => None,
+                };
+                Ok::<_, WireError>((connection, first))
+            })
             .buffered(OPENING_MAX)
             .try_collect()
             .await?;
-        let mut opened: Vec<WelcomedStream> = futures_util::stream::iter(users.iter().enumerate())
+        let (connections, first): (Vec<Connection>, Vec<_>) = dialed.into_iter().unzip();
+        let others = users.iter().enumerate().skip(channels);
+        let others: Vec<WelcomedStream> = futures_util::stream::iter(others)
             .map(|(user, id)| open(user, id, &connections[user % channels]))
             .buffered(OPENING_MAX)
             .try_collect()
             .await?;
+        let mut opened: Vec<WelcomedStream> = first.into_iter().flatten().chain(others).collect();
         let interval_ms = opened.iter().map(|o| o.welcome.heartbeat_interval_ms).min();
         let mut readers = Vec::with_capacity(opened.len());
         let mut slots = Vec::with_capacity(opened.len());

@@ -56,7 +56,11 @@ const STATUS_FAILED: u8 = 5;
 const STATUS_MOVED: u8 = 6;
 
 /// The limits that a leader can name in an answer.
-const LIMITS: [&str; 2] = ["proposals_waiting_max", RESERVE_LIMIT];
+const LIMITS: [&str; 3] = [
+    "proposals_waiting_max",
+    RESERVE_LIMIT,
+    "searches_waiting_max",
+];
 
 /// Maximum size of an answer: what fits into a frame. Pages and batches have much lower limits.
 pub const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - FRAME_OVERHEAD_BYTES;

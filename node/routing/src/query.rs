@@ -15,7 +15,7 @@ use crate::operation::OperationError;
 /// A query with its own type of answer.
 pub trait TypedQuery: Sized {
     /// The answer if the query is not rejected.
-    type Answer;
+    type Answer: prost::Message;
     /// Whether the query is about users or conversations of several slots.
     const IS_ABOUT_SEVERAL: bool;
 

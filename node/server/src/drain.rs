@@ -23,7 +23,7 @@ use tonic::Code;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower_service::Service;
 
-use crate::socket;
+use crate::socket::Socket;
 
 /// Interval between progress checks. The controller does not check more often.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -107,8 +107,8 @@ async fn step(
 async fn connect(data_dir: PathBuf) -> anyhow::Result<AdminClient<Channel>> {
     // The address is not used: the connector opens the socket.
     let endpoint = Endpoint::from_static("http://local").timeout(ANSWER_TIMEOUT);
-    let shown = data_dir.join(socket::SOCKET).display().to_string();
-    let channel = endpoint.connect_with_connector(Socket(data_dir)).await;
+    let shown = Socket::Admin.path(&data_dir).display().to_string();
+    let channel = endpoint.connect_with_connector(Connector(data_dir)).await;
     let channel = channel.with_context(|| {
         format!("no node answers at {shown}; is it running, with this data_dir?")
     })?;
@@ -116,9 +116,9 @@ async fn connect(data_dir: PathBuf) -> anyhow::Result<AdminClient<Channel>> {
 }
 
 /// A connector that opens the socket in a data directory for every address.
-struct Socket(PathBuf);
+struct Connector(PathBuf);
 
-impl Service<Uri> for Socket {
+impl Service<Uri> for Connector {
     type Response = TokioIo<UnixStream>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<TokioIo<UnixStream>>> + Send>>;
@@ -129,6 +129,10 @@ impl Service<Uri> for Socket {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let data_dir = self.0.clone();
-        Box::pin(async move { socket::connect(&data_dir).await.map(TokioIo::new) })
+        Box::pin(async move {
+            let stream = Socket::Admin.connect(&data_dir)?;
+            stream.set_nonblocking(true)?;
+            UnixStream::from_std(stream).map(TokioIo::new)
+        })
     }
 }

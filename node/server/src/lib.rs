@@ -3,7 +3,7 @@
 //! - [`node`] creates the components, starts and stops them, starts and deletes replicas, and serves
 //!   clients, operators, metrics and probes.
 //! - [`drain`] and [`probe`] are commands for the node that runs on the same machine.
-//! - [`permissions`] keeps the data from other accounts. `socket` is the admin socket.
+//! - [`permissions`] keeps the data from other accounts. `socket` has the local sockets.
 //!
 //! Only the program `carillon-node` uses this crate. No other crate of the node may depend on it.
 

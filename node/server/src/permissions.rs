@@ -12,12 +12,20 @@ use std::path::Path;
 use rustix::fs::Mode;
 use rustix::process::geteuid;
 
-use crate::socket::SOCKET;
+use crate::socket::Socket;
 
 /// The permission bits of the group and of all others.
 const OTHERS: u32 = 0o077;
 /// The entries that a node creates in its directories.
-const OWN_ENTRIES: [&str; 6] = ["cold-cache", "log", "search", "snapshots", "state", SOCKET];
+const OWN_ENTRIES: [&str; 7] = [
+    "cold-cache",
+    "log",
+    "search",
+    "snapshots",
+    "state",
+    Socket::Admin.file_name(),
+    Socket::Probe.file_name(),
+];
 /// A new ext4 file system has this directory.
 const LOST_AND_FOUND: &str = "lost+found";
 

@@ -1,8 +1,9 @@
 //! `carillon-node probe`: checks the liveness or readiness of the local node, for container probes.
 //!
-//! Has no state.
+//! Has no state. It asks over a socket in the data directory, so that no load on a port can make it
+//! fail. Only if it cannot connect there does it use `listen.http`.
 
-use std::io::{Read as _, Write as _};
+use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -10,8 +11,10 @@ use anyhow::{Context as _, bail};
 use carillon_config::Config;
 use clap::ValueEnum;
 
+use crate::socket::Socket;
+
 /// Timeout for the answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of bytes of an answer that are read.
 const ANSWER_BYTES_MAX: u64 = 16 << 10;
 
@@ -35,15 +38,13 @@ pub fn ask(config: &Config, kind: ProbeKind) -> anyhow::Result<String> {
     };
     let address = reachable(config.listen.http);
     let response = || -> std::io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&address, ANSWER_TIMEOUT)?;
+        if let Ok(stream) = Socket::Probe.connect(&config.data_dir) {
+            stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+            return get(stream, path);
+        }
+        let stream = TcpStream::connect_timeout(&address, ANSWER_TIMEOUT)?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes())?;
-        let mut answer = String::new();
-        stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
-        Ok(answer)
+        get(stream, path)
     };
     let answer = response().with_context(|| format!("the node at {address} does not answer"))?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
@@ -52,6 +53,15 @@ pub fn ask(config: &Config, kind: ProbeKind) -> anyhow::Result<String> {
         bail!("{status}: {}", body.trim());
     }
     Ok(body.trim().to_owned())
+}
+
+/// Returns the whole HTTP response. The request is too small to wait for the socket's buffer.
+fn get(mut stream: impl Read + Write, path: &str) -> std::io::Result<String> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes())?;
+    let mut answer = String::new();
+    stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)?;
+    Ok(answer)
 }
 
 /// The address to reach a local node at which listens on all addresses.

@@ -1,73 +1,79 @@
-//! The admin socket in the data directory, for programs on the same machine.
+//! The sockets in the data directory, for programs on the same machine.
 //!
-//! Has no state. A process that may open the socket may read the node's data as well, so it needs
-//! no further authentication.
+//! Has no state. A process that may open a socket may read the node's data as well, so it needs no
+//! further authentication.
 
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::net::SocketAddr;
+use std::os::unix::net::{SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 
-use tokio::net::{UnixListener, UnixStream};
+use anyhow::Context as _;
+use tokio::net::UnixListener;
 
-/// Its file name in the data directory.
-pub const SOCKET: &str = "admin.sock";
-
-/// A path of the socket that fits into a socket address, which has about 100 bytes.
-struct ShortPath {
-    path: PathBuf,
-    /// The data directory, if the path names it by its file descriptor.
-    _directory: Option<File>,
+/// A socket in the data directory.
+#[derive(Debug, Clone, Copy)]
+pub enum Socket {
+    /// The admin API.
+    Admin,
+    /// Liveness and readiness, over HTTP.
+    Probe,
 }
 
-impl ShortPath {
-    fn of(data_dir: &Path) -> io::Result<Self> {
-        let path = data_dir.join(SOCKET);
-        if SocketAddr::from_pathname(&path).is_ok() || cfg!(not(target_os = "linux")) {
-            return Ok(Self {
-                path,
-                _directory: None,
-            });
+impl Socket {
+    pub const fn file_name(self) -> &'static str {
+        match self {
+            Socket::Admin => "admin.sock",
+            Socket::Probe => "probe.sock",
         }
-        let directory = File::open(data_dir)?;
-        Ok(Self {
-            path: format!("/proc/self/fd/{}/{SOCKET}", directory.as_raw_fd()).into(),
-            _directory: Some(directory),
+    }
+
+    pub fn path(self, data_dir: &Path) -> PathBuf {
+        data_dir.join(self.file_name())
+    }
+
+    /// Binds the socket, with the umask of [`crate::permissions`]. The caller has locked the data
+    /// directory, so an existing socket belongs to a dead node.
+    pub fn bind(self, data_dir: &Path) -> anyhow::Result<UnixListener> {
+        self.remove(data_dir);
+        let bound = self.with_short_path(data_dir, |path| UnixListener::bind(path));
+        bound.with_context(|| {
+            let path = self.path(data_dir);
+            format!(
+                "cannot create the socket {}; put data_dir on a local file system",
+                path.display()
+            )
         })
     }
-}
 
-/// Deletes the socket when the node stops, so that no client waits for an answer there.
-pub fn remove(data_dir: &Path) {
-    if let Err(error) = remove_if_present(data_dir) {
-        tracing::debug!(%error, "cannot delete the admin socket");
+    /// Connects to the node that runs with this data directory.
+    pub fn connect(self, data_dir: &Path) -> io::Result<UnixStream> {
+        self.with_short_path(data_dir, |path| UnixStream::connect(path))
     }
-}
 
-fn remove_if_present(data_dir: &Path) -> io::Result<()> {
-    match std::fs::remove_file(data_dir.join(SOCKET)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
+    /// Deletes the socket, so that no client waits for an answer there.
+    pub fn remove(self, data_dir: &Path) {
+        if let Err(error) = std::fs::remove_file(self.path(data_dir))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::debug!(socket = self.file_name(), %error, "cannot delete the socket");
+        }
     }
-}
 
-/// Binds the socket, with the umask of [`crate::permissions`]. The caller has locked the data
-/// directory, so an existing socket belongs to a dead node.
-///
-/// # Errors
-/// When the file system does not allow it.
-pub fn bind(data_dir: &Path) -> io::Result<UnixListener> {
-    remove_if_present(data_dir)?;
-    let short = ShortPath::of(data_dir)?;
-    UnixListener::bind(&short.path)
-}
-
-/// Connects to the node that runs with this data directory.
-///
-/// # Errors
-/// When there is none.
-pub async fn connect(data_dir: &Path) -> io::Result<UnixStream> {
-    let short = ShortPath::of(data_dir)?;
-    UnixStream::connect(&short.path).await
+    /// Calls `open` with a path that fits into a socket address, which has about 100 bytes. A long
+    /// directory is named by a file descriptor.
+    fn with_short_path<T>(
+        self,
+        data_dir: &Path,
+        open: impl FnOnce(&Path) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let path = self.path(data_dir);
+        if SocketAddr::from_pathname(&path).is_ok() || cfg!(not(target_os = "linux")) {
+            return open(&path);
+        }
+        let directory = File::open(data_dir)?;
+        let short = format!("/proc/self/fd/{}", directory.as_raw_fd());
+        open(&self.path(Path::new(&short)))
+    }
 }

@@ -89,7 +89,12 @@ impl Replica {
             conversations: request.conversations as usize,
             ..Page::default()
         };
-        let result = match search.search(parsed.clone(), scope, page).await {
+        let place = search.place(&request.user_id).await;
+        let place = place.map_err(|full| AttemptError::Overloaded {
+            limit: "searches_waiting_max",
+            max: full.max as u64,
+        })?;
+        let result = match search.search(place, parsed.clone(), scope, page).await {
             Ok(result) => result,
             Err(SearchError::Cursor) => return Ok(rejected(CommandError::MessageNotFound)),
             Err(error) => return Err(failed(error)),

@@ -134,6 +134,8 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
     let config = format!("{CONFIG_DIR}/{file}");
     let drain_s = spec.pod_template.termination_grace_period_seconds - stop_s(spec);
     let get = |path: &str| json!({"path": path, "port": "http"});
+    // Not over HTTP: other Pods can reach that port, and a failed probe restarts the node.
+    let is_live = json!({"command": [PROGRAM, "probe", "live", "--config", config]});
     let port = |name: &str, number: u16| json!({"name": name, "containerPort": number});
     let mut ports = vec![
         port("client", CLIENT_PORT),
@@ -152,12 +154,13 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         "ports": ports,
         "resources": spec.resources,
         "startupProbe": {
-            "httpGet": get("/healthz"),
+            "exec": is_live,
             "periodSeconds": 10,
+            "timeoutSeconds": 5,
             "failureThreshold": STARTUP_FAILURES_MAX,
         },
         "livenessProbe": {
-            "httpGet": get("/healthz"),
+            "exec": is_live,
             "periodSeconds": 10,
             "timeoutSeconds": 5,
             "failureThreshold": 6,

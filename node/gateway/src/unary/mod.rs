@@ -45,7 +45,7 @@ use crate::active_users::Activity;
 use crate::resolve::Reader;
 use crate::reviews::MessageUnderReview;
 pub(super) use crate::unary::page_token::{DeadLettersPageToken, invalid as invalid_page_token};
-use crate::{Gateway, direct};
+use crate::{Gateway, direct, work};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, PAGE_ENTRIES_MAX, announced};
 use carillon_routing::query::TypedQuery;
@@ -183,7 +183,9 @@ impl Gateway {
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, Failure> {
-        Ok(self.router.query(slot, query, deadline).await??)
+        let answer = self.router.query(slot, query, deadline).await??;
+        work::add_query(&answer);
+        Ok(answer)
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::Gateway;
 use crate::unary::{Call, page_entries, page_token};
+use crate::work::{self, CONVERSATION_PRICE};
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_services::search::resolve_periods;
@@ -43,6 +44,7 @@ impl Call {
             conversation_ids,
             ..base_query.clone()
         };
+        work::add_search_time();
         let slot_of = |id: &String| Slot::of(id.as_bytes());
         let response = self
             .gateway
@@ -56,6 +58,10 @@ impl Call {
             user_id: self.user_id(),
         };
         let answer = self.query(self.user.slot(), query).await?;
+        work::add(work::price(
+            CONVERSATION_PRICE,
+            answer.conversation_ids.len(),
+        ));
         Ok(answer.conversation_ids)
     }
 }

@@ -105,6 +105,7 @@ impl Call {
         }
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
         let subscription = InboxSubscription::new(&self, self.gateway.admit()?)?;
+        crate::work::end_turn();
         subscription.start(self.deadline).await?;
         match tokio::time::timeout_at(wait_until, subscription.beyond(cursor)).await {
             Ok(Ok(())) => {}

@@ -6,23 +6,28 @@ use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
-use http_body_util::{BodyExt as _, Full};
+use carillon_proto::methods::Method;
+use carillon_proto::v1::chat_server;
+use futures_util::stream;
+use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::budget::Charge;
+use crate::guard::{self, Admitted};
+use crate::request_size::count_json_values;
 use crate::web::contract::{Encoding, UnknownNames, from_json, to_json};
 use crate::web::{Web, errors, frames};
+use crate::work::{self, JSON_KIB_PRICE, JSON_VALUE_PRICE};
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::REQUEST_BYTES_MAX;
 use carillon_base::listen::ConnectionInfo;
 
 /// The header with the caller's timeout, in milliseconds.
 pub(super) const TIMEOUT: &str = "connect-timeout-ms";
 /// gRPC allows 8 digits.
 const TIMEOUT_MS_MAX: u64 = 99_999_999;
-/// JSON is longer than protobuf: bytes are base64, and each value has a name.
-const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 /// Headers that are not forwarded: those of HTTP/1.1, and those that describe the original body.
 const NOT_PASSED_ON: [header::HeaderName; 8] = [
     header::HOST,
@@ -79,6 +84,7 @@ async fn answered(
     connection: ConnectionInfo,
     request: Request,
 ) -> Result<Bytes, Status> {
+    let caller = guard::caller(&web.security, &request);
     let (parts, body) = request.into_parts();
     let path = parts.uri.path();
     let call = web.contract.call(path).ok_or_else(|| {
@@ -91,26 +97,57 @@ async fn answered(
     if compression.is_some_and(|compression| compression != "identity") {
         return Err(Failure::new(Reason::NotSupported, "send the request uncompressed").into());
     }
-    // The body is read only for authenticated callers.
-    web.security.caller(&parts.headers, Some(&connection))?;
-    let bytes_max = match encoding {
-        Encoding::Json => JSON_BYTES_MAX,
-        Encoding::Proto => REQUEST_BYTES_MAX,
+    // The body is read only for authenticated callers. The guard limits its size and time.
+    let caller = caller?;
+    let body = to_bytes(body, usize::MAX).await.map_err(unreadable)?;
+    let (gateway, kind) = (web.chat.gateway(), call.request_type.clone());
+    let meter = gateway.meter(&caller, &parts.headers);
+    let is_chat = path.split('/').nth(1) == Some(chat_server::SERVICE_NAME);
+    // A service reads a body after it has admitted the call. So a rejected call parses no JSON.
+    let message = stream::once(async move {
+        let message = match encoding {
+            Encoding::Json if is_chat => {
+                let price = work::price(JSON_VALUE_PRICE, count_json_values(&body)?);
+                let price = price + work::price(JSON_KIB_PRICE, body.len() >> 10);
+                meter.map(|meter| meter.prepay(price)).transpose()?;
+                from_json(&kind, &body, UnknownNames::Reject)?.into()
+            }
+            Encoding::Json => from_json(&kind, &body, UnknownNames::Reject)?.into(),
+            Encoding::Proto => body,
+        };
+        Ok::<_, Status>(Frame::data(frames::frame(&message)))
+    });
+    let body = Body::new(StreamBody::new(message));
+    let mut request = grpc(parts.uri.clone(), &parts.headers, connection, body);
+    let admitted = parts.extensions.get::<Admitted>();
+    if let Some(admitted) = admitted {
+        request.extensions_mut().insert(admitted.clone());
+    }
+    let message = message_of(web.call(request).await).await?;
+    let response: Bytes = match encoding {
+        Encoding::Json => {
+            if let Some(meter) = gateway.meter(&caller, &parts.headers) {
+                meter.add(work::price(JSON_KIB_PRICE, message.len() >> 10));
+            }
+            to_json(&call.answers, &message)?.into()
+        }
+        Encoding::Proto => message,
     };
-    let body = to_bytes(body, bytes_max).await.map_err(|_| {
-        let message = format!("the request is incomplete or larger than {bytes_max} bytes");
-        Failure::new(Reason::InvalidRequest, message)
-    })?;
-    let message = match encoding {
-        Encoding::Json => from_json(&call.request_type, &body, UnknownNames::Reject)?.into(),
-        Encoding::Proto => body,
-    };
-    let body = Body::new(Full::new(frames::frame(&message)));
-    let answer = web.call(grpc(parts.uri.clone(), &parts.headers, connection, body));
-    let message = message_of(answer.await).await?;
-    match encoding {
-        Encoding::Json => Ok(to_json(&call.answers, &message)?.into()),
-        Encoding::Proto => Ok(message),
+    // HTTP/1.1 cannot report an error after the headers, when the guard charges the response.
+    if let Some(admitted) = admitted
+        && Method::at(path).is_some_and(Method::is_read)
+    {
+        Charge::new(admitted.permit.clone()).try_resize(response.len())?;
+    }
+    Ok(response)
+}
+
+/// The error for a body that did not arrive.
+fn unreadable(error: axum::Error) -> Status {
+    let status = Status::from_error(error.into_inner());
+    match status.details() {
+        [] => Failure::new(Reason::InvalidRequest, "the request is incomplete").into(),
+        _ => status,
     }
 }
 
@@ -122,7 +159,7 @@ pub(super) fn grpc(
     body: Body,
 ) -> http::Request<Body> {
     let mut call = http::Request::new(body);
-    *call.method_mut() = Method::POST;
+    *call.method_mut() = http::Method::POST;
     *call.uri_mut() = uri;
     *call.version_mut() = http::Version::HTTP_2;
     let mut passed_on = headers.clone();

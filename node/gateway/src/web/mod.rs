@@ -12,7 +12,6 @@ mod health;
 mod origins;
 mod stream;
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,18 +20,13 @@ use axum::response::Html;
 use axum::routing::{get, post};
 use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::v1::{backend_server, chat_server};
-use futures_util::StreamExt as _;
 use http::{HeaderName, Method, header};
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::watch;
 use tonic::body::Body;
-use tonic::transport::server::Connected as _;
 use tower_http::cors::{AllowOrigin, CorsLayer};
 use tower_service::Service as _;
 
+use crate::guard::{Guard, PortKind, serve_http1};
 use crate::web::contract::Contract;
 pub use crate::web::origins::Origins;
 use crate::{BackendService, ChatService};
@@ -44,11 +38,6 @@ const CHAT: &str = include_str!("chat.html");
 /// The JavaScript client. Pages load it from the cluster that they use.
 const CLIENT: &str = include_str!("../../../../clients/javascript/carillon.js");
 const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
-/// Time limit for receiving the headers of a request, from the opening of the connection or the end
-/// of the previous request.
-const HEADERS_WITHIN: Duration = Duration::from_secs(30);
-/// Size of a connection's read buffer, in bytes. It is larger than any valid headers.
-const BUFFER_BYTES_MAX: usize = 32 << 10;
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
@@ -92,8 +81,9 @@ pub async fn serve(
     (origins, security): (Origins, Arc<Security>),
     ready: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
+    let gateway = chat.gateway().clone();
     let origins_are_local = origins.local();
-    let health = health::routes(chat.gateway.clone(), ready, origins_are_local);
+    let health = health::routes(gateway.clone(), ready, origins_are_local);
     let web = Web {
         chat,
         backend,
@@ -122,23 +112,7 @@ pub async fn serve(
         .with_state(web)
         .merge(page)
         .merge(health);
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(HEADERS_WITHIN)
-        .max_buf_size(BUFFER_BYTES_MAX);
-    let mut incoming = pin!(listener.incoming());
-    while let Some(stream) = incoming.next().await {
-        let stream = stream?;
-        let (connection, app) = (stream.connect_info(), app.clone());
-        let answer = service_fn(move |request: http::Request<Incoming>| {
-            let mut request = request.map(axum::body::Body::new);
-            request.extensions_mut().insert(connection.clone());
-            app.clone().call(request)
-        });
-        let served = http.serve_connection(TokioIo::new(stream), answer);
-        // Errors of a connection are ignored: the client has disconnected.
-        tokio::spawn(served.with_upgrades());
-    }
+    serve_http1(listener, Guard::new(gateway, PortKind::Web, app)).await;
     Ok(())
 }
 

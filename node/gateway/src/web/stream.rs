@@ -34,7 +34,11 @@ use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Message, Role, WebSocketConfig};
 use tonic::body::Body;
 use tonic::{Code, Status};
+use tower_service::Service as _;
 
+use crate::guard::{self, Guard, PortKind};
+use crate::pacer::Pacer;
+use crate::request_size::count_json_values;
 use crate::web::contract::{Contract, Encoding, frame_from_json, to_json};
 use crate::web::{Web, calls, errors, frames};
 use carillon_base::error::{Failure, Reason, reason, stream_error};
@@ -51,7 +55,11 @@ const MESSAGE_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;
 /// Buffer size of a connection, in bytes. It is small, since most connections are idle.
 const BUFFER_BYTES: usize = 4 << 10;
 /// Maximum number of client frames that wait for the stream.
-const FRAMES_AHEAD: usize = 16;
+const FRAMES_AHEAD: usize = 4;
+/// Number of values in JSON that count as one more frame for the [`Pacer`].
+const JSON_VALUES_PER_FRAME: usize = 32;
+/// Maximum size of a message on a rejected stream, in bytes. The node only waits for its close frame.
+const REJECTED_MESSAGE_BYTES_MAX: usize = 1 << 10;
 /// Time limit for a client to read the remaining frames and to answer the close frame.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
 /// The first private close code. The gRPC code is added to it.
@@ -119,18 +127,26 @@ pub(super) async fn connect(
         let Ok(upgraded) = upgraded.await else {
             return;
         };
+        let gateway = web.chat.gateway();
+        let caller = guard::caller(&web.security, &call);
+        let pacer = caller.ok().and_then(|caller| gateway.pacer(&caller));
+        let mut chat = Guard::new(gateway.clone(), PortKind::Grpc, web.chat.clone());
+        let Ok(answer) = chat.call(call).await;
+        let bytes_max = match answer.headers().contains_key(Status::GRPC_STATUS) {
+            true => REJECTED_MESSAGE_BYTES_MAX,
+            false => MESSAGE_BYTES_MAX,
+        };
         let config = WebSocketConfig::default()
             .read_buffer_size(BUFFER_BYTES)
             .write_buffer_size(BUFFER_BYTES)
-            .max_message_size(Some(MESSAGE_BYTES_MAX))
-            .max_frame_size(Some(MESSAGE_BYTES_MAX));
+            .max_message_size(Some(bytes_max))
+            .max_frame_size(Some(bytes_max));
         let io = TokioIo::new(upgraded);
         let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        let answer = web.call(call).await;
         relay(
             socket,
             encoding.unwrap_or(Encoding::Json),
-            incoming,
+            (incoming, pacer),
             answer,
             &web.contract,
         )
@@ -151,7 +167,7 @@ fn offered(headers: &HeaderMap) -> Vec<String> {
 async fn relay<S: Io>(
     socket: WebSocketStream<S>,
     encoding: Encoding,
-    incoming: mpsc::Sender<Bytes>,
+    (incoming, pacer): (mpsc::Sender<Bytes>, Option<Pacer>),
     answer: http::Response<Body>,
     contract: &Contract,
 ) {
@@ -160,8 +176,10 @@ async fn relay<S: Io>(
     let status = {
         let mut writing = pin!(write(&mut sink, encoding, answer, rejected, contract));
         tokio::select! {
+            // A rejected stream ends with its own error, before a frame is read.
+            biased;
             status = &mut writing => status,
-            read = read(&mut source, incoming, rejections, contract) => match read {
+            read = read(&mut source, incoming, pacer, rejections, contract) => match read {
                 Err(status) => status,
                 // The gateway now ends the stream. A client that no longer reads must not delay
                 // this.
@@ -228,12 +246,24 @@ async fn close<S: Io>(
 async fn read<S: Io>(
     source: &mut Source<S>,
     incoming: mpsc::Sender<Bytes>,
+    mut pacer: Option<Pacer>,
     rejections: mpsc::Sender<v1::RequestError>,
     contract: &Contract,
 ) -> Result<(), Status> {
     let mut has_begun = false;
     while let Some(message) = source.next().await {
-        let frame = match message.or_else(broken)? {
+        let message = message.or_else(broken)?;
+        // The guard paces the frames that reach the stream. This is for the work before it.
+        let values = match &message {
+            Message::Text(json) => count_json_values(json.as_bytes())?,
+            _ => 0,
+        };
+        if let Some(pacer) = pacer.as_mut().filter(|_| !message.is_binary())
+            && let Some(until) = pacer.charge(1 + values / JSON_VALUES_PER_FRAME, message.len())
+        {
+            Box::pin(tokio::time::sleep_until(until)).await;
+        }
+        let frame = match message {
             Message::Text(json) => {
                 match frame_from_json(&contract.stream.request_type, json.as_bytes()) {
                     Ok(frame) => frames::frame(&frame),
@@ -412,7 +442,7 @@ mod tests {
         let (_unread, mut says) = tokio::io::split(far);
         says.shutdown().await.expect("the client closes its side");
         let contract = Contract::load();
-        let relayed = relay(socket, Encoding::Proto, incoming, answer, &contract);
+        let relayed = relay(socket, Encoding::Proto, (incoming, None), answer, &contract);
         let ended = timeout(CLOSE_LIMIT * 10, relayed).await;
         assert!(ended.is_ok(), "the relay does not end");
     }

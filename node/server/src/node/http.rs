@@ -1,50 +1,112 @@
 //! HTTP endpoints `/metrics`, `/healthz` and `/readyz` for Prometheus and probes. In development
 //! mode also the files that clients upload.
+//!
+//! The probes are also served on a socket in the data directory, which the network cannot reach.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use carillon_base::listen::{GuardedListener, IdleTimeout};
-use tokio::net::TcpListener;
+use carillon_base::connections::{ConnectionLimits, Connections};
+use carillon_base::listen::{GuardedListener, Protocol};
+use carillon_gateway::guard::{Guard, PortKind, serve_http1};
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::node::Node;
 
-/// Maximum number of connections. Further ones are closed at once.
-const CONNECTIONS_MAX: usize = 64;
+/// Maximum number of connections. All are anonymous, so a new one always evicts another.
+const CONNECTIONS_MAX: usize = 256;
 /// Idle timeout. Longer than the intervals of probes and Prometheus.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+const IDLE_MAX: Duration = Duration::from_secs(120);
+/// After it has rendered the metrics, the node waits this many times as long before it does so
+/// again. So their readers get at most a tenth of a core.
+const RENDER_PAUSE_TIMES: u32 = 9;
+/// The longest of these pauses. Rendering takes long only if the process was held up.
+const RENDER_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Serves until the process ends.
-pub(super) async fn serve(listener: TcpListener, node: Arc<Node>) -> std::io::Result<()> {
-    let speaks = IdleTimeout::Always {
-        within: SILENCE_MAX,
+/// The page of metrics that was rendered last.
+struct RenderedMetrics {
+    text: Bytes,
+    began_at: Instant,
+    next_at: Instant,
+}
+
+/// Serves `listen.http` until the process ends.
+pub(super) async fn serve(listener: TcpListener, node: Arc<Node>) {
+    let connections = Connections::new(ConnectionLimits {
+        name: "http_connections_max",
+        connections_max: CONNECTIONS_MAX,
+        anonymous_max: CONNECTIONS_MAX,
+    });
+    let protocol = Protocol::Http1 {
+        headers_within: node.config.clients.request_timeout,
+        idle_max: IDLE_MAX,
     };
-    let limit = ("http_connections_max", CONNECTIONS_MAX);
-    let listener =
-        GuardedListener::new(listener, limit, speaks, node.connection_metrics.of("http"));
+    let port_metrics = node.connection_metrics.of("http");
+    let listener = GuardedListener::new(listener, connections, protocol, port_metrics);
     let media = node.media.as_ref().and_then(|media| media.routes());
-    let app: Router = Router::new()
+    let app = Router::new()
         .route("/metrics", get(metrics))
+        .with_state((node.clone(), Arc::default()))
+        .merge(probes(node.clone()))
+        .merge(media.unwrap_or_default());
+    serve_http1(
+        listener,
+        Guard::new(node.gateway.clone(), PortKind::Probes, app),
+    )
+    .await;
+}
+
+/// Serves `carillon-node probe` until the process ends.
+pub(super) async fn serve_probe_socket(listener: UnixListener, node: Arc<Node>) {
+    if let Err(error) = axum::serve(listener, probes(node)).await {
+        tracing::warn!(%error, "the server for probes stopped");
+    }
+}
+
+fn probes(node: Arc<Node>) -> Router {
+    Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
         .with_state(node)
-        .merge(media.unwrap_or_default());
-    axum::serve(listener, app).await
 }
 
-async fn metrics(State(node): State<Arc<Node>>) -> Response {
-    match node.metrics_text() {
-        Ok(text) => {
-            let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            ([(header::CONTENT_TYPE, kind)], text).into_response()
+type MetricsState = (Arc<Node>, Arc<Mutex<Option<RenderedMetrics>>>);
+
+/// Answers with metrics that are no older than the request. Waiting requests share one page.
+async fn metrics(State((node, last)): State<MetricsState>) -> Response {
+    let asked_at = Instant::now();
+    let mut last = last.lock().await;
+    let text = match &*last {
+        Some(page) if page.began_at > asked_at => page.text.clone(),
+        earlier => {
+            tokio::time::sleep_until(earlier.as_ref().map_or(asked_at, |page| page.next_at)).await;
+            let began_at = Instant::now();
+            let text = match node.metrics_text() {
+                Ok(text) => Bytes::from(text),
+                Err(error) => {
+                    let error = format!("{error}\n");
+                    return (StatusCode::INTERNAL_SERVER_ERROR, error).into_response();
+                }
+            };
+            let pause = (began_at.elapsed() * RENDER_PAUSE_TIMES).min(RENDER_PAUSE_MAX);
+            *last = Some(RenderedMetrics {
+                text: text.clone(),
+                began_at,
+                next_at: Instant::now() + pause,
+            });
+            text
         }
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
-    }
+    };
+    let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    ([(header::CONTENT_TYPE, kind)], text).into_response()
 }
 
 /// Answers 200 when this node serves clients, else 503 with the reason.

@@ -83,7 +83,8 @@ use tokio::sync::{Notify, watch};
 use crate::node::controller::NodeLiveness;
 use crate::node::local::LocalReplicas;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
-use crate::{permissions, socket};
+use crate::permissions;
+use crate::socket::Socket;
 
 /// Delay between attempts of work that must succeed eventually.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -229,6 +230,7 @@ async fn run_until(
     let security = Security::load(&config)?;
     prepare_disk(&mut config)?;
     let store = open_store(&config)?;
+    let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let dialer = Dialer::new(security.tls().cloned());
     if let Some(cluster) = config.join.clone() {
         let joined = tokio::select! {
@@ -254,6 +256,7 @@ async fn run_until(
     node.spawn_background();
     tokio::spawn(serve_peers(node.clone(), peers.clone(), peer_listener));
     tokio::spawn(http::serve(http_listener, node.clone()));
+    tokio::spawn(http::serve_probe_socket(probe_listener, node.clone()));
     tokio::select! {
         joined = node.identity.wait_for_cluster(&node.config) => joined?,
         () = &mut stop => return Ok(ExitReason::Stopped),
@@ -275,12 +278,7 @@ async fn run_until(
     if let Some(archive) = node.config.log_archive.clone() {
         tokio::spawn(run_log_archiver(node.job_context(), archive));
     }
-    let local_listener = socket::bind(&node.config.data_dir).with_context(|| {
-        format!(
-            "cannot create the admin socket in data_dir {}; use a local file system",
-            node.config.data_dir.display()
-        )
-    })?;
+    let local_listener = Socket::Admin.bind(&node.config.data_dir)?;
     tokio::spawn(serve_local(node.clone(), local_listener));
     if let Some(listener) = admin_listener {
         tokio::spawn(serve_operators(node.clone(), listener));
@@ -301,7 +299,8 @@ async fn run_until(
         // This blocks for up to two seconds if the collector does not answer.
         tokio::task::spawn_blocking(move || tracer.stop()).await?;
     }
-    socket::remove(&node.config.data_dir);
+    Socket::Admin.remove(&node.config.data_dir);
+    Socket::Probe.remove(&node.config.data_dir);
     Ok(ended)
 }
 
@@ -548,6 +547,9 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         heartbeat_interval: config.clients.heartbeat,
         hello_timeout: config.clients.hello_timeout,
         session_queue_bytes_max: config.clients.session_queue_bytes_max,
+        request_timeout: config.clients.request_timeout,
+        user_bytes_max: config.clients.user_bytes_max,
+        connection_bytes_max: config.clients.connection_bytes_max,
         op_timeout: config.clients.call_timeout,
         sessions_max: config.clients.sessions_max,
         streams_per_user_max: config.clients.streams_per_user_max,

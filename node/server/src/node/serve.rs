@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use carillon_admin::{AdminContext, AdminService, AdminTransport, GuardedAdmin};
 use carillon_auth::tls::ClientCertPolicy;
+use carillon_base::connections::{ConnectionLimits, Connections};
 use carillon_base::cork::CorkedStream;
 use carillon_base::exit::die;
 use carillon_base::limits::REQUEST_BYTES_MAX;
-use carillon_base::listen::{GuardedListener, HTTP2_BEGIN_BYTES, IdleTimeout, permits};
+use carillon_base::listen::{GuardedListener, Protocol};
+use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
 use carillon_gateway::{AuthenticatedService, ErrorDetailsService, unknown_call};
 use carillon_peer::{PeerService, Peers, SnapshotInbox};
@@ -20,27 +22,39 @@ use carillon_routing::dial::{
 };
 use futures_util::StreamExt as _;
 use tokio::net::{TcpListener, UnixListener};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_stream::wrappers::UnixListenerStream;
-use tonic::service::RoutesBuilder;
+use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
 use crate::node::Node;
 
-/// Maximum number of connections from other nodes: four from each node of the largest cluster, and
-/// spare ones for lost connections that are not detected yet.
-const PEER_CONNECTIONS_MAX: usize = 8_192;
+/// The connections from other nodes: four from each node of the largest cluster, and spare ones for
+/// lost connections that are not detected yet.
+const PEER_CONNECTIONS: ConnectionLimits = ConnectionLimits {
+    name: "peer_connections_max",
+    connections_max: 8_192,
+    anonymous_max: 256,
+};
 /// Maximum time until a connecting node sends its first bytes.
 const PEER_BEGINS_WITHIN: Duration = Duration::from_secs(10);
-/// Maximum number of connections at the port for operators.
-const ADMIN_CONNECTIONS_MAX: usize = 1_024;
+/// The connections at the port for operators.
+const ADMIN_CONNECTIONS: ConnectionLimits = ConnectionLimits {
+    name: "admin_connections_max",
+    connections_max: 1_024,
+    anonymous_max: 128,
+};
+/// Maximum number of client connections that have not had an authenticated call. It leaves each
+/// client seconds for its handshake when all clients of a node reconnect.
+const CLIENTS_ANONYMOUS_MAX: usize = 4_096;
 /// Maximum number of calls and streams on one connection of a client or operator; further ones wait
-/// at the client. Unauthenticated callers may call the health service, whose `Watch` never ends.
+/// at the client.
 const STREAMS_PER_CONNECTION_MAX: u32 = 1_024;
-const CLIENT_CONNECTIONS: &str = "clients.connections_max";
-/// Idle timeout of browser connections. Longer than a call takes, and than a device is silent on a
-/// stream.
-const PAGE_SILENCE_MAX: Duration = Duration::from_secs(120);
+/// The bytes that a client may send ahead on a stream that the node does not read.
+const CLIENT_STREAM_WINDOW_BYTES: u32 = 256 << 10;
+/// The same for a connection. It is larger than the windows of all streams of a user, who therefore
+/// cannot block a connection that a proxy shares among users.
+const CLIENT_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const CHAT: &str = "carillon.v1.Chat";
 const BACKEND: &str = "carillon.v1.Backend";
 const ADMIN: &str = "carillon.admin.v1.Admin";
@@ -51,10 +65,9 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
     let inbox = SnapshotInbox::new(node.snapshots.clone());
     let incoming = GuardedListener::new(
         listener,
-        ("peer_connections_max", PEER_CONNECTIONS_MAX),
-        IdleTimeout::AtFirst {
-            bytes: HTTP2_BEGIN_BYTES,
-            within: PEER_BEGINS_WITHIN,
+        Connections::new(PEER_CONNECTIONS),
+        Protocol::Peer {
+            begins_within: PEER_BEGINS_WITHIN,
         },
         node.connection_metrics.of("peer"),
     )
@@ -102,16 +115,23 @@ pub(super) async fn serve_clients(
     }
     // If operators have a port of their own, an overloaded node may close new client connections.
     let overload = node.config.listen.admin.map(|_| node.gateway.overload());
-    let connections = permits(connections_max);
+    let connections = Connections::new(ConnectionLimits {
+        name: "clients.connections_max",
+        connections_max,
+        // In development mode all clients are on this machine, and trusted.
+        anonymous_max: node
+            .security
+            .tls()
+            .map_or(usize::MAX, |_| CLIENTS_ANONYMOUS_MAX),
+    });
     if let Some(listener) = web {
         tokio::spawn(serve_pages(node.clone(), listener, connections.clone()));
     }
-    let incoming = GuardedListener::sharing(
+    let incoming = GuardedListener::new(
         listener,
-        (CLIENT_CONNECTIONS, connections),
-        IdleTimeout::AtFirst {
-            bytes: HTTP2_BEGIN_BYTES,
-            within: clients.hello_timeout,
+        connections,
+        Protocol::Http2 {
+            begins_within: clients.hello_timeout,
         },
         node.connection_metrics.of("client"),
     )
@@ -128,23 +148,21 @@ pub(super) async fn serve_clients(
         routes.add_service(admin(&node, AdminTransport::Connection));
     }
     add_common(&node, &mut routes, &services)?;
-    Server::builder()
-        .max_concurrent_streams(Some(STREAMS_PER_CONNECTION_MAX))
-        .http2_keepalive_interval(Some(CLIENT_KEEPALIVE))
-        .add_routes(routes.routes())
-        .serve_with_incoming(incoming)
+    client_server()
+        .serve_with_incoming(guarded(&node, routes), incoming)
         .await?;
     Ok(())
 }
 
 /// Serves browsers. Their connections count towards the limit for client connections.
-async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Semaphore>) {
+async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Connections>) {
     let gateway = &node.gateway;
-    let listener = GuardedListener::sharing(
+    let listener = GuardedListener::new(
         listener,
-        (CLIENT_CONNECTIONS, connections),
-        IdleTimeout::Always {
-            within: PAGE_SILENCE_MAX,
+        connections,
+        Protocol::Http1 {
+            headers_within: node.config.clients.request_timeout,
+            idle_max: node.config.clients.web_idle_timeout,
         },
         node.connection_metrics.of("web"),
     )
@@ -163,10 +181,9 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Se
 pub(super) async fn serve_operators(node: Arc<Node>, listener: TcpListener) {
     let incoming = GuardedListener::new(
         listener,
-        ("admin_connections_max", ADMIN_CONNECTIONS_MAX),
-        IdleTimeout::AtFirst {
-            bytes: HTTP2_BEGIN_BYTES,
-            within: node.config.clients.hello_timeout,
+        Connections::new(ADMIN_CONNECTIONS),
+        Protocol::Http2 {
+            begins_within: node.config.clients.hello_timeout,
         },
         node.connection_metrics.of("admin"),
     )
@@ -177,11 +194,8 @@ pub(super) async fn serve_operators(node: Arc<Node>, listener: TcpListener) {
     if let Err(error) = add_common(&node, &mut routes, &[ADMIN]) {
         die(&format!("the server for operators cannot start: {error}"));
     }
-    let served = Server::builder()
-        .max_concurrent_streams(Some(STREAMS_PER_CONNECTION_MAX))
-        .http2_keepalive_interval(Some(CLIENT_KEEPALIVE))
-        .add_routes(routes.routes())
-        .serve_with_incoming(incoming)
+    let served = client_server()
+        .serve_with_incoming(guarded(&node, routes), incoming)
         .await;
     if let Err(error) = served {
         die(&format!("the server for operators stopped: {error}"));
@@ -209,6 +223,23 @@ fn admin(node: &Arc<Node>, transport: AdminTransport) -> GuardedAdmin {
     let admin = AdminServer::new(AdminService::new(context));
     let admin = ErrorDetailsService(admin.max_decoding_message_size(REQUEST_BYTES_MAX));
     GuardedAdmin::new(admin, node.security.clone(), transport)
+}
+
+/// The gRPC server for clients and operators.
+fn client_server() -> Server {
+    Server::builder()
+        .max_concurrent_streams(Some(STREAMS_PER_CONNECTION_MAX))
+        .initial_stream_window_size(CLIENT_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CLIENT_CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(CLIENT_KEEPALIVE))
+}
+
+fn guarded(node: &Node, routes: RoutesBuilder) -> Guard<Routes> {
+    Guard::new(
+        node.gateway.clone(),
+        PortKind::Grpc,
+        routes.routes().prepare(),
+    )
 }
 
 /// Routes that answer calls of unknown services with a reason.
@@ -239,13 +270,17 @@ fn add_common(
             .iter()
             .fold(reflection, |all, name| all.with_service_name(*name))
     };
-    routes.add_service(health);
+    routes.add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX));
     routes.add_service(AuthenticatedService::new(
-        reflection().build_v1()?,
+        reflection()
+            .build_v1()?
+            .max_decoding_message_size(SMALL_REQUEST_BYTES_MAX),
         node.security.clone(),
     ));
     routes.add_service(AuthenticatedService::new(
-        reflection().build_v1alpha()?,
+        reflection()
+            .build_v1alpha()?
+            .max_decoding_message_size(SMALL_REQUEST_BYTES_MAX),
         node.security.clone(),
     ));
     Ok(())

@@ -12,6 +12,7 @@ mod changes;
 mod document;
 mod indexer;
 mod names;
+mod places;
 mod query;
 mod watermark;
 
@@ -23,12 +24,14 @@ use carillon_search::{Index, Options, Page, Query, Scope, SearchError, SearchRes
 use carillon_store::{ShardReader, Store};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::cold::ColdTier;
 pub use crate::search::changes::Changes;
 pub use crate::search::document::text_of;
 pub use crate::search::names::{NameQuery, check_name_query};
+use crate::search::places::Places;
+pub use crate::search::places::{SearchPlace, SearchQueueFull};
 pub use crate::search::query::{parse_query, resolve_periods};
 use carillon_config::SearchConfig;
 
@@ -57,7 +60,7 @@ pub struct Search {
     /// Empty until the index is open.
     index: Arc<OnceLock<Index>>,
     changes: Arc<Changes>,
-    searches: Semaphore,
+    places: Arc<Places>,
     metrics: Arc<Metrics>,
     /// True once the indexer's thread has ended.
     closed: watch::Receiver<bool>,
@@ -106,7 +109,7 @@ impl Search {
         Ok(Arc::new(Self {
             index,
             changes,
-            searches: Semaphore::new(SEARCHES_CONCURRENT_MAX),
+            places: Places::new(SEARCHES_CONCURRENT_MAX),
             metrics,
             closed,
         }))
@@ -122,17 +125,25 @@ impl Search {
         self.index.get().is_some()
     }
 
+    /// Waits until a user may search. Application backends search without a user id.
+    ///
+    /// # Errors
+    /// If too many searches of the user wait.
+    pub async fn place(&self, user_id: &str) -> Result<SearchPlace, SearchQueueFull> {
+        self.places.acquire(user_id).await
+    }
+
     /// Searches the index.
     ///
     /// # Errors
     /// If the page position is invalid, the disk fails, or the index is not open.
     pub async fn search(
         &self,
+        place: SearchPlace,
         query: Query,
         scope: Scope,
         page: Page,
     ) -> Result<SearchResults, SearchError> {
-        let _permit = self.searches.acquire().await;
         self.metrics.searches.inc();
         let index = self.index.get().cloned();
         let index =
@@ -141,7 +152,11 @@ impl Search {
             time_max: SEARCH_MAX,
             ..page
         };
-        let search = move || index.search(&query, &scope, &page);
+        let search = move || {
+            // The search runs on if its caller is cancelled.
+            let _place = place;
+            index.search(&query, &scope, &page)
+        };
         let result = tokio::task::spawn_blocking(search).await;
         result.unwrap_or_else(|error| Err(std::io::Error::other(error).into()))
     }

@@ -1,0 +1,370 @@
+//! The open connections of a port, and which of them is evicted for a new one.
+//!
+//! A full port that only refused connections would belong to the client that came first. So a new
+//! connection evicts one that no authenticated call uses: an anonymous one of the address that has
+//! most of them, or an idle one.
+//!
+//! Owner of the state: [`Connections`], behind one lock. Calls take it only when they change the
+//! client of their connection, at most twice in its life.
+//!
+//! Invariant: a connection is not evicted while an authenticated call is in flight on it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::task::Waker;
+use std::time::Duration;
+
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Maximum number of connections that only one user has used. Beyond it the oldest idle one is
+/// evicted.
+pub const CONNECTIONS_PER_USER_MAX: usize = 64;
+/// A full port evicts idle connections before anonymous ones while at most 1/N of its connections
+/// are anonymous; N is this value. So new clients do not evict each other during their handshakes.
+const ANONYMOUS_PARTS: usize = 8;
+/// Maximum number of connections that one search for an idle connection looks at.
+const IDLE_SEARCH_MAX: usize = 256;
+/// Values of [`Connection::client`] that are no hash of a user id.
+const ANONYMOUS: u64 = 0;
+const TRUSTED: u64 = 1;
+
+/// The caller of a call, as far as connection limits need it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Client<'a> {
+    /// A caller without a valid credential.
+    Anonymous,
+    /// A user with a token.
+    User(&'a str),
+    /// An application backend, an operator or a node.
+    Trusted,
+}
+
+/// The limits of a port, or of several ports together.
+#[derive(Debug, Clone, Copy)]
+pub struct ConnectionLimits {
+    /// Name of the limit, for the log.
+    pub name: &'static str,
+    /// Maximum number of connections.
+    pub connections_max: usize,
+    /// Maximum number of connections that have not had an authenticated call.
+    pub anonymous_max: usize,
+}
+
+/// The group in which a connection counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Group {
+    /// The anonymous connections of an IPv4 address, or of an IPv6 network of 64 bits.
+    Address(u64),
+    /// The connections with this value of [`Connection::client`].
+    Client(u64),
+}
+
+impl Group {
+    fn of(address: IpAddr) -> Self {
+        Self::Address(match address.to_canonical() {
+            IpAddr::V4(address) => address.to_bits().into(),
+            IpAddr::V6(address) => (address.to_bits() >> u64::BITS) as u64,
+        })
+    }
+
+    fn keys(self) -> RangeInclusive<Key> {
+        (self, 0)..=(self, u64::MAX)
+    }
+}
+
+/// A connection's group and number.
+type Key = (Group, u64);
+
+#[derive(Default)]
+struct Table {
+    open: BTreeMap<Key, Arc<Connection>>,
+    /// The number of connections of each address.
+    counts: HashMap<Group, usize>,
+    /// The oldest connection of each address, by that number and then by age. The last one is
+    /// evicted first.
+    ranking: BTreeSet<(usize, Reverse<u64>, Group)>,
+    anonymous: usize,
+    next_number: u64,
+    /// Where the next search for an idle connection begins.
+    searched_through: Option<Key>,
+}
+
+impl Table {
+    fn rank(&self, group: Group) -> Option<(usize, Reverse<u64>, Group)> {
+        let count = *self.counts.get(&group)?;
+        let ((_, oldest), _) = self.open.range(group.keys()).next()?;
+        Some((count, Reverse(*oldest), group))
+    }
+
+    /// Adds a connection, or removes it with `None`. Returns the removed one.
+    fn set(&mut self, key: Key, connection: Option<Arc<Connection>>) -> Option<Arc<Connection>> {
+        let (group, adds) = (key.0, usize::from(connection.is_some()));
+        if let Some(rank) = self.rank(group) {
+            self.ranking.remove(&rank);
+        }
+        let removed = match connection {
+            Some(connection) => self.open.insert(key, connection),
+            None => self.open.remove(&key),
+        };
+        if let Group::Address(_) = group {
+            let removes = usize::from(removed.is_some());
+            self.anonymous = self.anonymous + adds - removes;
+            let count = self.counts.remove(&group).unwrap_or(0) + adds - removes;
+            self.counts.extend((count > 0).then_some((group, count)));
+            let rank = self.rank(group);
+            self.ranking.extend(rank);
+        }
+        removed
+    }
+
+    /// The oldest connection of the address with the most anonymous ones.
+    fn anonymous_victim(&self) -> Option<Key> {
+        let (_, Reverse(number), group) = self.ranking.last()?;
+        Some((*group, *number))
+    }
+
+    /// An idle connection that has had an authenticated call.
+    fn idle_victim(&mut self) -> Option<Key> {
+        let first = (Group::Client(0), 0);
+        let from = self.searched_through.unwrap_or(first);
+        let round = self.open.range(from..).chain(self.open.range(first..from));
+        for (key, connection) in round.take(IDLE_SEARCH_MAX) {
+            self.searched_through = Some(*key);
+            if !connection.is_in_use() {
+                return Some(*key);
+            }
+        }
+        None
+    }
+
+    fn evict(&mut self, key: Key) {
+        if let Some(connection) = self.set(key, None) {
+            connection.is_evicted.store(true, Ordering::Release);
+            connection.task.wake();
+        }
+    }
+}
+
+/// The open connections of the ports that share a limit.
+pub struct Connections {
+    limits: ConnectionLimits,
+    /// Random, so that no user can choose the group of another one.
+    hasher: RandomState,
+    table: Mutex<Table>,
+}
+
+impl Connections {
+    /// Creates a table without connections.
+    pub fn new(limits: ConnectionLimits) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            hasher: RandomState::new(),
+            table: Mutex::default(),
+        })
+    }
+
+    /// The limits.
+    pub fn limits(&self) -> ConnectionLimits {
+        self.limits
+    }
+
+    /// Adds an anonymous connection, and evicts another one if necessary. Returns `None` if the
+    /// port is full of connections that are in use.
+    pub fn open(self: &Arc<Self>, remote: SocketAddr) -> Option<OpenConnection> {
+        let mut table = self.table.lock();
+        if table.anonymous >= self.limits.anonymous_max {
+            let victim = table.anonymous_victim()?;
+            table.evict(victim);
+        } else if table.open.len() >= self.limits.connections_max {
+            let are_few = table.anonymous <= self.limits.connections_max / ANONYMOUS_PARTS;
+            let idle = are_few.then(|| table.idle_victim()).flatten();
+            let victim = idle.or_else(|| table.anonymous_victim())?;
+            table.evict(victim);
+        }
+        table.next_number += 1;
+        let connection = Arc::new(Connection {
+            connections: self.clone(),
+            number: table.next_number,
+            remote,
+            opened_at: Instant::now(),
+            client: AtomicU64::new(ANONYMOUS),
+            calls: AtomicU32::new(0),
+            anonymous_calls: AtomicU32::new(0),
+            calls_begun: AtomicU32::new(0),
+            call_ended_ms: AtomicU64::new(0),
+            is_evicted: AtomicBool::new(false),
+            task: AtomicWaker::new(),
+        });
+        table.set(connection.key(), Some(connection.clone()));
+        Some(OpenConnection(connection))
+    }
+
+    /// Records the client of an authenticated call. A connection of several users belongs to a
+    /// proxy, and does not count for any of them.
+    fn identify(&self, connection: &Connection, client: u64) {
+        let mut table = self.table.lock();
+        let removed = table.set(connection.key(), None);
+        let client = match connection.client.load(Ordering::Relaxed) {
+            known if known == ANONYMOUS || known == client => client,
+            _ => TRUSTED,
+        };
+        connection.client.store(client, Ordering::Relaxed);
+        table.set(connection.key(), removed);
+        if client == TRUSTED {
+            return;
+        }
+        let mut own = table.open.range(Group::Client(client).keys());
+        if own.clone().count() > CONNECTIONS_PER_USER_MAX
+            && let Some((&idle, _)) = own.find(|(_, other)| !other.is_in_use())
+        {
+            table.evict(idle);
+        }
+    }
+}
+
+/// The state of a connection that its task and its calls share.
+pub struct Connection {
+    connections: Arc<Connections>,
+    number: u64,
+    remote: SocketAddr,
+    opened_at: Instant,
+    /// [`ANONYMOUS`], [`TRUSTED`], or the hash of its only user. Changes under the table's lock.
+    client: AtomicU64,
+    /// Authenticated calls in flight.
+    calls: AtomicU32,
+    /// Other calls in flight.
+    anonymous_calls: AtomicU32,
+    /// Counts all calls, and wraps around.
+    calls_begun: AtomicU32,
+    /// When the last call ended, in milliseconds after `opened_at`.
+    call_ended_ms: AtomicU64,
+    is_evicted: AtomicBool,
+    /// The task that closes the connection when it is evicted.
+    task: AtomicWaker,
+}
+
+impl Connection {
+    /// The peer's address.
+    pub fn remote(&self) -> SocketAddr {
+        self.remote
+    }
+
+    /// A number that no other open connection of this process has.
+    pub fn id(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
+    /// Counts a call until the result is dropped.
+    pub fn begin_call(self: &Arc<Self>, client: Client<'_>) -> CallInFlight {
+        let client = match client {
+            Client::Anonymous => ANONYMOUS,
+            Client::Trusted => TRUSTED,
+            Client::User(id) => self.connections.hasher.hash_one(id).max(TRUSTED + 1),
+        };
+        let is_anonymous = client == ANONYMOUS;
+        self.calls_begun.fetch_add(1, Ordering::Relaxed);
+        let others = self.counter(is_anonymous).fetch_add(1, Ordering::AcqRel);
+        let known = self.client.load(Ordering::Relaxed);
+        if !is_anonymous && known != client && known != TRUSTED {
+            self.connections.identify(self, client);
+        }
+        CallInFlight {
+            connection: self.clone(),
+            is_anonymous,
+            is_first: others == 0,
+        }
+    }
+
+    /// Whether the connection must close, because another one has taken its place.
+    pub fn is_evicted(&self) -> bool {
+        self.is_evicted.load(Ordering::Acquire)
+    }
+
+    /// Has the task woken when the connection is evicted.
+    pub(crate) fn wake_on_eviction(&self, task: &Waker) {
+        self.task.register(task);
+    }
+
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.client.load(Ordering::Relaxed) == ANONYMOUS
+    }
+
+    pub(crate) fn calls_begun(&self) -> u32 {
+        self.calls_begun.load(Ordering::Relaxed)
+    }
+
+    /// Since when no call is in flight; `None` while one is.
+    pub(crate) fn idle_since(&self) -> Option<Instant> {
+        let is_idle = !self.is_in_use() && self.anonymous_calls.load(Ordering::Acquire) == 0;
+        let ended = Duration::from_millis(self.call_ended_ms.load(Ordering::Relaxed));
+        is_idle.then(|| self.opened_at + ended)
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.calls.load(Ordering::Acquire) > 0
+    }
+
+    fn counter(&self, is_anonymous: bool) -> &AtomicU32 {
+        match is_anonymous {
+            true => &self.anonymous_calls,
+            false => &self.calls,
+        }
+    }
+
+    fn key(&self) -> Key {
+        match self.client.load(Ordering::Relaxed) {
+            ANONYMOUS => (Group::of(self.remote.ip()), self.number),
+            client => (Group::Client(client), self.number),
+        }
+    }
+}
+
+/// A connection in its table; dropping it removes it.
+pub struct OpenConnection(Arc<Connection>);
+
+impl std::ops::Deref for OpenConnection {
+    type Target = Arc<Connection>;
+
+    fn deref(&self) -> &Arc<Connection> {
+        &self.0
+    }
+}
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        let mut table = self.0.connections.table.lock();
+        table.set(self.0.key(), None);
+    }
+}
+
+/// A call on a connection; dropping it ends it.
+pub struct CallInFlight {
+    connection: Arc<Connection>,
+    is_anonymous: bool,
+    is_first: bool,
+}
+
+impl CallInFlight {
+    /// Whether the connection had no call of the same kind, anonymous or authenticated, in flight
+    /// when this one began.
+    pub fn is_first(&self) -> bool {
+        self.is_first
+    }
+}
+
+impl Drop for CallInFlight {
+    fn drop(&mut self) {
+        let connection = &self.connection;
+        let now_ms = u64::try_from(connection.opened_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        connection.call_ended_ms.store(now_ms, Ordering::Relaxed);
+        let calls = connection.counter(self.is_anonymous);
+        calls.fetch_sub(1, Ordering::AcqRel);
+    }
+}

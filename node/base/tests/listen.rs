@@ -1,0 +1,224 @@
+//! Which connections a port keeps, evicts and closes.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::connections::{
+    CONNECTIONS_PER_USER_MAX, Client, ConnectionLimits, Connections, OpenConnection,
+};
+use carillon_base::listen::{GuardedListener, GuardedStream, Protocol};
+use carillon_base::metrics::{ConnectionMetrics, MetricValues, MetricsPage, registry};
+use carillon_base::overload::OverloadMonitor;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::server::Connected as _;
+
+const SECOND: Duration = Duration::from_secs(1);
+const HTTP1: Protocol = Protocol::Http1 {
+    headers_within: Duration::from_secs(10),
+    idle_max: Duration::from_secs(120),
+};
+const HTTP2: Protocol = Protocol::Http2 {
+    begins_within: Duration::from_secs(10),
+};
+
+fn table(connections_max: usize, anonymous_max: usize) -> Arc<Connections> {
+    Connections::new(ConnectionLimits {
+        name: "connections_max",
+        connections_max,
+        anonymous_max,
+    })
+}
+
+fn open(table: &Arc<Connections>, host: u8) -> OpenConnection {
+    let address = SocketAddr::from(([10, 0, 0, host], 1));
+    table.open(address).expect("a place")
+}
+
+#[test]
+fn flood_of_one_address_evicts_only_its_own_connections() {
+    for table in [table(8, 100), table(100, 8)] {
+        let probe = open(&table, 1);
+        let flood: Vec<_> = (0..100).map(|_| open(&table, 2)).collect();
+        assert!(!probe.is_evicted());
+        assert!(flood[..93].iter().all(|one| one.is_evicted()));
+        assert!(!flood[93..].iter().any(|one| one.is_evicted()));
+    }
+}
+
+#[test]
+fn flood_of_many_addresses_evicts_oldest_connection_first() {
+    let table = table(8, 8);
+    let flood: Vec<_> = (0..100).rev().map(|host| open(&table, host)).collect();
+    assert!(flood[..92].iter().all(|one| one.is_evicted()));
+    assert!(!flood[92..].iter().any(|one| one.is_evicted()));
+}
+
+#[test]
+fn full_port_evicts_idle_connections_but_none_in_use() {
+    let table = table(2, 2);
+    let (busy, idle) = (open(&table, 1), open(&table, 1));
+    let _call = busy.begin_call(Client::User("ann"));
+    drop(idle.begin_call(Client::Trusted));
+    let new = open(&table, 2);
+    assert!(idle.is_evicted() && !busy.is_evicted());
+    let _call = new.begin_call(Client::User("bob"));
+    assert!(table.open(busy.remote()).is_none());
+    drop(new);
+    assert!(table.open(busy.remote()).is_some());
+}
+
+#[test]
+fn user_keeps_limited_idle_connections_and_proxy_all() {
+    let table = table(10_000, 10_000);
+    let used_by = |users: &[&str]| {
+        let connection = open(&table, 1);
+        for user in users {
+            drop(connection.begin_call(Client::User(user)));
+        }
+        connection
+    };
+    let shared: Vec<_> = (0..200).map(|_| used_by(&["eve", "ann"])).collect();
+    let own: Vec<_> = (0..200).map(|_| used_by(&["eve"])).collect();
+    let kept = |all: &[OpenConnection]| all.iter().filter(|one| !one.is_evicted()).count();
+    assert_eq!((kept(&shared), kept(&own)), (200, CONNECTIONS_PER_USER_MAX));
+}
+
+struct Port {
+    listener: GuardedListener,
+    address: SocketAddr,
+    page: MetricsPage,
+}
+
+impl Port {
+    async fn new(protocol: Protocol) -> Self {
+        let mut registry = registry();
+        let metrics = ConnectionMetrics::register(&mut registry).of("client");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        Self {
+            address: listener.local_addr().expect("an address"),
+            listener: GuardedListener::new(listener, table(1, 1), protocol, metrics),
+            page: MetricsPage::new(registry),
+        }
+    }
+
+    async fn connect(&self) -> (TcpStream, GuardedStream) {
+        let client = TcpStream::connect(self.address).await.expect("connected");
+        client.set_nodelay(true).expect("an option");
+        (client, self.listener.next().await)
+    }
+
+    fn assert_counted(&self, name: &str, count: u64) {
+        let text = self.page.render(&MetricValues::default()).expect("text");
+        let line = format!("carillon_{name}_total{{port=\"client\"}} {count}\n");
+        assert!(text.contains(&line), "{line} in\n{text}");
+    }
+
+    /// Asserts that a new connection is closed, and that the listener does not return it.
+    async fn assert_closes_new(&self) {
+        let mut late = TcpStream::connect(self.address).await.expect("connected");
+        tokio::select! {
+            _ = self.listener.next() => panic!("the connection was accepted"),
+            read = late.read_u8() => assert!(read.is_err(), "{read:?}"),
+        }
+    }
+}
+
+/// The seconds until the node closes the connection; `None` if it is open after an hour. With
+/// `trickles`, the client sends a byte each second.
+async fn closed_after_s(
+    client: &mut TcpStream,
+    stream: &mut GuardedStream,
+    trickles: bool,
+) -> Option<u64> {
+    tokio::time::pause();
+    let began = Instant::now();
+    let mut closed_after_s = None;
+    while closed_after_s.is_none() && began.elapsed() < 3_600 * SECOND {
+        if trickles {
+            client.write_all(b"x").await.expect("written");
+        }
+        if let Ok(Err(error)) = timeout(SECOND, stream.read_to_end(&mut Vec::new())).await {
+            assert_eq!(error.kind(), ErrorKind::TimedOut);
+            closed_after_s = Some(began.elapsed().as_secs());
+        }
+    }
+    tokio::time::resume();
+    closed_after_s
+}
+
+#[tokio::test]
+async fn only_calls_keep_a_connection_open() {
+    let peer = Protocol::Peer {
+        begins_within: 60 * SECOND,
+    };
+    let (user, anonymous) = (Some(Client::User("ann")), Some(Client::Anonymous));
+    for (protocol, call, trickles, expected_s) in [
+        (HTTP2, None, true, Some(10)),
+        (HTTP2, anonymous, true, Some(120)),
+        (HTTP2, user, false, None),
+        (HTTP1, None, false, Some(10)),
+        (HTTP1, None, true, Some(10)),
+        (HTTP1, user, true, Some(10)),
+        (HTTP1, user, false, Some(120)),
+        (peer, None, false, Some(60)),
+        (peer, None, true, None),
+    ] {
+        let port = Port::new(protocol).await;
+        let (mut client, mut stream) = port.connect().await;
+        drop(call.map(|call| stream.connect_info().connection().begin_call(call)));
+        let actual_s = closed_after_s(&mut client, &mut stream, trickles).await;
+        let is_expected = match actual_s.zip(expected_s) {
+            Some((actual_s, expected_s)) => actual_s.abs_diff(expected_s) <= 5,
+            None => actual_s == expected_s,
+        };
+        assert!(is_expected, "{protocol:?} {call:?} {trickles} {actual_s:?}");
+        port.assert_counted("connections_idle_closed", expected_s.is_some().into());
+    }
+}
+
+#[tokio::test]
+async fn long_call_keeps_its_connection_open_until_client_stops_reading() {
+    let port = Port::new(HTTP1).await;
+    let (mut client, mut stream) = port.connect().await;
+    let info = stream.connect_info();
+    let _call = info.connection().begin_call(Client::User("ann"));
+    assert_eq!(closed_after_s(&mut client, &mut stream, false).await, None);
+    tokio::time::pause();
+    let mut endless = tokio::io::repeat(0);
+    let stalled = tokio::io::copy(&mut endless, &mut stream).await;
+    assert_eq!(stalled.expect_err("closed").kind(), ErrorKind::TimedOut);
+}
+
+#[tokio::test]
+async fn counts_evicted_and_refused_connections() {
+    let port = Port::new(HTTP2).await;
+    let (_first, mut unused) = port.connect().await;
+    let read = tokio::spawn(async move { unused.read_u8().await });
+    let (_second, used) = port.connect().await;
+    let error = read.await.expect("a task").expect_err("evicted");
+    assert_eq!(error.kind(), ErrorKind::ConnectionAborted);
+    port.assert_counted("connections_evicted", 1);
+    port.assert_counted("connections_refused", 0);
+
+    let _call = used.connect_info().connection().begin_call(Client::Trusted);
+    port.assert_closes_new().await;
+    port.assert_counted("connections_refused", 1);
+}
+
+#[tokio::test]
+async fn closes_new_connections_while_overloaded() {
+    // Each task starts later than after 1 ns, so the node always counts as overloaded.
+    let overload = OverloadMonitor::new(Duration::from_nanos(1), &mut registry());
+    let mut port = Port::new(HTTP2).await;
+    port.listener = port.listener.under(Some(&overload));
+    let _before = port.connect().await;
+    tokio::spawn(overload.clone().run());
+    while overload.accepts_connections() {
+        sleep(Duration::from_millis(10)).await;
+    }
+    port.assert_closes_new().await;
+}

@@ -1,0 +1,204 @@
+//! The layer in front of all services of the ports for clients, browsers, operators and probes.
+//!
+//! For each request it identifies the caller, keeps the connection open, and takes a [`Permit`] of
+//! the caller's budget. It limits the size and the time of the request's body, and charges the
+//! response until it is written. A service that is added to a port is covered without further code.
+//!
+//! Owner of no state.
+
+mod body;
+mod http1;
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use carillon_auth::caller::Caller;
+use carillon_proto::USER_METADATA_KEY;
+use carillon_proto::methods::Method;
+use http::{Request, Response};
+use tonic::body::Body;
+use tower_service::Service;
+
+use crate::Gateway;
+use crate::budget::{Class, Holder, Permit};
+use crate::guard::body::{BodyLimit, LimitedBody, PacedBody, ResponseBody};
+pub use crate::guard::http1::serve_http1;
+use carillon_base::connections::Client;
+use carillon_base::error::Failure;
+use carillon_base::limits::REQUEST_BYTES_MAX;
+use carillon_base::listen::ConnectionInfo;
+use carillon_base::security::Security;
+
+/// Maximum size of a message to the health service or to server reflection, in bytes.
+pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
+/// The gRPC message prefix: a flag and a length.
+pub(super) const PREFIX_BYTES: usize = 5;
+/// JSON is longer than protobuf: bytes are base64, and each value has a name.
+const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// The paths of the health service, which is open to all callers.
+const HEALTH: &str = "/grpc.health.";
+/// The paths of server reflection, whose calls are streams.
+const REFLECTION: &str = "/grpc.reflection.";
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// What a port serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortKind {
+    /// gRPC.
+    Grpc,
+    /// Calls over HTTP/1.1. Its handlers report rejections, so that pages can read them.
+    Web,
+    /// Probes and metrics. All callers are anonymous; only uploads in development mode have a body,
+    /// and a size limit of their own.
+    Probes,
+}
+
+/// What the guard has found out about a request. It is an extension of the request.
+#[derive(Clone)]
+pub(super) struct Admitted {
+    caller: Result<Caller, Failure>,
+    pub permit: Arc<Permit>,
+}
+
+/// The caller of a request. Verifies the credential unless the guard has done so.
+///
+/// # Errors
+/// `UNAUTHENTICATED`; at the web port also `RESOURCE_EXHAUSTED` for a user with too many calls.
+pub(super) fn caller<B>(security: &Security, request: &Request<B>) -> Result<Caller, Failure> {
+    match request.extensions().get::<Admitted>() {
+        Some(admitted) => admitted.caller.clone(),
+        None => security.caller(request.headers(), request.extensions().get()),
+    }
+}
+
+/// The services of a port, behind the guard.
+#[derive(Clone)]
+pub struct Guard<S> {
+    gateway: Arc<Gateway>,
+    port: PortKind,
+    inner: S,
+}
+
+impl<S> Guard<S> {
+    /// Guards the services of a port.
+    pub fn new(gateway: Arc<Gateway>, port: PortKind, inner: S) -> Self {
+        Self {
+            gateway,
+            port,
+            inner,
+        }
+    }
+}
+
+/// Admits a request, and limits its body.
+fn admit(
+    gateway: &Arc<Gateway>,
+    port: PortKind,
+    method: Option<&Method>,
+    request: &mut Request<Body>,
+) -> Result<Arc<Permit>, Failure> {
+    let path = request.uri().path();
+    let is_grpc = port == PortKind::Grpc;
+    let is_health = is_grpc && path.starts_with(HEALTH);
+    let is_stream = is_grpc
+        && match method {
+            Some(method) => method.descriptor().is_client_streaming(),
+            None => path.starts_with(REFLECTION),
+        };
+    let info = request.extensions().get::<ConnectionInfo>();
+    let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
+    let needs_caller = !is_health && port != PortKind::Probes;
+    let mut caller = needs_caller.then(|| gateway.security.caller(request.headers(), info));
+    let budgets = &gateway.budgets;
+    let permit = match &caller {
+        None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), is_health)?,
+        Some(Ok(Caller::User(token))) => {
+            let holder = Holder::User(token.user_id.as_bytes().into());
+            let class = match is_stream {
+                true => Class::Stream,
+                false => Class::Call,
+            };
+            match budgets.admit(holder, class, begin(Client::User(&token.user_id))) {
+                Err(failure) if port == PortKind::Web => {
+                    caller = Some(Err(failure));
+                    budgets.admit_anonymous(None, false)?
+                }
+                admitted => admitted?,
+            }
+        }
+        Some(Ok(caller)) => {
+            let holder = match (caller, request.headers().get(USER_METADATA_KEY)) {
+                // In development mode a user names themselves.
+                (Caller::Anyone, Some(user)) => Holder::User(user.as_bytes().into()),
+                _ => Holder::Connection(info.map_or(0, |info| info.connection().id())),
+            };
+            budgets.admit(holder, Class::Trusted, begin(Client::Trusted))?
+        }
+    };
+    let known = caller.as_ref().and_then(|caller| caller.as_ref().ok());
+    let body = std::mem::take(request.body_mut());
+    *request.body_mut() = match known {
+        Some(caller) if is_stream => match gateway.pacer(caller) {
+            Some(pacer) => Body::new(PacedBody::new(body, pacer)),
+            None => body,
+        },
+        _ => {
+            let (bytes_max, framing_bytes) = match (port, known) {
+                (PortKind::Probes, _) => (usize::MAX, 0),
+                (_, None) => (SMALL_REQUEST_BYTES_MAX, PREFIX_BYTES),
+                (PortKind::Grpc, Some(_)) => (REQUEST_BYTES_MAX, PREFIX_BYTES),
+                (PortKind::Web, Some(_)) => (JSON_BYTES_MAX, 0),
+            };
+            let limit = BodyLimit {
+                bytes_max,
+                framing_bytes,
+                timeout: gateway.limits.request_timeout,
+            };
+            Body::new(LimitedBody::new(body, limit, permit.clone()))
+        }
+    };
+    if let Some(caller) = caller {
+        let permit = permit.clone();
+        request.extensions_mut().insert(Admitted { caller, permit });
+    }
+    Ok(permit)
+}
+
+impl<S, B, R> Service<Request<B>> for Guard<S>
+where
+    S: Service<Request<Body>, Response = Response<R>, Error = Infallible>,
+    S::Future: Send + 'static,
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+    R: http_body::Body<Data = Bytes> + Send + 'static,
+    R::Error: Into<BoxError>,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let mut request = request.map(Body::new);
+        let method = Method::at(request.uri().path());
+        let permit = match admit(&self.gateway, self.port, method, &mut request) {
+            Ok(permit) => permit,
+            Err(failure) => return Box::pin(ready(Ok(failure.into_status().into_http()))),
+        };
+        // A read has changed nothing, so an error may replace its response.
+        let may_reject = self.port == PortKind::Grpc && method.is_some_and(Method::is_read);
+        let call = self.inner.call(request);
+        Box::pin(async move {
+            let charged = |body| ResponseBody::new(Body::new(body), permit, may_reject);
+            Ok(call.await?.map(charged).map(Body::new))
+        })
+    }
+}
