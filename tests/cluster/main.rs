@@ -5,6 +5,7 @@ mod backup;
 mod bans;
 mod clocks;
 mod combined_failures;
+mod consent;
 mod containers;
 mod crash_points;
 mod disk_full;

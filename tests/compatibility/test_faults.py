@@ -177,6 +177,9 @@ def test_commands_above_queue_limit_are_rejected(open_channel):
         conversation = direct(alice.user, unique("bob"))
         with device(channel, alice.user) as stream:
             stream.take("welcome")
+            # Later sends wait for a stream's first one to a direct conversation.
+            stream.say(conversation, "the first")
+            stream.take("send_ack")
             with others_paused(cluster):
                 # Each of these messages fills a log entry, and four entries can be in flight.
                 for number in range(total):
@@ -191,7 +194,7 @@ def test_commands_above_queue_limit_are_rejected(open_channel):
                 wait_answered(
                     again, RESOURCE_EXHAUSTED, "RATE_LIMITED", limit="proposals_waiting_max"
                 )
-            assert alice.say(conversation, "the last").seq == total + 1, "missing or duplicated"
+            assert alice.say(conversation, "the last").seq == total + 2, "missing or duplicated"
 
 
 def test_sessions_above_limit_are_rejected(open_channel):
@@ -232,23 +235,29 @@ def test_member_with_too_many_undelivered_removals_cannot_be_added(open_channel)
             users = [Caller(channel, unique("user")) for _ in range(30)]
             ask = chat.SyncRequest()
             away = next(user for user in users if in_time(partial(user.Sync, ask)) is None)
-            owner = next(user for user in users if in_time(partial(user.Sync, ask)) is not None)
+            here = (user for user in users if in_time(partial(user.Sync, ask)) is not None)
+            owner, member = next(here), next(here)
             creations = (
                 chat.CreateConversationRequest(conversation_id=unique("group"), request_id="r")
                 for _ in range(30)
             )
             made = (in_time(partial(owner.CreateConversation, creation)) for creation in creations)
             conversation = next(filter(None, made)).conversation.conversation_id
+        # Adding a user needs the user's shard. Afterwards, deliveries wait for that shard.
+        addition = chat.AddMembersRequest(conversation_id=conversation, member_ids=[away.user])
+        add_away = partial(owner.AddMembers, addition)
+        assert any(in_time(add_away) for _ in range(30))
+        with others_paused(cluster):
             for _ in range(EARLIER_STAYS_MAX + 1):
-                assert change(owner, "AddMembers", member_ids=[away.user]).added_ids
-                assert change(owner, "RemoveMembers", member_ids=[away.user]).removed_ids
+                assert change(owner, "AddMembers", member_ids=[member.user]).added_ids
+                assert change(owner, "RemoveMembers", member_ids=[member.user]).removed_ids
             with rejected(UNAVAILABLE, "NOT_DELIVERED_YET"):
-                change(owner, "AddMembers", member_ids=[away.user])
-        come_back = partial(change, owner, "AddMembers", member_ids=[away.user])
+                change(owner, "AddMembers", member_ids=[member.user])
+        come_back = partial(change, owner, "AddMembers", member_ids=[member.user])
         assert wait_answered(come_back, UNAVAILABLE, "NOT_DELIVERED_YET").added_ids
         told = 2 * (EARLIER_STAYS_MAX + 1) + 1
-        entries = away.inbox(head=told)
-        assert [entry.message.seq for entry in entries] == list(range(2, told + 2))
+        entries = member.inbox(head=told)
+        assert [entry.message.seq for entry in entries] == list(range(3, told + 3))
 
 
 def test_retry_after_timeout_returns_result(own_cluster, open_channel):

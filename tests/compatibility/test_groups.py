@@ -162,7 +162,7 @@ def test_oldest_member_becomes_owner_when_owner_leaves(caller, group):
 def test_removed_member_can_be_added_again(caller, group):
     alice, bob = caller("alice"), caller("bob")
     conversation = group(alice, bob)
-    remove(bob, conversation, bob)
+    remove(alice, conversation, bob)
     alice.say(conversation, "while bob is away")
     add(alice, conversation, bob)
     alice.say(conversation, "bob is back")

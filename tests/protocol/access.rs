@@ -1,6 +1,7 @@
 //! A conversation that the caller may not see answers as if it did not exist.
 
 use anyhow::Result;
+use carillon_proto::json::CONTRACT;
 use carillon_proto::v1;
 use carillon_tests::rpc;
 use tonic::{Code, Status};
@@ -22,21 +23,31 @@ async fn outcomes(
     };
     let mut all = vec![
         (
-            "send",
+            "send_message",
             cast.post(user, id, "m", rpc::text("x")).await.map(drop),
         ),
-        ("list", cast.page(user, newest(id)).await.map(drop)),
-        ("edit", cast.edit(user, id, 2, "x").await.map(drop)),
-        ("delete", cast.delete(user, id, 2).await.map(drop)),
-        ("react", cast.react(user, id, 2, "👍").await.map(drop)),
-        ("unreact", cast.unreact(user, id, 2, "👍").await.map(drop)),
-        ("pin", cast.pin(user, id, 2).await.map(drop)),
-        ("hide", cast.hide(user, id, &[2]).await),
-        ("hide conversation", cast.hide_conversation(user, id).await),
-        ("read", cast.read(user, id, 2, false).await),
-        ("update", cast.update(user, id, renamed).await.map(drop)),
-        ("add", cast.add(user, id, &other).await),
-        ("remove", cast.remove(user, id, &other).await),
+        ("list_messages", cast.page(user, newest(id)).await.map(drop)),
+        ("edit_message", cast.edit(user, id, 2, "x").await.map(drop)),
+        ("delete_message", cast.delete(user, id, 2).await.map(drop)),
+        (
+            "add_reaction",
+            cast.react(user, id, 2, "👍").await.map(drop),
+        ),
+        (
+            "delete_reaction",
+            cast.unreact(user, id, 2, "👍").await.map(drop),
+        ),
+        ("pin_message", cast.pin(user, id, 2).await.map(drop)),
+        ("hide_messages", cast.hide(user, id, &[2]).await),
+        ("hide_conversation", cast.hide_conversation(user, id).await),
+        ("mark_read", cast.read(user, id, 2, false).await),
+        (
+            "update_conversation",
+            cast.update(user, id, renamed).await.map(drop),
+        ),
+        ("add_members", cast.add(user, id, &other).await),
+        ("remove_members", cast.remove(user, id, user).await),
+        ("remove_members", cast.remove(user, id, &other).await),
     ];
     let mut chat = cast.chat(2)?;
     macro_rules! call {
@@ -53,14 +64,30 @@ async fn outcomes(
     call!(update_conversation_state, UpdateConversationStateRequest, pinned: Some(true));
     call!(list_members, ListMembersRequest);
     call!(list_receipts, ListReceiptsRequest);
+    call!(unpin_message, UnpinMessageRequest, seq: 2);
     call!(list_pins, ListPinsRequest);
     call!(list_edits, ListEditsRequest, seq: 2);
     call!(list_reactions, ListReactionsRequest, seq: 2, reaction: "👍".to_owned());
     call!(list_join_requests, ListJoinRequestsRequest);
     call!(reject_join_requests, RejectJoinRequestsRequest, user_ids: vec![other.clone()]);
+    call!(join_conversation, JoinConversationRequest, invite_code: "guess".to_owned());
+    call!(list_invitations, ListInvitationsRequest);
+    call!(create_invite_code, CreateInviteCodeRequest);
+    call!(delete_invite_code, DeleteInviteCodeRequest);
+    call!(assign_support_conversation, AssignSupportConversationRequest, agent_id: user.to_owned());
+    call!(close_support_conversation, CloseSupportConversationRequest);
+    call!(rate_support_conversation, RateSupportConversationRequest, rating: 5);
     call!(search, SearchRequest, query: "hello".to_owned());
     let mute = v1::update_member_request::Change::MuteSeconds(60);
     call!(update_member, UpdateMemberRequest, member_id: other, change: Some(mute));
+    let request = v1::ListSupportConversationsRequest {
+        team_id: id.to_owned(),
+        ..Default::default()
+    };
+    let outcome = chat
+        .list_support_conversations(rpc::as_user(user, request))
+        .await;
+    all.push(("list_support_conversations", outcome.map(drop)));
     Ok(all)
 }
 
@@ -91,12 +118,34 @@ async fn forbidden_conversation_has_same_errors_as_missing_one() -> Result<()> {
     let small = cast.group("team", &alice, &[&bob]).await?;
     let large = cast.large_group(&alice, &[&bob, &carol]).await?;
     let (missing, missing_direct) = (cast.id("missing"), rpc::direct_id(&alice, &carol));
+    let team = cast
+        .create("help", &bob, v1::ConversationKind::SupportTeam)
+        .await?
+        .conversation_id;
+    let [support, missing_support] =
+        [&alice, &carol].map(|customer| format!("support:{team},{customer}"));
+    let (former, deleted) = (
+        cast.group("former", &alice, &[&stranger]).await?,
+        cast.group("deleted", &bob, &[]).await?,
+    );
+    cast.remove(&alice, &former, &stranger).await?;
+    cast.delivered(&stranger, &former, 2).await?;
+    cast.remove(&bob, &deleted, &bob).await?;
+    for written in [&small, &large, &direct, &support, &former] {
+        cast.say_many(&alice, written, 2).await?;
+    }
+    // A block is stored beside a direct conversation that has no entry.
+    cast.shadow_block(&bob, &carol).await?;
     for (forbidden, missing) in [
         (&small, &missing),
         (&large, &missing),
+        (&team, &missing),
+        (&former, &missing),
+        (&deleted, &missing),
         (&direct, &missing_direct),
+        (&rpc::direct_id(&bob, &carol), &missing_direct),
+        (&support, &missing_support),
     ] {
-        cast.say_many(&alice, forbidden, 2).await?;
         let expected = errors(&cast, &stranger, missing).await?;
         let found = errors(&cast, &stranger, forbidden).await?;
         for (found, expected) in found.iter().zip(&expected) {
@@ -104,9 +153,84 @@ async fn forbidden_conversation_has_same_errors_as_missing_one() -> Result<()> {
         }
     }
     let (mut phone, _) = cast.open(1, &stranger, "phone").await?;
-    let all = [&small, &missing, &large, &direct, &missing_direct].map(String::as_str);
+    let all = [
+        &small,
+        &missing,
+        &large,
+        &direct,
+        &missing_direct,
+        &support,
+        &missing_support,
+    ]
+    .map(String::as_str);
     let ack = watch(&mut phone, &all, &[]).await?;
     assert_eq!(ack.conversations, []);
     assert_eq!(ack.not_found_ids, all);
+    Ok(())
+}
+
+#[tokio::test]
+async fn each_call_that_names_a_conversation_is_compared() -> Result<()> {
+    let cast = Cast::new().await?;
+    let compared = outcomes(&cast, &cast.id("stranger"), &cast.id("missing")).await?;
+    let compared: Vec<String> = compared
+        .iter()
+        .map(|(call, _)| call.replace('_', ""))
+        .collect();
+    let service = CONTRACT.get_service_by_name(v1::chat_server::SERVICE_NAME);
+    for method in service.expect("a service of the contract").methods() {
+        let fields = ["conversation_id", "team_id"];
+        let names_one = fields
+            .iter()
+            .any(|name| method.input().get_field_by_name(name).is_some());
+        // A creation shows that its id is taken. Scheduling does not read the conversation.
+        let is_exempt = ["CreateConversation", "ScheduleMessage"].contains(&method.name());
+        let is_compared = compared.contains(&method.name().to_lowercase());
+        assert!(
+            is_compared || is_exempt || !names_one,
+            "add {} to `outcomes`",
+            method.name()
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn removed_creator_learns_nothing_new() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (alice, bob, _) = cast.pair();
+    let kind = v1::ConversationKind::Group;
+    let group = cast.create("club", &alice, kind).await?.conversation_id;
+    cast.add(&alice, &group, &bob).await?;
+    let before = cast.rows(&alice).await?;
+    cast.remove(&alice, &group, &alice).await?;
+    cast.delivered(&alice, &group, 3).await?;
+    let renamed = v1::ConversationUpdate {
+        name: Some("Secret".to_owned()),
+        ..Default::default()
+    };
+    cast.update(&bob, &group, renamed).await?;
+    cast.say(&bob, &group, "m", "Secret").await?;
+
+    let retried = cast.create("club", &alice, kind).await?;
+    assert_eq!((retried.last_seq, retried.member_count), (0, 0));
+    let mut answers = vec![
+        format!("{retried:?}"),
+        format!("{:?}", cast.rows_after(&alice, &before).await?),
+        format!("{:?}", cast.inbox(&alice, 3).await?),
+    ];
+    for query in ["secret", "club"] {
+        let request = v1::SearchConversationsRequest {
+            query: query.to_owned(),
+            ..Default::default()
+        };
+        let found = cast
+            .chat(1)?
+            .search_conversations(rpc::as_user(&alice, request))
+            .await?;
+        assert_eq!(found.get_ref().conversations, []);
+    }
+    answers.retain(|answer| answer.contains("Secret"));
+    assert_eq!(answers, [""; 0]);
     Ok(())
 }

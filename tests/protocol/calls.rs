@@ -224,6 +224,7 @@ impl Cast {
         let request = v1::JoinConversationRequest {
             conversation_id: group.to_owned(),
             message: "it is me".to_owned(),
+            invite_code: String::new(),
         };
         let answer = self
             .client(2)

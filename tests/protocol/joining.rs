@@ -38,7 +38,7 @@ async fn join_requests_can_be_approved_or_rejected() -> Result<()> {
         .join(&bob, &group)
         .await
         .expect_err("the group is invite-only");
-    assert_eq!(rpc::error_summary(&closed).reason, "INVITE_ONLY");
+    assert_eq!(rpc::error_summary(&closed).reason, "CONVERSATION_NOT_FOUND");
     let request = v1::UpdateConversationRequest {
         conversation_id: group.clone(),
         update: Some(v1::ConversationUpdate {

@@ -6,6 +6,7 @@ mod admin;
 mod annotations;
 mod calls;
 mod changes;
+mod consent;
 mod contacts;
 mod content;
 mod conversation_list;

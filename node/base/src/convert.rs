@@ -1,6 +1,7 @@
 //! Converts core records to protobuf messages.
 
 use bytes::{Buf, BufMut, Bytes};
+use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::ids::MessageId;
@@ -143,9 +144,30 @@ fn notification_setting(setting: NotificationSetting) -> v1::NotificationSetting
     }
 }
 
-/// Converts a user's settings for the user.
+/// Converts a setting of consent.
+pub fn who(who: Who) -> v1::Who {
+    match who {
+        Who::Everyone => v1::Who::Everyone,
+        Who::Contacts => v1::Who::Contacts,
+        Who::Nobody => v1::Who::Nobody,
+    }
+}
+
+/// The setting of consent that a value of the protocol names; `None` if it is unspecified.
+pub fn chosen_who(who: v1::Who) -> Option<Who> {
+    match who {
+        v1::Who::Unspecified => None,
+        v1::Who::Everyone => Some(Who::Everyone),
+        v1::Who::Contacts => Some(Who::Contacts),
+        v1::Who::Nobody => Some(Who::Nobody),
+    }
+}
+
+/// Converts a user's settings. Those of consent are unspecified unless the user has chosen them.
 pub fn user_settings(settings: &UserSettings) -> v1::UserSettings {
     v1::UserSettings {
+        can_message: settings.can_message.map(who).unwrap_or_default().into(),
+        can_add: settings.can_add.map(who).unwrap_or_default().into(),
         read_receipts: Some(!settings.hides_receipts),
         presence: Some(!settings.hides_presence),
         notifications: settings.notifications.map(notification_setting),
@@ -186,6 +208,7 @@ pub fn conversation_state(
         hidden: !row.is_listed(),
         large: row.is_large(),
         last_seq: row.last_delivered.0,
+        invited: row.is_invited,
     }
 }
 
@@ -392,6 +415,8 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
         participant_count: 0,
         // Set only when a single conversation is requested.
         support: None,
+        inviter_id: String::new(),
+        invite_code: String::new(),
     }
 }
 

@@ -290,7 +290,6 @@ impl From<CommandError> for Failure {
                 None => of(Reason::Banned),
             },
             CommandError::UserDeleted => of(Reason::UserDeleted),
-            CommandError::InviteOnly => of(Reason::InviteOnly),
             CommandError::JoinRequestRejected { until } => {
                 of(Reason::JoinRequestRejected).with("until_ms", until)
             }
@@ -310,6 +309,11 @@ impl From<CommandError> for Failure {
             CommandError::Offloaded { .. } => of(Reason::ColdTierUnavailable),
             CommandError::EditsLimit { max } => full("edits_max", max),
             CommandError::RetryTooOld => of(Reason::RetryTooOld),
+            CommandError::FirstMessage => of(Reason::Internal),
+            CommandError::InvitationsLimit { max } => full("invitations_max", max),
+            CommandError::NewContactsLimit { max, until } => {
+                full("new_contacts_per_day", max).with("until_ms", until)
+            }
         }
     }
 }

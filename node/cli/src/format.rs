@@ -186,7 +186,8 @@ pub fn state(state: &v1::ConversationState, now_ms: i64) -> String {
     };
     say(state.pinned, "pinned");
     say(state.archived, "archived");
-    say(state.hidden, "hidden");
+    say(state.invited, "invited");
+    say(state.hidden && !state.invited, "hidden");
     say(state.marked_unread, "marked unread");
     if let Some(choice) = notifications(state.notifications.as_ref(), now_ms) {
         words.push(format!("notifications: {choice}"));

@@ -316,6 +316,7 @@ impl Config {
         self.validate_tracing()?;
         self.validate_webhooks()?;
         self.clients.rate_limits()?;
+        self.clients.consent_rules()?;
         self.web.validate(self.listen.web.is_some())?;
         if let Some(media) = &self.media {
             media.validate(mode)?;

@@ -13,7 +13,7 @@
 //!   own.
 //! - `checks`: validation. `fit`: smaller sizes for small disks.
 //! - [`address`]: URLs of object stores. [`rate_limits`]: the rate limits of clients. [`reserve`]:
-//!   the disk reserve.
+//!   the disk reserve. [`consent`]: what users may do to strangers.
 //!
 //! Invariant: [`Config::load`] returns only valid configurations.
 
@@ -21,6 +21,7 @@ pub mod address;
 mod checks;
 mod clock;
 mod cold;
+pub mod consent;
 mod fit;
 mod limits;
 mod log_archive;
@@ -343,8 +344,19 @@ pub struct ClientConfig {
     #[serde(with = "humantime_serde")]
     pub message_change_window: Duration,
     /// Whether users may write to users who are no contacts of theirs, and have neither written to
-    /// them nor sent them a contact request. The same on all nodes. Default: true.
+    /// them nor sent them a contact request. A user's `can_message` overrides it. The same on all
+    /// nodes. Default: true.
     pub allow_messages_from_non_contacts: bool,
+    /// Who may add users to groups unless their `can_add` says otherwise: `everyone`, `contacts` or
+    /// `nobody`. The same on all nodes. Default: `everyone`.
+    pub can_add: consent::WhoConfig,
+    /// Strangers whom a user may contact in a day. 0: no limit. Application backends have no limit.
+    /// The same on all nodes. Default: 50, in development mode no limit.
+    pub new_contacts_per_day: Option<u32>,
+    /// Kinds of conversations that only application backends create. Default: none.
+    pub reserved_kinds: Vec<consent::KindConfig>,
+    /// Beginnings of the group ids that only application backends choose. Default: none.
+    pub reserved_prefixes: Vec<String>,
     /// Messages of a user per second on this node, with bursts of ten times as many. Further ones
     /// fail with RESOURCE_EXHAUSTED. 0: no limit. Application backends have no limit. Default: 20,
     /// in development mode no limit.
@@ -417,6 +429,10 @@ impl Default for ClientConfig {
             drain_time: Duration::from_secs(10),
             message_change_window: Duration::from_secs(24 * 60 * 60),
             allow_messages_from_non_contacts: true,
+            can_add: consent::WhoConfig::default(),
+            new_contacts_per_day: None,
+            reserved_kinds: Vec::new(),
+            reserved_prefixes: Vec::new(),
             sends_per_s: None,
             calls_per_s: None,
             work_ms_per_s: None,

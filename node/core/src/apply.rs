@@ -8,6 +8,7 @@
 //! and continuing would spread the damage.
 
 mod annotations;
+mod budget;
 mod contacts;
 mod conversation_state;
 mod dead_letters;
@@ -17,6 +18,7 @@ mod expiry;
 mod groups;
 mod importing;
 mod inbox;
+mod invitations;
 mod joining;
 mod large;
 mod members;
@@ -155,12 +157,22 @@ impl<'a> ApplyContext<'a> {
         self.timer_set = Some(self.timer_set.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Reports a new timeline entry as the command's side effect.
+    /// Reports a new timeline entry as the command's side effect. A command stores two at most.
     fn report_stored(&mut self, conversation: ConversationId, seq: Seq, message: MessageRecord) {
-        self.side_effect = Some(SideEffect::Stored {
-            conversation,
-            seq,
-            message,
+        self.side_effect = Some(match self.side_effect.take() {
+            Some(SideEffect::Stored { message: first, .. }) => {
+                SideEffect::StoredAfterSystemMessage {
+                    conversation,
+                    seq,
+                    system_message: Box::new(first),
+                    message,
+                }
+            }
+            _ => SideEffect::Stored {
+                conversation,
+                seq,
+                message,
+            },
         });
     }
 
@@ -204,8 +216,8 @@ pub enum SideEffect {
         /// The entry.
         message: MessageRecord,
     },
-    /// A message and the system message right before it wait for their fan-out. With the system
-    /// message, an agent left the conversation, so the agent does not get the message.
+    /// An entry and the system message right before it wait for their fan-out. The system message
+    /// may have changed the members.
     StoredAfterSystemMessage {
         /// The conversation.
         conversation: ConversationId,

@@ -24,7 +24,7 @@ pub use self::batch::{
 pub use self::borrowed::{DeliverRef, SendMessageRef};
 pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, JoinGroup, RejectJoinRequests,
-    RemoveMembers,
+    RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
@@ -36,7 +36,8 @@ pub use self::shards::{
 };
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
-    DeleteDevice, MarkRead, NotifyHidden, UpdateContact, UpdateConversationState, UpdateDevice,
+    DeleteDevice, MarkRead, NotifyHidden, SpendContactBudget, UpdateBlocker, UpdateContact,
+    UpdateConversationState, UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::ids::{Slot, SlotRange};
@@ -213,6 +214,9 @@ commands! {
         37 CommitMerge() -> (), IS_EXCLUSIVE;
         38 MarkRead(user) -> ReadMarked;
         39 ChangeUserSettings(user) -> UserSettings;
+        50 SetInviteCode(conversation) -> ();
+        51 SpendContactBudget(user) -> ();
+        52 UpdateBlocker(user) -> ();
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
+use crate::consent::InvitationChange;
 use crate::ids::{MessageId, Seq, UserId};
 use crate::records::{LastMessage, MessageRecord};
 use crate::settings::GroupSize;
@@ -115,6 +116,8 @@ pub struct DeliveryInfo {
     pub size: Option<GroupSize>,
     /// The contact request or acceptance that the entry reports.
     pub contact_link: Option<ContactLink>,
+    /// The entry changes the invitations of those recipients who are no members after it.
+    pub invitation: Option<InvitationChange>,
 }
 
 impl DeliveryInfo {
@@ -126,6 +129,7 @@ impl DeliveryInfo {
         last_message: None,
         size: None,
         contact_link: None,
+        invitation: None,
     };
 
     /// A copy that mentions only users in `users`; none when the entry does not mention individual
@@ -150,12 +154,13 @@ impl DeliveryInfo {
 
     /// The info of a stored entry.
     pub fn of(record: &MessageRecord) -> DeliveryInfo {
-        let (mentions, size, is_mutual) = match record.countable {
-            true => (Mentions::of(&record.content), None, None),
+        let (mentions, size, is_mutual, invitation) = match record.countable {
+            true => (Mentions::of(&record.content), None, None, None),
             false => (
                 Mentions::Nobody,
                 system_message::size(&record.content),
                 system_message::makes_contacts(&record.content),
+                system_message::invitations(&record.content).map(|(change, _)| change),
             ),
         };
         DeliveryInfo {
@@ -164,6 +169,7 @@ impl DeliveryInfo {
             reads: record.reads,
             last_message: record.last_message,
             size,
+            invitation,
             contact_link: is_mutual.map(|is_mutual| ContactLink {
                 version: record.message_id,
                 is_mutual,

@@ -112,8 +112,8 @@ pub enum CommandError {
     #[error("the caller has blocked the recipient; unblock them first")]
     #[codec(tag = 20)]
     RecipientBlocked,
-    /// The cluster allows first messages only between contacts.
-    #[error("the recipient is not a contact of the caller; send a contact request first")]
+    /// The recipient's setting does not allow a first message from the caller.
+    #[error("the recipient accepts no first message from the caller; send a contact request first")]
     #[codec(tag = 21)]
     NotAContact,
     /// Notes can only be stored about contacts.
@@ -133,10 +133,6 @@ pub enum CommandError {
     #[error("the caller's account was deleted; the application backend can reactivate it")]
     #[codec(tag = 24)]
     UserDeleted,
-    /// Users cannot join the group on their own.
-    #[error("the group is invite-only; ask a member to add you")]
-    #[codec(tag = 25)]
-    InviteOnly,
     /// A request was rejected, or the caller was removed or muted.
     #[error("the group does not let the caller join for now; try again later")]
     #[codec(tag = 26)]
@@ -223,6 +219,29 @@ pub enum CommandError {
     )]
     #[codec(tag = 38)]
     RetryTooOld,
+    /// The message would begin a direct conversation. Nodes read the recipient's setting and send
+    /// it again, so clients never get this error.
+    #[error("the first message was sent without the recipient's setting; send it again")]
+    #[codec(tag = 50)]
+    FirstMessage,
+    /// The group would have too many pending invitations.
+    #[error("the group would have more than {max} pending invitations; withdraw some first")]
+    #[codec(tag = 51)]
+    InvitationsLimit {
+        /// The limit.
+        max: u32,
+    },
+    /// The caller's budget of new contacts is too small.
+    #[error(
+        "the caller would contact more than {max} strangers in a day; name fewer, or try again later"
+    )]
+    #[codec(tag = 52)]
+    NewContactsLimit {
+        /// The limit.
+        max: u32,
+        /// When the budget is whole again.
+        until: TimestampMs,
+    },
 }
 
 /// The suffix of the error text with the reason, if there is one.

@@ -17,10 +17,10 @@ pub use self::conversations::{ConversationKeys, EntryClass};
 pub use self::dead_letters::{dead_letter, dead_letters_of_slot, parse_dead_letter};
 pub(crate) use self::parsers::conversation;
 pub use self::parsers::{
-    parse_awaiting_reader, parse_block, parse_contact, parse_device, parse_draft, parse_head,
-    parse_inbox, parse_join_request, parse_large, parse_member, parse_message,
-    parse_message_position, parse_outbox, parse_pin, parse_queued, parse_revision, parse_row,
-    parse_scheduled, parse_timeline_only, parse_timer, parse_user, parse_webhook,
+    parse_awaiting_reader, parse_block, parse_blocker, parse_contact, parse_device, parse_draft,
+    parse_head, parse_inbox, parse_invitation, parse_join_request, parse_large, parse_member,
+    parse_message, parse_message_position, parse_outbox, parse_pin, parse_queued, parse_revision,
+    parse_row, parse_scheduled, parse_timeline_only, parse_timer, parse_user, parse_webhook,
 };
 pub use self::slots::{
     heads_of_slot, offloaded_of_slot, outbox_of_slot, timers_of_slot, users_of_slot,
@@ -130,6 +130,20 @@ pub const REVISION: u8 = 40;
 pub const ENTRY_CLASS: u8 = 41;
 /// The settings of a user: [`crate::user_settings::UserSettings`].
 pub const USER_SETTINGS: u8 = 42;
+/// `conversation ‖ 0 ‖ user`: [`crate::records::InvitationRecord`].
+pub const INVITATION: u8 = 43;
+/// `conversation ‖ 0 ‖ user`: [`crate::records::DepartureRecord`].
+pub const DEPARTURE: u8 = 44;
+/// The invite code of a group, as text.
+pub const INVITE_CODE: u8 = 45;
+/// A user's budget of new contacts: [`crate::records::BudgetRecord`].
+pub const BUDGET: u8 = 46;
+/// `user ‖ 0 ‖ other user`, without a value: the user has spent budget on the other one.
+pub const CONTACTED: u8 = 47;
+/// `user ‖ 0 ‖ other user`: [`crate::records::BlockerRecord`].
+pub const BLOCKER: u8 = 48;
+/// The users whom a user blocks: [`crate::records::BlockedUsers`].
+pub const BLOCKED: u8 = 49;
 
 /// The maximum length of a key, in bytes: that of a reaction.
 pub const KEY_BYTES_MAX: usize =

@@ -18,6 +18,7 @@
 //! - [`read`]: queries that do not change the state.
 //! - [`conversation_state`]: a user's own state of a conversation, and changes to it.
 //! - [`contacts`]: contact requests, contacts, blocks, nicknames and tags.
+//! - [`consent`]: who may write to a user or add them, invitations, the budget of new contacts.
 //! - [`devices`]: device events, and how many devices of a user may be connected.
 //! - [`users`]: profiles and accounts.
 //! - [`user_settings`]: privacy, notifications and quiet hours.
@@ -50,6 +51,7 @@ pub mod annotations;
 pub mod apply;
 pub mod batch_context;
 pub mod command;
+pub mod consent;
 pub mod contacts;
 pub mod conversation_state;
 pub mod delivery;

@@ -8,6 +8,7 @@
 //! All functions panic when a record of the state does not decode, like `apply`.
 
 mod annotations;
+mod consent;
 mod contacts;
 mod conversation_rows;
 mod dead_letters;
@@ -28,6 +29,7 @@ use std::ops::ControlFlow;
 pub use self::annotations::{
     HiddenMessages, annotations, own_reactions, pins, reactions_page, receipt,
 };
+pub use self::consent::{admission, blockers, invitations, invite_code, needs_consent, offer};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
     RowCursor, RowFilter, RowsPage, RowsQuery, delivered_through, next_mention, page_of, row_ids,

@@ -6,6 +6,7 @@
 //! read all records.
 
 mod annotations;
+mod consent;
 mod contacts;
 mod conversation;
 mod devices;
@@ -20,6 +21,9 @@ pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
+pub use self::consent::{
+    BlockedUsers, BlockerRecord, BudgetRecord, DepartureRecord, InvitationRecord, Offer,
+};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
@@ -50,6 +54,9 @@ macro_rules! records {
 
 records! {
     AnnotationRecord: "annotation",
+    BlockedUsers: "blocked users",
+    BlockerRecord: "blocker",
+    BudgetRecord: "budget of new contacts",
     ContactRecord: "contact",
     ConversationHead: "conversation head",
     ConversationInfo: "conversation info",
@@ -57,12 +64,14 @@ records! {
     CursorRecord: "cursor",
     DeadLetterRecord: "dead letter",
     DedupRecord: "dedup record",
+    DepartureRecord: "departure",
     DeviceRecord: "device",
     DraftRecord: "draft",
     EditRecord: "edit record",
     ExpiredRecord: "inbox expiry position",
     InboxEntry: "inbox entry",
     InboxRecord: "inbox entry",
+    InvitationRecord: "invitation",
     JoinRecord: "join request",
     MemberRecord: "member",
     MessageAnnotations: "annotations",

@@ -9,8 +9,8 @@ use crate::conversation_state::ConversationState;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, ConversationName, MessageId, Seq, TimestampMs, UserId};
 use crate::records::{
-    ContactRecord, ConversationHead, ConversationInfo, ConversationKind, ScheduledRecord,
-    SupportRecord, UserRecord,
+    BlockedUsers, ContactRecord, ConversationHead, ConversationInfo, ConversationKind,
+    ScheduledRecord, SupportRecord, UserRecord,
 };
 use crate::settings::{GroupRules, Profile};
 use crate::user_settings::UserSettings;
@@ -65,6 +65,15 @@ impl ConversationSummary {
             join_requests: head.join_requests,
         }
     }
+
+    /// The summary for a user who is not a member: only what never changes.
+    pub(crate) fn for_outsider(conversation: &ConversationId, info: ConversationInfo) -> Self {
+        let info = ConversationInfo {
+            creator: info.creator,
+            ..ConversationInfo::new(info.kind, info.created_at)
+        };
+        ConversationSummary::new(conversation, info, &ConversationHead::default())
+    }
 }
 
 /// The message is stored.
@@ -87,13 +96,17 @@ pub struct GroupCreated {
     pub summary: ConversationSummary,
     /// True when an earlier attempt created it.
     pub existed: bool,
+    /// The users of the command who have a pending invitation, in byte order.
+    pub invited: Vec<UserId>,
 }
 
 /// The group has the requested members and settings.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct GroupChanged {
-    /// The users whose membership has changed, in byte order.
+    /// The users whose membership has changed or whose invitation has ended, in byte order.
     pub changed: Vec<UserId>,
+    /// The users to add who have a pending invitation instead, in byte order.
+    pub invited: Vec<UserId>,
     /// The group.
     pub summary: ConversationSummary,
 }
@@ -114,6 +127,8 @@ pub struct ReadMarked {
     pub state: Box<ConversationState>,
     /// The user's settings allow no receipt.
     pub hides_receipts: bool,
+    /// The users who get no receipt in any case.
+    pub blocked: BlockedUsers,
 }
 
 /// The messages are hidden from the user.

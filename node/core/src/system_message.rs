@@ -9,6 +9,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{Reader, put_bytes, put_varint};
 
+use crate::consent::InvitationChange;
 use crate::contacts::RequestMessage;
 use crate::ids::{ConversationName, Seq, TimestampMs, UserId};
 use crate::settings::{GroupSize, Role, SettingsChange};
@@ -33,6 +34,8 @@ const CONTACT_ACCEPTED: u8 = 14;
 const JOIN_REQUESTED: u8 = 15;
 const TRIMMED: u8 = 16;
 const SUPPORT_CHANGED: u8 = 17;
+const MEMBERS_INVITED: u8 = 18;
+const INVITATIONS_ENDED: u8 = 19;
 
 /// The tag of a length-delimited field.
 const fn length_delimited(field: u8) -> u64 {
@@ -87,7 +90,9 @@ impl<'a> Parts<'a> {
 pub fn is_unlisted(content: &[u8], size: GroupSize) -> bool {
     match Parts::of(content).map(|system_message| system_message.change) {
         Some(MESSAGE_DELETED | EDITED | TRIMMED) => true,
-        Some(MEMBERS_ADDED | MEMBERS_REMOVED | JOIN_REQUESTED) => size == GroupSize::Large,
+        Some(
+            MEMBERS_ADDED | MEMBERS_REMOVED | JOIN_REQUESTED | MEMBERS_INVITED | INVITATIONS_ENDED,
+        ) => size == GroupSize::Large,
         _ => false,
     }
 }
@@ -110,6 +115,17 @@ pub fn makes_contacts(content: &[u8]) -> Option<bool> {
         CONTACT_ACCEPTED => Some(true),
         _ => None,
     }
+}
+
+/// How a system message changes invitations, and whose. None for all other content.
+pub fn invitations(content: &[u8]) -> Option<(InvitationChange, Vec<UserId>)> {
+    let system_message = Parts::of(content)?;
+    let change = match system_message.change {
+        MEMBERS_INVITED => InvitationChange::Begin,
+        INVITATIONS_ENDED => InvitationChange::End,
+        _ => return None,
+    };
+    Some((change, named(system_message.body)))
 }
 
 /// The users whom a system message in a large group affects. Only they get it in their inboxes.
@@ -202,6 +218,19 @@ pub fn members_added(actor: &UserId, members: &[UserId]) -> Bytes {
         put_field(&mut body, 2, member.as_bytes());
     }
     content(MEMBERS_ADDED, &body)
+}
+
+/// `MembersInvited { actor_id, user_ids }` or `InvitationsEnded { actor_id, user_ids }`.
+pub fn invitations_changed(actor: &UserId, change: InvitationChange, users: &[UserId]) -> Bytes {
+    let mut body = BytesMut::new();
+    put_string(&mut body, 1, actor.as_bytes());
+    for user in users {
+        put_field(&mut body, 2, user.as_bytes());
+    }
+    match change {
+        InvitationChange::Begin => content(MEMBERS_INVITED, &body),
+        InvitationChange::End => content(INVITATIONS_ENDED, &body),
+    }
 }
 
 /// `MembersRemoved { actor_id, member_ids, new_owner_id }`.

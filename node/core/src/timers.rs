@@ -86,6 +86,8 @@ pub struct ScheduledMessage {
     pub content: Bytes,
     /// The expiry of the sent message.
     pub expiry: Option<Expiry>,
+    /// A first message needs the recipient's consent. False for the application backend.
+    pub needs_consent: bool,
 }
 
 /// A change of a user's scheduled messages.

@@ -4,6 +4,7 @@
 
 use carillon_codec::{Decode, Encode};
 
+use crate::consent::Who;
 use crate::ids::TimestampMs;
 use crate::text::Text;
 
@@ -102,6 +103,10 @@ pub struct UserSettings {
     /// The IANA name of the time zone; empty: UTC. The core does not interpret it, because the
     /// rules of zones differ between releases.
     pub time_zone: Text<TIME_ZONE_BYTES_MAX>,
+    /// Who may send the user a first message; none: the cluster's default.
+    pub can_message: Option<Who>,
+    /// Who may add the user to groups without an invitation; none: the cluster's default.
+    pub can_add: Option<Who>,
 }
 
 /// New settings of a user. Fields that are none stay unchanged.
@@ -117,6 +122,10 @@ pub struct UserSettingsChange {
     pub quiet_hours: Option<Option<QuietHours>>,
     /// As in [`UserSettings`].
     pub time_zone: Option<Text<TIME_ZONE_BYTES_MAX>>,
+    /// As in [`UserSettings`].
+    pub can_message: Option<Who>,
+    /// As in [`UserSettings`].
+    pub can_add: Option<Who>,
 }
 
 impl UserSettings {
@@ -127,6 +136,8 @@ impl UserSettings {
             notifications: change.notifications.unwrap_or(self.notifications),
             quiet_hours: change.quiet_hours.unwrap_or(self.quiet_hours),
             time_zone: change.time_zone.unwrap_or(self.time_zone),
+            can_message: change.can_message.or(self.can_message),
+            can_add: change.can_add.or(self.can_add),
         }
     }
 }

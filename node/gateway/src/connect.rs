@@ -26,6 +26,8 @@ use tonic::{Code, Status};
 use crate::active_users::Activity;
 use crate::budget::{Class, Holder};
 use crate::connect::device::DiscardReplies;
+use crate::consent::initial_can_message;
+use crate::direct_sends::{DirectSends, PendingSend};
 use crate::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::frames;
 use crate::frames::{ClientFrame, Frame, FrameDecoder, Hello};
@@ -89,6 +91,7 @@ pub(super) fn connect(
         presence: None,
         watched: Vec::new(),
         has_broadcasts: false,
+        direct_sends: None,
         discard: Arc::new(DiscardReplies),
     };
     tokio::spawn(reader.run());
@@ -173,6 +176,8 @@ struct Reader {
     watched: Vec<ConversationId>,
     /// The stream has joined all broadcasts for its user.
     has_broadcasts: bool,
+    /// Created by the first send to a direct conversation.
+    direct_sends: Option<Arc<DirectSends>>,
     discard: Arc<DiscardReplies>,
 }
 
@@ -503,10 +508,21 @@ impl Reader {
                     request: request_id,
                     at: self.heard_at,
                 };
-                let slot = conversation.slot();
-                self.gateway
-                    .router
-                    .submit(slot, command, deadline, sink, context);
+                let send = PendingSend {
+                    slot: conversation.slot(),
+                    command,
+                    deadline,
+                    sink,
+                    context,
+                };
+                let (gateway, caller) = (&self.gateway, self.session.caller());
+                if !conversation.is_direct() || initial_can_message(caller).is_some() {
+                    return send.submit(&gateway.router);
+                }
+                let direct_sends = self.direct_sends.get_or_insert_with(|| {
+                    DirectSends::new(gateway.router.clone(), gateway.first_message_rules(caller))
+                });
+                direct_sends.submit(&conversation, send);
             }
             Err(failure) => self.session.finish_send(request_id, Err(failure)),
         }
@@ -606,7 +622,7 @@ fn prepare_send(
         sender: &identity.user,
         client_message_id: &client_message_id,
         content: &send.content,
-        needs_consent: gateway.needs_consent(&conversation),
+        can_message: initial_can_message(caller),
         expiry,
         first_attempt,
     };

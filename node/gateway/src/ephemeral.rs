@@ -56,20 +56,31 @@ impl EphemeralEvents {
 
     /// Sends an event of a user to the other watchers of a conversation.
     pub fn send(&self, user: &UserId, conversation: &ConversationId, kind: Option<Kind>) {
+        self.send_except(user, conversation, kind, &[]);
+    }
+
+    /// The same without some of the watchers.
+    pub fn send_except(
+        &self,
+        user: &UserId,
+        conversation: &ConversationId,
+        kind: Option<Kind>,
+        except: &[UserId],
+    ) {
         let event = v1::EphemeralEvent {
             conversation_id: conversation.as_str().to_owned(),
             sender_id: user.as_str().to_owned(),
             kind,
         };
         let shard = self.cluster.shard_of(conversation.slot());
-        let event = event.encode_to_vec().into();
-        self.forward(EPHEMERAL, shard, None, event);
+        let body = addressed(&event.encode_to_vec(), except.iter().map(UserId::as_bytes));
+        self.forward(EPHEMERAL, shard, None, body);
     }
 
     /// Handles an ephemeral event from another node.
     pub fn on_frame(&self, step: FrameKind, shard: ShardId, body: Bytes) {
         match step {
-            EPHEMERAL => self.to_nodes(shard, &body),
+            EPHEMERAL => self.to_nodes(shard, body),
             _ => self.to_streams(body),
         }
     }
@@ -89,14 +100,22 @@ impl EphemeralEvents {
     }
 
     /// Runs on the leader of the conversation: finds the watchers and their nodes.
-    fn to_nodes(&self, shard: ShardId, event: &Bytes) {
+    /// The users after the event do not get it.
+    fn to_nodes(&self, shard: ShardId, mut except: Bytes) {
+        let Some(event) = &read_event(&mut except) else {
+            return;
+        };
         let (Some(local), Some((conversation, sender, is_writing))) =
             (self.cluster.local(), origin_of(event))
         else {
             return;
         };
         for (node, users) in local.event_recipients(shard, &conversation, &sender, is_writing) {
-            let body = addressed(event, users.iter().map(UserId::as_bytes));
+            let users = users.iter().map(UserId::as_bytes);
+            let body = addressed(
+                event,
+                users.filter(|user| Addressees(&except).all(|other| other != *user)),
+            );
             self.forward(EPHEMERAL_STREAMS, shard, Some(node), body);
         }
     }
@@ -143,8 +162,8 @@ fn origin_of(event: &Bytes) -> Option<(ConversationId, UserId, bool)> {
     ))
 }
 
-/// Encodes an event and its recipients: u32 length and `v1::EphemeralEvent`, then u8 length and id
-/// of each user.
+/// Encodes an event and some users: u32 length and `v1::EphemeralEvent`, then u8 length and id of
+/// each user.
 fn addressed<'a>(event: &[u8], users: impl Iterator<Item = &'a [u8]>) -> Bytes {
     let mut body = BytesMut::with_capacity(4 + event.len());
     body.put_u32_le(event.len() as u32);

@@ -30,6 +30,8 @@
 //! - [`web`]: the same services for browsers.
 //! - [`features`]: what this cluster announces to clients.
 //! - [`direct`]: replaces conversation ids of the form `@bob`.
+//! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
+//!   [`direct_sends`]: keeps the sends of a stream in order while a first message is checked.
 //! - [`emoji`]: the form of emoji in reactions.
 //! - [`content`], [`limits`], [`metrics`].
 //!
@@ -44,8 +46,10 @@ mod active_users;
 mod backend;
 mod budget;
 mod connect;
+mod consent;
 mod content;
 mod direct;
+mod direct_sends;
 mod emoji;
 mod ephemeral;
 mod features;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use carillon_config::consent::ConsentRules;
 use carillon_config::rate_limits::RateLimits;
 use carillon_core::devices::ConcurrentDevices;
 
@@ -29,8 +30,8 @@ pub struct Limits {
     pub op_timeout: Duration,
     /// How long after sending a message its sender may edit or delete it.
     pub message_change_window: Duration,
-    /// Whether users may write to others who are not their contacts and have not written to them.
-    pub allow_messages_from_non_contacts: bool,
+    /// What users may do to strangers, and what they may create.
+    pub consent: ConsentRules,
     /// The rate limits of each user.
     pub rate_limits: RateLimits,
     /// Which of a user's devices may be connected at the same time.
@@ -50,7 +51,7 @@ impl Default for Limits {
             streams_per_user_max: 20,
             op_timeout: Duration::from_secs(10),
             message_change_window: Duration::from_secs(24 * 60 * 60),
-            allow_messages_from_non_contacts: true,
+            consent: ConsentRules::default(),
             rate_limits: RateLimits::default(),
             concurrent_devices: ConcurrentDevices::default(),
         }

@@ -186,12 +186,23 @@ impl Gateway {
         users: &[UserId],
         deadline: Instant,
     ) -> Result<Vec<v1::User>, Failure> {
+        self.users_for(None, users, deadline).await
+    }
+
+    /// The same for a reader, who sees no status of users who block them.
+    pub(super) async fn users_for(
+        &self,
+        reader: Option<&UserId>,
+        users: &[UserId],
+        deadline: Instant,
+    ) -> Result<Vec<v1::User>, Failure> {
         let ask = |slot: Slot, users: Vec<UserId>| async move {
             let user_ids = users.iter().map(|user| user.as_str().to_owned());
             let query = internal::UsersQuery {
                 user_ids: user_ids.collect(),
                 now_ms: now_ms(),
                 is_brief: false,
+                reader_id: reader.map_or_else(String::new, |reader| reader.as_str().to_owned()),
             };
             let answer = self.query(slot, query, deadline).await;
             answer.map(|answer| answer.users)

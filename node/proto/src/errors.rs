@@ -96,7 +96,8 @@ reasons! {
             "the token has expired";
 
         NotAllowed = "NOT_ALLOWED": PermissionDenied, No,
-            "a token of another user or device, or a missing scope or role";
+            "a token of another user or device, a missing scope or role, or a \
+             [reserved](#ids) id or kind";
         InsufficientRole = "INSUFFICIENT_ROLE": PermissionDenied, No,
             "the caller's role in the group does not allow it ([groups](#groups)); or a user writes \
              to a [broadcast](#broadcasts), or reacts to one";
@@ -109,8 +110,6 @@ reasons! {
              absent: until `ReactivateUser`)";
         UserDeleted = "USER_DELETED": PermissionDenied, No,
             "the application backend has deleted the caller";
-        InviteOnly = "INVITE_ONLY": PermissionDenied, No,
-            "the group is invite-only; a member must add the caller";
         JoinRequestRejected = "JOIN_REQUEST_REJECTED": PermissionDenied,
             Once("`until_ms` has passed"),
             "the group has rejected the caller's join request (`until_ms`)";
@@ -119,7 +118,7 @@ reasons! {
              has its reason";
         NotAContact = "NOT_A_CONTACT": PermissionDenied,
             Once("the recipient has accepted a request, or written"),
-            "the cluster does not allow a first message to users who are no contacts";
+            "the recipient's `can_message` does not allow a [first message](#consent) from the caller";
         Muted = "MUTED": PermissionDenied, Once("`until_ms` has passed"),
             "the caller is muted in the group (`until_ms`)";
 

@@ -37,7 +37,7 @@ pub const PUSH: FrameKind = FrameKind(FrameKind::USER_FIRST + 4);
 pub const LEADERSHIP: FrameKind = FrameKind(FrameKind::USER_FIRST + 5);
 
 /// An ephemeral event for a conversation whose leader is on the receiving node: an encoded
-/// `v1.EphemeralEvent`.
+/// `v1.EphemeralEvent`, and the users who must not get it.
 pub const EPHEMERAL: FrameKind = FrameKind(FrameKind::USER_FIRST + 6);
 /// An ephemeral event for watchers on the receiving node.
 pub const EPHEMERAL_STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 8);

@@ -5,6 +5,7 @@
 //! - [`cluster`]: the cluster as this node knows it. [`operation`]: operations on shards, and their
 //!   results. [`query`]: the queries with their types of answers. [`router`]: brings operations to
 //!   the leaders of shards. [`failure`]: the errors that clients get for them.
+//! - [`first_message`]: the send that begins a direct conversation, which needs up to three shards.
 //! - [`local`]: the shards of this node, and [`sessions`]: its clients. Upper layers implement
 //!   these traits.
 //! - [`frames`]: the frames of the links between nodes. [`pushes`]: those for subscribed nodes.
@@ -20,6 +21,7 @@ pub mod cluster;
 pub mod convert;
 pub mod dial;
 pub mod failure;
+pub mod first_message;
 pub mod frames;
 pub mod identity;
 pub mod join;

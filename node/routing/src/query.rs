@@ -57,6 +57,9 @@ queries! {
         Changes(ChangesQuery) -> internal::ChangesAnswer;
         Settings(SettingsQuery) -> v1::UserSettings;
         Delivered(DeliveredQuery) -> internal::DeliveredAnswer;
+        Candidates(CandidatesQuery) -> internal::CandidatesAnswer;
+        Invitations(InvitationsQuery) -> v1::ListInvitationsResponse;
+        Blockers(BlockersQuery) -> internal::BlockersAnswer;
         Inbox(InboxQuery) -> internal::InboxAnswer;
         ConversationList(ConversationListQuery) -> internal::ConversationListAnswer;
         Conversation(ConversationQuery) -> v1::Conversation;
@@ -83,6 +86,7 @@ queries! {
         LargeGroupSummaries(LargeGroupSummariesQuery) -> internal::LargeGroupSummariesAnswer;
         Devices(DevicesQuery) -> internal::DevicesAnswer;
         Users(UsersQuery) -> internal::UsersAnswer;
+        Consent(ConsentQuery) -> internal::ConsentAnswer;
         Feed(FeedQuery) -> internal::FeedAnswer;
         DeadLetters(DeadLettersQuery) -> internal::DeadLettersAnswer;
         ColdTier(ColdTierQuery) -> internal::ColdTierAnswer;

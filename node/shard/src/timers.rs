@@ -12,10 +12,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_core::command::{ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
+use carillon_core::consent::Who;
 use carillon_core::records::ScheduledRecord;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::users::Account;
 use carillon_core::{ClientMessageId, TimestampMs, UserId, read};
+use carillon_routing::first_message::FirstMessageRules;
 use carillon_store::ShardReader;
 use futures_util::StreamExt as _;
 use tokio::sync::Notify;
@@ -114,16 +116,16 @@ fn timer_time() -> Option<TimestampMs> {
 #[derive(Clone)]
 pub struct Timers {
     router: Arc<Router>,
-    /// Whether users may write to others who are not their contacts and have not written to them.
-    allow_messages_from_non_contacts: bool,
+    /// The `can_message` of users who have not chosen one.
+    default_can_message: Who,
 }
 
 impl Timers {
     /// Creates the worker of a node.
-    pub fn new(router: Arc<Router>, allow_messages_from_non_contacts: bool) -> Self {
+    pub fn new(router: Arc<Router>, default_can_message: Who) -> Self {
         Self {
             router,
-            allow_messages_from_non_contacts,
+            default_can_message,
         }
     }
 
@@ -234,12 +236,17 @@ impl Timers {
                     sender: user,
                     client_message_id: id,
                     content: &scheduled.content,
-                    needs_consent: !self.allow_messages_from_non_contacts
-                        && conversation.is_direct(),
+                    can_message: (!scheduled.needs_consent).then_some(Who::Everyone),
                     expiry: scheduled.expiry,
                     first_attempt: None,
                 };
-                self.command(&message).await?
+                let rules = FirstMessageRules {
+                    default_can_message: self.default_can_message,
+                    // The budget was spent when the message was scheduled.
+                    new_contacts_per_day: None,
+                };
+                let deadline = Instant::now() + SHARD_LIMIT;
+                self.router.send_message(message, rules, deadline).await?
             }
         };
         let command = ChangeSchedule {

@@ -15,6 +15,7 @@ use carillon_core::command::{
     AdvanceOutbox, BatchReader, CreateGroup, DeliverRef, SendMessageRef, TypedCommand as _,
     encode_batch,
 };
+use carillon_core::consent::Who;
 use carillon_core::ids::{
     ClientMessageId, ConversationId, ConversationName, Seq, ShardId, SlotRange, TimestampMs, UserId,
 };
@@ -89,6 +90,7 @@ fn groups(bench: &mut Bench) -> Vec<Group> {
             request_id: "request".parse().expect("a valid id"),
             kind: ConversationKind::Group,
             settings: Box::default(),
+            consent: None,
         };
         bench.apply(&[create.encoded()]);
     }
@@ -154,7 +156,7 @@ fn main() {
                         sender,
                         client_message_id: &id,
                         content: &content,
-                        needs_consent: false,
+                        can_message: Some(Who::Everyone),
                         expiry: None,
                         first_attempt: None,
                     };

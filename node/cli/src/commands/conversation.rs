@@ -220,6 +220,11 @@ struct ListFilter {
     /// List archived conversations, too
     #[arg(long)]
     all: bool,
+    /// List only groups to which you are invited
+    ///
+    /// `carillon group join` accepts an invitation, `carillon group remove` with your own ID declines it.
+    #[arg(long)]
+    invitations: bool,
     /// List only changes since an earlier list
     ///
     /// Each list ends with its change token.
@@ -231,6 +236,7 @@ impl ListFilter {
     fn request(&self) -> Option<Which> {
         let filter = match (&self.changed_after, self.archived, self.all) {
             (Some(token), _, _) => return Some(Which::ChangedAfter(token.clone())),
+            _ if self.invitations => v1::ConversationFilter::Invitations,
             (None, true, _) => v1::ConversationFilter::Archived,
             (None, false, true) => v1::ConversationFilter::All,
             (None, false, false) => return None,

@@ -31,12 +31,16 @@ pub enum GroupCommand {
     /// Add members
     ///
     /// This also accepts join requests. Every member may do it, unless the group's settings say otherwise.
+    /// Users who do not allow it are invited instead.
     Add(AddArguments),
     /// Remove members
     ///
     /// The owner may remove everyone, an admin members, and a member only themselves.
+    /// This also declines and withdraws invitations.
     Remove(ChangeArguments),
     /// Join a group, or request to join it
+    ///
+    /// This also accepts an invitation.
     Join(joining::JoinArguments),
     /// List join requests
     ///
@@ -44,6 +48,12 @@ pub enum GroupCommand {
     JoinRequests(MembersArguments),
     /// Reject join requests
     Reject(ChangeArguments),
+    /// List pending invitations
+    Invitations(MembersArguments),
+    /// Replace or delete the code with which users join
+    ///
+    /// Only the owner and admins may do it.
+    InviteCode(joining::InviteCodeArguments),
     /// List members
     Members(MembersArguments),
     /// Show a group's settings
@@ -149,6 +159,12 @@ pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> an
             joining::join_requests(arguments, cluster, output).await
         }
         GroupCommand::Reject(arguments) => joining::reject(arguments, cluster, output).await,
+        GroupCommand::Invitations(arguments) => {
+            joining::invitations(arguments, cluster, output).await
+        }
+        GroupCommand::InviteCode(arguments) => {
+            joining::invite_code(arguments, cluster, output).await
+        }
         GroupCommand::Members(arguments) => members(arguments, cluster, output).await,
         GroupCommand::Show(arguments) => settings::show(arguments, cluster, output).await,
         GroupCommand::Set(arguments) => settings::set(arguments, cluster, output).await,
@@ -203,11 +219,17 @@ async fn add(arguments: AddArguments, cluster: &Cluster, output: Output) -> anyh
         .await
         .with_context(|| format!("cannot add members to {group}"))?;
     match output {
-        Output::Table => output::line(&changed(
-            "added",
-            &answer.added_ids,
-            answer.conversation.as_ref(),
-        ))?,
+        Output::Table => {
+            output::line(&changed(
+                "added",
+                &answer.added_ids,
+                answer.conversation.as_ref(),
+            ))?;
+            if !answer.invited_ids.is_empty() {
+                let invited = format::printable(&answer.invited_ids.join(", "));
+                output::line(&format!("invited {invited}"))?;
+            }
+        }
         Output::Json => output::json(&to_value(&answer))?,
     }
     Ok(())
@@ -254,8 +276,8 @@ async fn add_many(
     let now = api.get_conversation(group).await?;
     match output {
         Output::Table => output::line(&format!(
-            "added {added} of {asked_for} users, the others are members already; the group has {} \
-             members",
+            "added {added} of {asked_for} users, the others are members already or invited; the \
+             group has {} members",
             now.member_count
         ))?,
         Output::Json => output::json(&json!({

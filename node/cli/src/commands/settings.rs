@@ -25,6 +25,12 @@ pub enum SettingsCommand {
 pub struct SetArguments {
     #[command(flatten)]
     actor: Actor,
+    /// Who may send you a first message
+    #[arg(long, value_name = "WHO")]
+    can_message: Option<Who>,
+    /// Who may add you to groups; others invite you
+    #[arg(long, value_name = "WHO")]
+    can_add: Option<Who>,
     /// Show other members how far you have read
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     read_receipts: Option<bool>,
@@ -41,6 +47,34 @@ pub struct SetArguments {
     /// An empty text means UTC, which is the default.
     #[arg(long, value_name = "NAME")]
     time_zone: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Who {
+    /// All users whom you do not block
+    Everyone,
+    /// Your contacts
+    Contacts,
+    /// No user
+    Nobody,
+}
+
+fn who(typed: Option<Who>) -> v1::Who {
+    match typed {
+        None => v1::Who::Unspecified,
+        Some(Who::Everyone) => v1::Who::Everyone,
+        Some(Who::Contacts) => v1::Who::Contacts,
+        Some(Who::Nobody) => v1::Who::Nobody,
+    }
+}
+
+fn who_text(who: v1::Who) -> &'static str {
+    match who {
+        v1::Who::Everyone => "everyone",
+        v1::Who::Contacts => "contacts",
+        v1::Who::Nobody => "nobody",
+        v1::Who::Unspecified => "unknown",
+    }
 }
 
 /// A choice of notifications, for one conversation or for all.
@@ -133,6 +167,8 @@ pub async fn run(
         SettingsCommand::Set(arguments) => {
             let user = arguments.actor.user;
             let update = v1::UserSettings {
+                can_message: who(arguments.can_message).into(),
+                can_add: who(arguments.can_add).into(),
                 read_receipts: arguments.read_receipts,
                 presence: arguments.presence,
                 notifications: arguments.notifications.wire(),
@@ -163,6 +199,8 @@ fn table(settings: &v1::UserSettings) -> comfy_table::Table {
     };
     let mut table = output::table(&["setting", "value"]);
     table.add_rows([
+        ["can message", who_text(settings.can_message())],
+        ["can add", who_text(settings.can_add())],
         ["read receipts", switch(settings.read_receipts)],
         ["presence", switch(settings.presence)],
         [

@@ -204,6 +204,20 @@ fn change(system_message: &v1::SystemMessage) -> String {
                 message => format!("{actor} requests to join: {}", printable(message)),
             }
         }
+        Some(Change::MembersInvited(invited)) => {
+            format!(
+                "{} invited {}",
+                printable(&invited.actor_id),
+                others(&invited.user_ids, "")
+            )
+        }
+        Some(Change::InvitationsEnded(ended)) => {
+            let actor = printable(&ended.actor_id);
+            match others(&ended.user_ids, &ended.actor_id).as_str() {
+                "" => format!("{actor} declined the invitation"),
+                users => format!("{actor} withdrew the invitation of {users}"),
+            }
+        }
         Some(Change::Trimmed(change)) => {
             format!(
                 "the retention rule deleted messages through {}",

@@ -93,6 +93,7 @@ impl Api {
     }
 
     /// Creates a group with the caller as its owner. If `id` is `None`, the server generates one.
+    /// [`Api::list_invitations`] returns the users who were invited instead of added.
     pub async fn create_group(
         &self,
         id: Option<ConversationId>,
@@ -216,8 +217,8 @@ impl Api {
         present(answer.conversation, "create_group")
     }
 
-    /// Joins a group or channel, or asks to join if it requires approval. Returns `None` in the
-    /// latter case.
+    /// Accepts an invitation, joins a group or channel, or asks to join if it requires approval.
+    /// Returns `None` in the last case.
     pub async fn join_conversation(
         &self,
         conversation: impl Into<ConversationId>,
@@ -226,9 +227,68 @@ impl Api {
         let request = v1::JoinConversationRequest {
             conversation_id: conversation.into().into(),
             message: message.to_owned(),
+            invite_code: String::new(),
         };
         let answer = chat::join_conversation(&self.caller, request).await?;
         Ok(answer.conversation)
+    }
+
+    /// Joins a group with its invite code. Without a valid code, it does the same as
+    /// [`Api::join_conversation`].
+    pub async fn join_with_code(
+        &self,
+        group: impl Into<ConversationId>,
+        invite_code: &str,
+    ) -> Result<Option<v1::Conversation>, ClientError> {
+        let request = v1::JoinConversationRequest {
+            conversation_id: group.into().into(),
+            message: String::new(),
+            invite_code: invite_code.to_owned(),
+        };
+        let answer = chat::join_conversation(&self.caller, request).await?;
+        Ok(answer.conversation)
+    }
+
+    /// Gives a group a new invite code, and returns it. The former code stops working. Only for the
+    /// owner and admins.
+    pub async fn create_invite_code(
+        &self,
+        group: impl Into<ConversationId>,
+    ) -> Result<String, ClientError> {
+        let request = v1::CreateInviteCodeRequest {
+            conversation_id: group.into().into(),
+        };
+        Ok(chat::create_invite_code(&self.caller, request)
+            .await?
+            .invite_code)
+    }
+
+    /// Deletes the invite code of a group. Only for the owner and admins.
+    pub async fn delete_invite_code(
+        &self,
+        group: impl Into<ConversationId>,
+    ) -> Result<(), ClientError> {
+        let request = v1::DeleteInviteCodeRequest {
+            conversation_id: group.into().into(),
+        };
+        chat::delete_invite_code(&self.caller, request)
+            .await
+            .map(drop)
+    }
+
+    /// Returns a page of the pending invitations of a group, for members who can add others.
+    /// [`Api::remove_members`] withdraws one. `page_token` is empty for the first page.
+    pub async fn list_invitations(
+        &self,
+        group: impl Into<ConversationId>,
+        page_token: &str,
+    ) -> Result<v1::ListInvitationsResponse, ClientError> {
+        let request = v1::ListInvitationsRequest {
+            conversation_id: group.into().into(),
+            page_size: 0,
+            page_token: page_token.to_owned(),
+        };
+        chat::list_invitations(&self.caller, request).await
     }
 
     /// Returns a page of the requests to join a group, for members who can add others.
@@ -398,7 +458,8 @@ impl Api {
         present(answer.conversation, "update_member")
     }
 
-    /// Adds members to a group. Existing members stay unchanged.
+    /// Adds members to a group. Existing members stay unchanged. Users who do not allow it are
+    /// invited instead (`invited_ids`).
     pub async fn add_members(
         &self,
         conversation: impl Into<ConversationId>,
@@ -434,7 +495,7 @@ impl Api {
     }
 
     /// Removes members from a group. The owner can remove all others, admins can remove ordinary
-    /// members, and members can remove themselves.
+    /// members, and members can remove themselves. It also declines and withdraws invitations.
     pub async fn remove_members(
         &self,
         conversation: impl Into<ConversationId>,

@@ -11,7 +11,8 @@
 use super::inbox::append_state_entry;
 use super::timeline::{NewEntry, append, create_direct};
 use super::{Apply, ApplyContext, SideEffect};
-use crate::command::{ChangeRelation, UpdateContact};
+use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
+use crate::consent::Who;
 use crate::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange, RequestMessage, TAGS_MAX,
 };
@@ -19,7 +20,9 @@ use crate::delivery::ContactLink;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
-use crate::records::{ContactRecord, ConversationHead, InboxEntry, Relation, Side};
+use crate::records::{
+    BlockedUsers, BlockerRecord, ContactRecord, ConversationHead, InboxEntry, Relation, Side,
+};
 use crate::reply::RelationChanged;
 use crate::system_message;
 use crate::view::{View, load, load_plain};
@@ -38,13 +41,15 @@ pub(super) fn recipient_policy(
     view: &impl View,
     keys: &ConversationKeys<'_>,
     side: Side,
-    needs_consent: bool,
+    can_message: Option<Who>,
 ) -> Result<RecipientPolicy, CommandError> {
+    let check_first = |is_contact| match can_message {
+        None => Err(CommandError::FirstMessage),
+        Some(who) if who.includes(is_contact) => Ok(()),
+        Some(_) => Err(CommandError::NotAContact),
+    };
     let Some(mut relation) = load_plain::<Relation>(view, &keys.relation()) else {
-        return match needs_consent {
-            true => Err(CommandError::NotAContact),
-            false => Ok(RecipientPolicy::default()),
-        };
+        return check_first(false).map(|()| RecipientPolicy::default());
     };
     let is_withheld = is_shadow_blocked(&relation, side)?;
     if relation.is_open {
@@ -53,9 +58,7 @@ pub(super) fn recipient_policy(
             relation: None,
         });
     }
-    if needs_consent && !relation.requested[side.other() as usize] {
-        return Err(CommandError::NotAContact);
-    }
+    check_first(relation.requested[side.other() as usize])?;
     relation.is_open = !is_withheld;
     Ok(RecipientPolicy {
         is_withheld,
@@ -252,6 +255,14 @@ impl Apply for UpdateContact {
             return Ok(Box::new(record));
         }
         cx.save(view, &key, &record);
+        if record.block_mode.is_some() != before.block_mode.is_some() {
+            let mut blocked = load::<BlockedUsers>(view, &keys.blocked()).unwrap_or_default();
+            match record.block_mode {
+                Some(_) => blocked.add(&contact),
+                None => blocked.remove(&contact),
+            }
+            cx.save(view, &keys.blocked(), &blocked);
+        }
         if record.shown() == before.shown() {
             return Ok(Box::new(record));
         }
@@ -272,5 +283,16 @@ impl Apply for UpdateContact {
             });
         }
         Ok(record)
+    }
+}
+
+impl Apply for UpdateBlocker {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let key = UserKeys::new(&self.user).blocker(&self.blocker);
+        let stored = load_plain::<BlockerRecord>(view, &key);
+        if stored.is_none_or(|stored| stored.version < self.record.version) {
+            cx.save(view, &key, &self.record);
+        }
+        Ok(())
     }
 }

@@ -137,6 +137,7 @@ impl Apply for MarkRead {
         cx: &mut ApplyContext<'_>,
     ) -> Result<ReadMarked, CommandError> {
         let hides_receipts = read::user_settings(view, &self.user).hides_receipts;
+        let blocked = load(view, &UserKeys::new(&self.user).blocked()).unwrap_or_default();
         let update = UpdateConversationState {
             user: self.user,
             conversation: self.conversation,
@@ -149,6 +150,7 @@ impl Apply for MarkRead {
         Ok(ReadMarked {
             state,
             hides_receipts,
+            blocked,
         })
     }
 }

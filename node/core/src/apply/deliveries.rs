@@ -8,6 +8,7 @@ use super::inbox::{inbox_head, plan_expiry};
 use super::unread::{add, clear_read_timeline_only, clear_timeline_only, discount, read_through};
 use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, webhooks};
 use crate::command::Deliver;
+use crate::consent::InvitationChange;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq};
 use crate::keys::{BlockKind, UserKeys};
@@ -41,6 +42,12 @@ impl Apply for Deliver {
             if self.seq <= row.last_delivered {
                 continue;
             }
+            let is_outside = self.leaving.contains(&user);
+            let invitation = self.delivery_info.invitation.filter(|_| is_outside);
+            if invitation == Some(InvitationChange::End) && !row.is_invited {
+                continue;
+            }
+            row.is_invited = invitation == Some(InvitationChange::Begin);
             let inbox_seq = inbox_head(view, &keys, &user).next();
             record.sender_is_self = user == self.sender;
             let counts = self.countable && !record.sender_is_self;
@@ -72,7 +79,7 @@ impl Apply for Deliver {
                 view.put(&keys.large(&record.conversation), b"");
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
-            row.left = self.leaving.contains(&user);
+            row.left = is_outside;
             if row.left {
                 leave(view, &keys, &record.conversation, &mut row);
             } else if counts {

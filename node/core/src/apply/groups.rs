@@ -3,9 +3,10 @@
 //! Each change appends one system message to the timeline. A change that has no effect appends
 //! none. Invariant: a group with members has exactly one owner.
 
+use super::invitations::{self, Invitees};
 use super::members::{count, distinct, remove_departed, within_limit};
 use super::open_group::{OpenGroup, changed};
-use super::timeline::{NewEntry, append};
+use super::timeline::{NewEntry, append, current_member};
 use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, large, retention};
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
@@ -35,6 +36,7 @@ impl Apply for CreateGroup {
             request_id,
             kind,
             settings,
+            consent,
         } = self;
         let is_fixed = matches!(
             kind,
@@ -50,15 +52,13 @@ impl Apply for CreateGroup {
             if !same_request {
                 return Err(CommandError::ConversationExists);
             }
-            let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
-            return Ok(GroupCreated {
-                summary: ConversationSummary::new(&conversation, info, &head),
-                existed: true,
-            });
+            return Ok(created_before(view, &conversation, info, &creator, members));
         }
         members.push(creator.clone());
-        let members = distinct(members);
+        let mut members = distinct(members);
         within_limit(count(members.len()), MEMBERS_CHANGED_MAX)?;
+        let by = (&conversation, &creator);
+        let invitees = Invitees::take_from(&mut members, view, by, consent.as_ref())?;
         let mut head = ConversationHead {
             member_count: count(members.len()),
             is_room: kind == ConversationKind::Room,
@@ -94,12 +94,36 @@ impl Apply for CreateGroup {
         info.created_at = message.at;
         cx.save(view, &keys.info(), &info);
         cx.save(view, &keys.head(), &head);
-        let summary = ConversationSummary::new(&conversation, info, &head);
+        let mut summary = ConversationSummary::new(&conversation, info, &head);
         cx.report_stored(conversation, head.last_seq, message);
         Ok(GroupCreated {
+            invited: invitees.invite(view, cx, &creator, &mut summary),
             summary,
             existed: false,
         })
+    }
+}
+
+/// The reply to a retry of a creation. A creator who is no longer a member learns nothing new.
+fn created_before(
+    view: &impl View,
+    conversation: &ConversationId,
+    info: ConversationInfo,
+    creator: &UserId,
+    members: Vec<UserId>,
+) -> GroupCreated {
+    let keys = ConversationKeys::new(conversation);
+    let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+    let is_member = current_member(view, &keys, &head, creator).is_ok();
+    let mut invited = distinct(members);
+    invited.retain(|user| is_member && view.get(&keys.invitation(user)).is_some());
+    GroupCreated {
+        summary: match is_member {
+            true => ConversationSummary::new(conversation, info, &head),
+            false => ConversationSummary::for_outsider(conversation, info),
+        },
+        existed: true,
+        invited,
     }
 }
 
@@ -286,6 +310,7 @@ fn was_deleted_by(
     }
     Ok(GroupChanged {
         changed: Vec::new(),
+        invited: Vec::new(),
         summary,
     })
 }
@@ -305,6 +330,8 @@ fn delete_group(
         false => members_all(view, &conversation),
     };
     remove_departed(view, &keys, group.delivered_through, &members);
+    let invited = invitations::pending(view, &conversation);
+    invitations::end(view, cx, &keys, &mut group.head, &actor, &invited);
     let entry = NewEntry::system_message(actor, system_message::deleted);
     let message = append(view, cx, &keys, &mut group.head, entry);
     let left_seq = group.head.last_seq;

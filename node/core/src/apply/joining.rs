@@ -1,4 +1,4 @@
-//! Joining groups, and requests to join.
+//! Joining groups by invitation, invite code or their rule, and requests to join.
 //!
 //! A request is a timeline entry, so every member's device sees it. A member who may add members
 //! then adds the user or rejects the request. Invariant: `head.join_requests` is the number of
@@ -7,7 +7,7 @@
 use super::members::{add_users, distinct};
 use super::open_group::OpenGroup;
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext};
+use super::{Apply, ApplyContext, invitations};
 use crate::command::{JoinGroup, RejectJoinRequests};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
@@ -18,8 +18,8 @@ use crate::permissions::Action;
 use crate::records::{ConversationHead, JoinRecord};
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::JoinRule;
-use crate::system_message;
 use crate::view::{View, load};
+use crate::{read, system_message};
 
 impl Apply for JoinGroup {
     fn apply(
@@ -31,18 +31,29 @@ impl Apply for JoinGroup {
             conversation,
             user,
             message,
+            invite_code,
         } = self;
         let keys = ConversationKeys::new(&conversation);
         let group = OpenGroup::find(view, &conversation)?;
-        if !conversation.is_group() {
-            return Err(CommandError::NotAGroup);
+        if read::offer(view, &conversation, &user).is_some() {
+            let members = vec![user.clone()];
+            return add_users(view, cx, conversation, group, user, members).map(Some);
         }
         if current_member(view, &keys, &group.head, &user).is_ok() {
-            return Ok(Some(group.unchanged(&conversation)));
+            return match conversation.is_group() {
+                true => Ok(Some(group.unchanged(&conversation))),
+                false => Err(CommandError::NotAGroup),
+            };
         }
-        let join_rule = group.head.rules.join_rule;
+        let has_code = read::invite_code(view, &conversation) == Some(invite_code)
+            && !invitations::departure(view, &keys, &user).was_removed;
+        let join_rule = match has_code {
+            true => JoinRule::Public,
+            false => group.head.rules.join_rule,
+        };
+        // Only a group that users can join shows outsiders that it exists.
         if group.head.is_room || join_rule == JoinRule::Invite || group.head.member_count == 0 {
-            return Err(CommandError::InviteOnly);
+            return Err(CommandError::NotAMember);
         }
         let known = load::<JoinRecord>(view, &keys.join_request(&user));
         let rejected_until = known.and_then(|known| known.rejected_until);
@@ -50,7 +61,7 @@ impl Apply for JoinGroup {
             return Err(CommandError::JoinRequestRejected { until });
         }
         match join_rule {
-            JoinRule::Invite => Err(CommandError::InviteOnly),
+            JoinRule::Invite => Err(CommandError::NotAMember),
             JoinRule::Public => {
                 let members = vec![user.clone()];
                 add_users(view, cx, conversation, group, user, members).map(Some)
@@ -129,6 +140,7 @@ impl Apply for RejectJoinRequests {
         cx.save(view, &keys.head(), &group.head);
         Ok(GroupChanged {
             changed: rejected,
+            invited: Vec::new(),
             summary: ConversationSummary::new(&conversation, group.info, &group.head),
         })
     }

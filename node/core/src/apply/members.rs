@@ -7,6 +7,7 @@
 //! Invariants: `head.member_count` is the number of records without `left_seq`, at most
 //! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner.
 
+use super::invitations::{self, Invitees};
 use super::open_group::{OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
 use super::{Apply, ApplyContext, EARLIER_PERIODS_MAX, MEMBERS_MAX};
@@ -17,9 +18,11 @@ use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
-use crate::read::members_all;
-use crate::records::{ConversationHead, JoinRecord, MemberRecord, MembershipPeriod};
-use crate::reply::GroupChanged;
+use crate::read::{self, members_all};
+use crate::records::{
+    ConversationHead, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord, MembershipPeriod,
+};
+use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupRules, GroupSize, JoinRule, Role};
 use crate::system_message;
 use crate::view::{View, load};
@@ -84,7 +87,18 @@ impl Apply for AddMembers {
     ) -> Result<GroupChanged, CommandError> {
         let group = OpenGroup::open(view, &self.conversation, &self.actor)?;
         group.allows(Action::Add)?;
-        add_users(view, cx, self.conversation, group, self.actor, self.members)
+        let (mut members, by) = (self.members, (&self.conversation, &self.actor));
+        let invitees = Invitees::take_from(&mut members, view, by, self.consent.as_ref())?;
+        let mut reply = add_users(
+            view,
+            cx,
+            self.conversation,
+            group,
+            self.actor.clone(),
+            members,
+        )?;
+        reply.invited = invitees.invite(view, cx, &self.actor, &mut reply.summary);
+        Ok(reply)
     }
 }
 
@@ -134,6 +148,7 @@ pub(super) fn add_users(
     for (user, record) in added.iter().zip(&records) {
         cx.save(view, &keys.member(user), record);
         remove_request(view, &keys, &mut group.head, user);
+        invitations::clear(view, &keys, user);
     }
     Ok(changed(view, cx, conversation, group, added, message))
 }
@@ -150,28 +165,24 @@ impl Apply for RemoveMembers {
             members,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let mut group = OpenGroup::open(view, &conversation, &actor)?;
-        let (mut removed, mut visitors) = (Vec::new(), Vec::new());
-        for user in distinct(members) {
-            let member = group.member(view, &keys, &user);
-            if user != actor {
-                // Treat a user who is not in the group as an ordinary member, so that the reply
-                // does not reveal who is.
-                let role = member.as_ref().map_or(Role::Member, |member| member.role);
-                group.allows(Action::Remove(role))?;
-            }
-            match member {
-                Ok(member) => removed.push((user, member)),
-                Err(_)
-                    if user != actor && current_member(view, &keys, &group.head, &user).is_ok() =>
-                {
-                    visitors.push(user);
-                }
-                Err(_) => {}
-            }
+        let members = distinct(members);
+        if members == std::slice::from_ref(&actor)
+            && read::offer(view, &conversation, &actor).is_some()
+        {
+            return decline(view, cx, &conversation, actor);
         }
+        let mut group = OpenGroup::open(view, &conversation, &actor)?;
+        let Removal {
+            removed,
+            mut visitors,
+            mut uninvited,
+        } = Removal::plan(view, &keys, &group, &actor, members)?;
         if removed.is_empty() && visitors.is_empty() {
-            return Ok(group.unchanged(&conversation));
+            invitations::end(view, cx, &keys, &mut group.head, &actor, &uninvited);
+            return Ok(GroupChanged {
+                changed: uninvited,
+                ..group.unchanged(&conversation)
+            });
         }
         let remaining = group.head.member_count - count(removed.len());
         let owner_leaves = removed.iter().any(|(_, member)| member.role == Role::Owner);
@@ -188,6 +199,11 @@ impl Apply for RemoveMembers {
                 new_owner = successor(members, &removed);
             }
         }
+        let ended = match remaining {
+            0 => invitations::pending(view, &conversation),
+            _ => uninvited.clone(),
+        };
+        invitations::end(view, cx, &keys, &mut group.head, &actor, &ended);
         group.head.member_count = remaining;
         let size = group.resize();
         let users = removed.iter().map(|(user, _)| user);
@@ -221,8 +237,91 @@ impl Apply for RemoveMembers {
             member.muted_until = None;
             cx.save(view, &keys.member(&user), &member);
         }
-        Ok(changed(view, cx, conversation, group, users, message))
+        uninvited.extend(users);
+        Ok(changed(
+            view,
+            cx,
+            conversation,
+            group,
+            distinct(uninvited),
+            message,
+        ))
     }
+}
+
+/// The users whom a removal affects, each list in byte order.
+#[derive(Default)]
+struct Removal {
+    removed: Vec<(UserId, MemberRecord)>,
+    /// The visitors of a room who are banned from it.
+    visitors: Vec<UserId>,
+    /// The users whose invitations are withdrawn.
+    uninvited: Vec<UserId>,
+}
+
+impl Removal {
+    /// Sorts the users, and checks that the actor may remove them all.
+    fn plan(
+        view: &impl View,
+        keys: &ConversationKeys<'_>,
+        group: &OpenGroup,
+        actor: &UserId,
+        users: Vec<UserId>,
+    ) -> Result<Removal, CommandError> {
+        let mut removal = Removal::default();
+        for user in users {
+            let member = group.member(view, keys, &user);
+            if user == *actor {
+                removal
+                    .removed
+                    .extend(member.ok().map(|member| (user, member)));
+                continue;
+            }
+            if member.is_err()
+                && let Some(invitation) = load::<InvitationRecord>(view, &keys.invitation(&user))
+            {
+                removal.uninvited.push(user.clone());
+                if invitation.inviter == *actor {
+                    continue;
+                }
+            }
+            // Treat a user who is not in the group as an ordinary member, so that the reply does
+            // not reveal who is.
+            let role = member.as_ref().map_or(Role::Member, |member| member.role);
+            group.allows(Action::Remove(role))?;
+            match member {
+                Ok(member) => removal.removed.push((user, member)),
+                Err(_) if current_member(view, keys, &group.head, &user).is_ok() => {
+                    removal.visitors.push(user);
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(removal)
+    }
+}
+
+/// Declines an invitation. Afterwards members can only invite the user, as after leaving.
+fn decline(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    user: UserId,
+) -> Result<GroupChanged, CommandError> {
+    let keys = ConversationKeys::new(conversation);
+    let mut group = OpenGroup::find(view, conversation)?;
+    let departure = DepartureRecord {
+        has_left: true,
+        ..invitations::departure(view, &keys, &user)
+    };
+    cx.save(view, &keys.departure(&user), &departure);
+    let changed = vec![user.clone()];
+    invitations::end(view, cx, &keys, &mut group.head, &user, &changed);
+    Ok(GroupChanged {
+        changed,
+        invited: Vec::new(),
+        summary: ConversationSummary::for_outsider(conversation, group.info),
+    })
 }
 
 /// The new owner when the old one leaves: the admin who joined first, otherwise the member who
@@ -253,6 +352,11 @@ fn record_departure(
     (user, member): (&UserId, &MemberRecord),
     is_removed: bool,
 ) {
+    let departure = DepartureRecord {
+        has_left: !is_removed,
+        was_removed: is_removed,
+    };
+    cx.save(view, &keys.departure(user), &departure);
     let removed_until = TimestampMs(cx.at.0 + REJOIN_AFTER_MS);
     let removed = (is_removed && rules.join_rule != JoinRule::Invite).then_some(removed_until);
     let Some(until) = removed.max(member.muted_at(cx.at)) else {

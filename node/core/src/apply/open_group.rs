@@ -74,6 +74,7 @@ impl OpenGroup {
     pub fn unchanged(self, conversation: &ConversationId) -> GroupChanged {
         GroupChanged {
             changed: Vec::new(),
+            invited: Vec::new(),
             summary: ConversationSummary::new(conversation, self.info, &self.head),
         }
     }
@@ -123,5 +124,9 @@ pub(super) fn changed(
     cx.save(view, &keys.head(), &group.head);
     let summary = ConversationSummary::new(&conversation, group.info, &group.head);
     cx.report_stored(conversation, group.head.last_seq, message);
-    GroupChanged { changed, summary }
+    GroupChanged {
+        changed,
+        invited: Vec::new(),
+        summary,
+    }
 }

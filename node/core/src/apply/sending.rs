@@ -10,6 +10,7 @@ use super::{
     Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, SideEffect, contacts, support,
 };
 use crate::command::SendMessage;
+use crate::consent::Who;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, Key, parse_message};
@@ -32,7 +33,7 @@ impl Apply for SendMessage {
             sender,
             client_message_id,
             content,
-            needs_consent,
+            can_message,
             expiry,
             first_attempt,
         } = self;
@@ -53,7 +54,7 @@ impl Apply for SendMessage {
             ..expiry
         });
         let (mut head, recipient_policy) =
-            writable(view, cx.at, &keys, &conversation, &sender, needs_consent)?;
+            writable(view, cx.at, &keys, &conversation, &sender, can_message)?;
         if first_attempt.is_some_and(|first| is_past_window(&head, first, cx.at)) {
             return Err(CommandError::RetryTooOld);
         }
@@ -128,7 +129,7 @@ fn writable(
     keys: &ConversationKeys<'_>,
     conversation: &ConversationId,
     sender: &UserId,
-    needs_consent: bool,
+    can_message: Option<Who>,
 ) -> Result<(ConversationHead, RecipientPolicy), CommandError> {
     let head = match load_plain::<ConversationHead>(view, &keys.head()) {
         // The gateway has checked that the application backend sends it.
@@ -155,8 +156,13 @@ fn writable(
         None => return Err(CommandError::ConversationNotFound),
     };
     let side = Side::of(conversation, sender).ok_or(CommandError::NotAMember)?;
-    let needs_consent = needs_consent && !conversation.is_notes();
-    let recipient_policy = contacts::recipient_policy(view, keys, side, needs_consent)?;
+    let can_message = match can_message {
+        _ if conversation.is_notes() => Some(Who::Everyone),
+        // Also after a withheld message, so that its sender notices no difference.
+        None if head.last_message.seq > Seq(0) => Some(Who::Everyone),
+        can_message => can_message,
+    };
+    let recipient_policy = contacts::recipient_policy(view, keys, side, can_message)?;
     Ok((head, recipient_policy))
 }
 

@@ -112,7 +112,12 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
         }
     }
     let mut deleted_keys: Vec<Vec<u8>> = Vec::new();
-    for range in [keys.contacts(None), keys.devices(), keys.cursors()] {
+    for range in [
+        keys.contacts(None),
+        keys.contacted_all(),
+        keys.devices(),
+        keys.cursors(),
+    ] {
         view.scan(&range.from, &range.to, false, &mut |key, _| {
             deleted_keys.push(key.to_vec());
             ControlFlow::Continue(())
@@ -127,7 +132,9 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
         ControlFlow::Continue(())
     });
     deleted_keys.iter().for_each(|key| view.delete(key));
-    view.delete(&keys.settings());
+    for key in [keys.settings(), keys.budget(), keys.blocked()] {
+        view.delete(&key);
+    }
     let before = read::user(view, &user);
     let account = match &before.account {
         account @ Account::Deleted { .. } => account.clone(),

@@ -4,6 +4,7 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::Encode;
 
 use super::{Deliver, RoutedCommand, SendMessage, TypedCommand};
+use crate::consent::Who;
 use crate::delivery::DeliveryInfo;
 use crate::ids::{ClientMessageId, ConversationId, Seq, Slot, TimestampMs, UserId};
 use crate::reply::MessageSent;
@@ -21,7 +22,7 @@ pub struct SendMessageRef<'a> {
     /// The encoded protobuf `Content`.
     pub content: &'a Bytes,
     /// See [`SendMessage`].
-    pub needs_consent: bool,
+    pub can_message: Option<Who>,
     /// When the message expires.
     pub expiry: Option<Expiry>,
     /// See [`SendMessage`].

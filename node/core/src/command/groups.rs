@@ -2,6 +2,7 @@
 
 use carillon_codec::{Decode, Encode};
 
+use crate::consent::{Consent, InviteCode};
 use crate::contacts::RequestMessage;
 use crate::ids::{ConversationId, ConversationName, RequestId, UserId};
 use crate::records::ConversationKind;
@@ -25,9 +26,11 @@ pub struct CreateGroup {
     pub kind: ConversationKind,
     /// The initial profile and rules.
     pub settings: Box<SettingsChange>,
+    /// As in [`AddMembers`].
+    pub consent: Option<Consent>,
 }
 
-/// Adds members to a group.
+/// Adds users to a group, or invites them.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct AddMembers {
     /// The group.
@@ -36,9 +39,11 @@ pub struct AddMembers {
     pub actor: UserId,
     /// The users to add.
     pub members: Vec<UserId>,
+    /// Their answers; none for the application backend, which adds all, also users who left.
+    pub consent: Option<Consent>,
 }
 
-/// Removes members from a group.
+/// Removes members from a group, and declines or withdraws invitations.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct RemoveMembers {
     /// The group.
@@ -60,7 +65,8 @@ pub struct ChangeGroup {
     pub change: GroupChange,
 }
 
-/// Joins a public group, or requests to join a group. The reply to a request is `None`.
+/// Joins a group that is public, has invited the user or has this invite code, or requests to join
+/// it. The reply to a request is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct JoinGroup {
     /// The group.
@@ -69,6 +75,19 @@ pub struct JoinGroup {
     pub user: UserId,
     /// The text of the request.
     pub message: RequestMessage,
+    /// The invite code that the user has.
+    pub invite_code: InviteCode,
+}
+
+/// Replaces the invite code of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct SetInviteCode {
+    /// The group.
+    pub conversation: ConversationId,
+    /// The owner or an admin.
+    pub actor: UserId,
+    /// The new code; an empty one deletes the code.
+    pub invite_code: InviteCode,
 }
 
 /// Rejects requests to join a group. To accept a request, a member adds the user with

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
 use crate::annotations::Annotation;
+use crate::consent::Who;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
 use crate::timers::Expiry;
 
@@ -18,9 +19,9 @@ pub struct SendMessage {
     pub client_message_id: ClientMessageId,
     /// The encoded protobuf `Content`.
     pub content: Bytes,
-    /// Rejects the first message of a direct conversation unless the recipient is a contact of the
-    /// sender, or has sent the sender a contact request.
-    pub needs_consent: bool,
+    /// The recipient's setting for the first message of a direct conversation. None: the caller has
+    /// not read it, and a first message gets [`crate::CommandError::FirstMessage`].
+    pub can_message: Option<Who>,
     /// When the message expires.
     pub expiry: Option<Expiry>,
     /// When the message was first sent; none: recently, or not known. Rejects it if the

@@ -6,6 +6,7 @@ use crate::contacts::{ContactChange, RelationChange};
 use crate::conversation_state::{ConversationStateChange, ReadMarker};
 use crate::devices::DeviceEvent;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, UserId};
+use crate::records::BlockerRecord;
 use crate::timers::ScheduleChange;
 use crate::user_settings::UserSettingsChange;
 use crate::users::{AccountChange, ProfileChange};
@@ -134,4 +135,27 @@ pub struct ChangeUserSettings {
     pub user: UserId,
     /// The change.
     pub change: UserSettingsChange,
+}
+
+/// Counts the strangers among some users against a user's budget of new contacts. Each user counts
+/// once, so a retry spends nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct SpendContactBudget {
+    /// The user who contacts the others.
+    pub user: UserId,
+    /// The users who get a first message, a contact request or an invitation, or are added.
+    pub others: Vec<UserId>,
+    /// The budget.
+    pub new_contacts_per_day: u32,
+}
+
+/// Records in the slot of a user whether another user blocks them.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct UpdateBlocker {
+    /// The blocked user.
+    pub user: UserId,
+    /// The user who has blocked or unblocked them.
+    pub blocker: UserId,
+    /// The new record. It changes nothing if a newer version is stored.
+    pub record: BlockerRecord,
 }

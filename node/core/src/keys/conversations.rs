@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::{
-    ANNOTATIONS, AWAITING_READER, CONVERSATION_HEAD, CONVERSATION_INFO, DEDUP, EDIT_RECORD,
-    ENTRY_CLASS, HIDDEN, JOIN_REQUEST, Key, KeyRange, MEMBER, MESSAGE, OFFLOADED, OUTBOX, PIN,
-    QUEUED, REACTION, READER, RELATION, REVISION, SUPPORT, TIMELINE_ONLY, TIMELINE_ONLY_MENTIONS,
-    TIMELINE_ONLY_SENT, WEBHOOK, timer,
+    ANNOTATIONS, AWAITING_READER, CONVERSATION_HEAD, CONVERSATION_INFO, DEDUP, DEPARTURE,
+    EDIT_RECORD, ENTRY_CLASS, HIDDEN, INVITATION, INVITE_CODE, JOIN_REQUEST, Key, KeyRange, MEMBER,
+    MESSAGE, OFFLOADED, OUTBOX, PIN, QUEUED, REACTION, READER, RELATION, REVISION, SUPPORT,
+    TIMELINE_ONLY, TIMELINE_ONLY_MENTIONS, TIMELINE_ONLY_SENT, WEBHOOK, timer,
 };
 use crate::annotations::{Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, Seq, Slot, TimestampMs, UserId};
@@ -271,6 +271,33 @@ impl<'a> ConversationKeys<'a> {
             },
             to: prefix.after_prefix(),
         }
+    }
+
+    /// The key of a user's invitation.
+    pub fn invitation(&self, user: &UserId) -> Key {
+        Key::new(self.slot, INVITATION, self.id).with(user.as_bytes())
+    }
+
+    /// The keys of all invitations, or of those after `after`.
+    pub fn invitations(&self, after: Option<&UserId>) -> KeyRange {
+        let prefix = Key::new(self.slot, INVITATION, self.id);
+        KeyRange {
+            from: match after {
+                Some(user) => self.invitation(user).successor(),
+                None => prefix.clone(),
+            },
+            to: prefix.after_prefix(),
+        }
+    }
+
+    /// The key of a user's departure.
+    pub fn departure(&self, user: &UserId) -> Key {
+        Key::new(self.slot, DEPARTURE, self.id).with(user.as_bytes())
+    }
+
+    /// The key of the invite code.
+    pub fn invite_code(&self) -> Key {
+        Key::new(self.slot, INVITE_CODE, self.id)
     }
 
     /// The key that marks a message whose expiry starts when it is read.

@@ -5,9 +5,9 @@ use carillon_codec::DecodeError;
 
 use super::users::BlockKind;
 use super::{
-    AWAITING_READER, CONTACT, CONVERSATION_HEAD, CONVERSATION_ROW, DEVICE, DRAFT, EDIT_RECORD,
-    ID_AT, INBOX, JOIN_REQUEST, LARGE, MEMBER, MESSAGE, OFFLOADED, OUTBOX, PIN, QUEUED, REVISION,
-    SCHEDULED, TIMELINE_ONLY, TIMER, USER, WEBHOOK, WEBHOOK_INBOX, kind_of,
+    AWAITING_READER, BLOCKER, CONTACT, CONVERSATION_HEAD, CONVERSATION_ROW, DEVICE, DRAFT,
+    EDIT_RECORD, ID_AT, INBOX, INVITATION, JOIN_REQUEST, LARGE, MEMBER, MESSAGE, OFFLOADED, OUTBOX,
+    PIN, QUEUED, REVISION, SCHEDULED, TIMELINE_ONLY, TIMER, USER, WEBHOOK, WEBHOOK_INBOX, kind_of,
 };
 use crate::annotations::Revision;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, TimestampMs, UserId};
@@ -147,6 +147,22 @@ pub fn parse_contact(key: &[u8]) -> Result<UserId, DecodeError> {
 pub fn parse_device(key: &[u8]) -> Result<DeviceId, DecodeError> {
     let id = Bytes::copy_from_slice(tail(key, DEVICE)?);
     DeviceId::from_stored(id).ok_or_else(|| corrupt("invalid device id"))
+}
+
+/// The user in an [`INVITATION`] key.
+///
+/// # Errors
+/// [`DecodeError`] for any other key.
+pub fn parse_invitation(key: &[u8]) -> Result<UserId, DecodeError> {
+    user(tail(key, INVITATION)?)
+}
+
+/// The other user in a [`BLOCKER`] key.
+///
+/// # Errors
+/// [`DecodeError`] for any other key.
+pub fn parse_blocker(key: &[u8]) -> Result<UserId, DecodeError> {
+    user(tail(key, BLOCKER)?)
 }
 
 /// The user in a [`JOIN_REQUEST`] key.

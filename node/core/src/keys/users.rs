@@ -1,9 +1,9 @@
 //! The keys of a user.
 
 use super::{
-    CONTACT, CONVERSATION_ROW, CURSOR, DEVICE, DISCOUNTED, DRAFT, EXPIRED, EXPIRED_UNREAD, INBOX,
-    INBOX_HEAD, Key, KeyRange, LARGE, MENTIONED, SCHEDULED, USER, USER_SETTINGS, WEBHOOK_INBOX,
-    timer,
+    BLOCKED, BLOCKER, BUDGET, CONTACT, CONTACTED, CONVERSATION_ROW, CURSOR, DEVICE, DISCOUNTED,
+    DRAFT, EXPIRED, EXPIRED_UNREAD, INBOX, INBOX_HEAD, Key, KeyRange, LARGE, MENTIONED, SCHEDULED,
+    USER, USER_SETTINGS, WEBHOOK_INBOX, timer,
 };
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Slot, TimestampMs, UserId};
 use crate::timers::Timer;
@@ -160,6 +160,44 @@ impl<'a> UserKeys<'a> {
             },
             to: prefix.after_prefix(),
         }
+    }
+
+    /// The key of the budget of new contacts.
+    pub fn budget(&self) -> Key {
+        Key::new(self.slot, BUDGET, self.id)
+    }
+
+    /// The key that marks another user on whom the user has spent budget.
+    pub fn contacted(&self, other: &UserId) -> Key {
+        Key::new(self.slot, CONTACTED, self.id).with(other.as_bytes())
+    }
+
+    /// The keys of all such marks.
+    pub fn contacted_all(&self) -> KeyRange {
+        let prefix = Key::new(self.slot, CONTACTED, self.id);
+        KeyRange {
+            from: prefix.clone(),
+            to: prefix.after_prefix(),
+        }
+    }
+
+    /// The key that says whether another user blocks the user.
+    pub fn blocker(&self, other: &UserId) -> Key {
+        Key::new(self.slot, BLOCKER, self.id).with(other.as_bytes())
+    }
+
+    /// All such keys.
+    pub fn blockers(&self) -> KeyRange {
+        let prefix = Key::new(self.slot, BLOCKER, self.id);
+        KeyRange {
+            from: prefix.clone(),
+            to: prefix.after_prefix(),
+        }
+    }
+
+    /// The key of the users whom the user blocks.
+    pub fn blocked(&self) -> Key {
+        Key::new(self.slot, BLOCKED, self.id)
     }
 
     /// The key of the user record.

@@ -33,6 +33,8 @@ pub enum RowFilter {
     Archived,
     /// All listed conversations, archived or not.
     All,
+    /// Groups to which the user is invited.
+    Invitations,
     /// Conversations that changed after this inbox entry, including those that left the list, and
     /// large groups with news.
     ChangedAfter(InboxSeq),
@@ -44,6 +46,7 @@ impl RowFilter {
             RowFilter::Inbox => row.is_listed() && !row.preferences.archived,
             RowFilter::Archived => row.is_listed() && row.preferences.archived,
             RowFilter::All => row.is_listed(),
+            RowFilter::Invitations => row.is_invited,
             RowFilter::ChangedAfter(version) => row.version() > version || has_news,
         }
     }

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use super::{each_member, message, row};
+use super::{each_member, message, offer, row};
+use crate::consent::InvitationChange;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, Key, UserKeys, parse_large, parse_timeline_only};
 use crate::records::{
-    ConversationHead, ConversationRow, LastMessage, MemberRecord, ReaderRecord, Record as _,
-    SeqBlock,
+    ConversationHead, ConversationRow, LastMessage, MemberRecord, MessageRecord, ReaderRecord,
+    Record as _, SeqBlock,
 };
 use crate::system_message::{self, AffectedUsers};
 use crate::view::{ReadView, intact, load};
@@ -21,14 +22,38 @@ use crate::view::{ReadView, intact, load};
 /// the message whose edit or deletion it reports, unless the history is visible. For a
 /// large group, these are only the users whom the entry affects. Only its deletion and entries that
 /// remove counted messages need a list of all members.
+///
+/// Invited users get the entries about their invitations. They count as removed, because they are
+/// no members afterwards.
 pub fn recipients(
     view: &impl ReadView,
     conversation: &ConversationId,
     seq: Seq,
 ) -> Vec<(UserId, bool)> {
+    let entry = message(view, conversation, seq);
+    let system_message = entry.as_ref().filter(|entry| !entry.countable);
+    let invitations = system_message.and_then(|entry| system_message::invitations(&entry.content));
+    let mut recipients = receiving_members(view, conversation, seq, entry);
+    if let Some((change, mut users)) = invitations {
+        // The shard of a user who never got an invitation ignores its end.
+        if change == InvitationChange::Begin {
+            users.retain(|user| {
+                offer(view, conversation, user).is_some_and(|offer| offer.seq == seq)
+            });
+        }
+        recipients.extend(users.into_iter().map(|user| (user, true)));
+    }
+    recipients
+}
+
+fn receiving_members(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    seq: Seq,
+    entry: Option<MessageRecord>,
+) -> Vec<(UserId, bool)> {
     let keys = ConversationKeys::new(conversation);
     let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
-    let entry = message(view, conversation, seq);
     if let Some(entry) = entry.as_ref().filter(|entry| entry.is_withheld) {
         return vec![(entry.sender.clone(), false)];
     }

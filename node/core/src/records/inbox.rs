@@ -142,6 +142,8 @@ pub struct ConversationRow {
     /// The user's settings for the conversation.
     #[codec(default)]
     pub preferences: ConversationPreferences,
+    /// The user has a pending invitation. `left` is then true, because the user is no member.
+    pub is_invited: bool,
 }
 
 /// The value of [`ConversationRow::timeline_only_through`] while the group is large.

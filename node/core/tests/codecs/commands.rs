@@ -2,6 +2,7 @@
 
 use carillon_core::annotations::Annotation;
 use carillon_core::command::*;
+use carillon_core::consent::Who;
 use carillon_core::contacts::{ContactChange, RelationChange};
 use carillon_core::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
 use carillon_core::delivery::{ContactLink, DeliveryInfo, Mentions};
@@ -147,6 +148,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
                 conversation,
                 user,
                 message,
+                invite_code: Default::default(),
             })
         }),
         (any_conversation(), any_user(), any_users()).prop_map(|(conversation, actor, users)| {
@@ -204,6 +206,7 @@ fn any_delivery_info() -> impl Strategy<Value = DeliveryInfo> {
                     version: MessageId(version),
                     is_mutual,
                 }),
+                invitation: None,
             },
         )
 }
@@ -282,6 +285,8 @@ fn any_user_command() -> impl Strategy<Value = Command> {
             notifications,
             quiet_hours,
             time_zone,
+            can_message: None,
+            can_add: None,
         }
     });
     prop_oneof![
@@ -458,13 +463,13 @@ pub fn any_command() -> impl Strategy<Value = Command> {
             (any::<bool>(), any_expiry(), any::<Option<i64>>())
         )
             .prop_map(|(conversation, sender, client_message_id, content, more)| {
-                let (needs_consent, expiry, first_attempt) = more;
+                let (is_checked, expiry, first_attempt) = more;
                 Command::from(SendMessage {
                     conversation,
                     sender,
                     client_message_id,
                     content,
-                    needs_consent,
+                    can_message: is_checked.then_some(Who::Contacts),
                     expiry,
                     first_attempt: first_attempt.map(TimestampMs),
                 })
@@ -489,6 +494,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                         None => ConversationKind::Group,
                     },
                     settings: Box::new(more.unwrap_or_default()),
+                    consent: None,
                 })
             }),
         (any_conversation(), any_user(), any_users(), any::<bool>()).prop_map(
@@ -498,6 +504,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                         conversation,
                         actor,
                         members,
+                        consent: None,
                     })
                 } else {
                     Command::from(RemoveMembers {

@@ -9,6 +9,7 @@ use carillon_codec::{Encode as _, Reader};
 use carillon_core::annotations::Revision;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::*;
+use carillon_core::consent::Who;
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::offloading::{SegmentId, SegmentLocation};
 use carillon_core::records::*;
@@ -57,7 +58,7 @@ proptest! {
                 sender: &message.sender,
                 client_message_id: &message.client_message_id,
                 content: &message.content,
-                needs_consent: message.needs_consent,
+                can_message: message.can_message,
                 expiry: message.expiry,
                 first_attempt: message.first_attempt,
             }
@@ -411,7 +412,7 @@ fn decoded_commands_share_the_batch_buffer() {
         sender: UserId::copied("alice").expect("a valid id"),
         client_message_id: ClientMessageId::copied("m1").expect("a valid id"),
         content: Bytes::from_static(b"content"),
-        needs_consent: false,
+        can_message: Some(Who::Everyone),
         expiry: None,
         first_attempt: None,
     };

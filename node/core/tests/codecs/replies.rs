@@ -85,7 +85,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
             reason,
         }),
         Just(CommandError::UserDeleted),
-        Just(CommandError::InviteOnly),
+        Just(CommandError::FirstMessage),
         any::<i64>().prop_map(|until| CommandError::JoinRequestRejected {
             until: TimestampMs(until)
         }),
@@ -114,10 +114,20 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
                 duplicate,
             }
         )),
-        (any_summary(), any::<bool>())
-            .prop_map(|(summary, existed)| Reply::GroupCreated(GroupCreated { summary, existed })),
-        (any_users(), any_summary())
-            .prop_map(|(changed, summary)| Reply::GroupChanged(GroupChanged { changed, summary })),
+        (any_summary(), any::<bool>()).prop_map(|(summary, existed)| Reply::GroupCreated(
+            GroupCreated {
+                summary,
+                existed,
+                invited: Vec::new()
+            }
+        )),
+        (any_users(), any_summary()).prop_map(|(changed, summary)| Reply::GroupChanged(
+            GroupChanged {
+                changed,
+                summary,
+                invited: Vec::new()
+            }
+        )),
         any::<(u64, bool)>().prop_map(|(revision, is_changed)| {
             Reply::MessageChanged(MessageChanged {
                 revision: Revision(revision),
@@ -128,6 +138,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
             Reply::ReadMarked(ReadMarked {
                 state: Box::new(state),
                 hides_receipts,
+                blocked: Default::default(),
             })
         }),
         any_user_settings().prop_map(Reply::UserSettings),

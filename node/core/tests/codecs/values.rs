@@ -165,6 +165,7 @@ pub fn any_scheduled() -> impl Strategy<Value = ScheduledMessage> {
             at: TimestampMs(at),
             content,
             expiry,
+            needs_consent: true,
         },
     )
 }
@@ -268,6 +269,8 @@ pub fn any_user_settings() -> impl Strategy<Value = UserSettings> {
                     notifications,
                     quiet_hours,
                     time_zone,
+                    can_message: None,
+                    can_add: None,
                 }
             },
         )
@@ -340,6 +343,7 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
                     notifications,
                     hidden_through: Seq(hidden_through),
                 },
+                is_invited: false,
             }
         })
 }

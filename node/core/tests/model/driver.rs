@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use carillon_core::command::{AckCursor, Deliver, SendMessage};
+use carillon_core::consent::Who;
 use carillon_core::contacts::ContactStatus;
 use carillon_core::delivery::Mentions;
 use carillon_core::memory::MemoryView;
@@ -262,7 +263,12 @@ impl Driver {
             sender: sender.clone(),
             client_message_id: id,
             content: words(&format!("message {message} of {sender}")),
-            needs_consent,
+            can_message: match needs_consent {
+                true => Some(Who::Contacts),
+                // Only a first message needs the setting.
+                false if self.chat.sent.keys().any(|sent| sent.0 == to) => None,
+                false => Some(Who::Everyone),
+            },
             expiry,
             first_attempt,
         });

@@ -2,12 +2,13 @@
 //! few users in a few conversations, and compares both after every command. A simulated fan-out
 //! crashes, restarts from the outbox and repeats deliveries. Simulated devices apply the changes of
 //! messages and of conversation lists. A busy group has its own test, and so have support
-//! conversations, rooms and broadcasts.
+//! conversations, rooms and broadcasts, and consent.
 //!
 //! If a test fails, proptest prints the smallest failing case and its seed.
 
 mod annotations;
 mod checks;
+mod consent;
 mod contacts;
 mod conversation_state;
 mod driver;

@@ -7,6 +7,7 @@ use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, ChangeMessage, CreateGroup, Deliver, HideMessages,
     RemoveMembers, RunTimer, SendMessage, UpdateConversationState, UpdateReceipt,
 };
+use carillon_core::consent::Who;
 use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::delivery::DeliveryInfo;
 use carillon_core::read::{self, LargeGroupSummaries, Membership};
@@ -77,6 +78,7 @@ impl PublicDriver {
     pub fn new() -> PublicDriver {
         let mut driver = Driver::new();
         let created = driver.apply(CreateGroup {
+            consent: None,
             conversation: place(0),
             name: ConversationName::default(),
             creator: user(OWNER),
@@ -142,7 +144,7 @@ impl PublicDriver {
             sender: who.clone(),
             client_message_id: ClientMessageId::copied(&id).expect("a valid id"),
             content: words(&format!("message {message}")),
-            needs_consent: false,
+            can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
         });
@@ -252,6 +254,7 @@ impl PublicDriver {
             conversation: place(0),
             actor: user(OWNER),
             members: vec![who.clone()],
+            consent: None,
         };
         self.change_members(command, is_new);
         if is_new {

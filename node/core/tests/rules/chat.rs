@@ -9,6 +9,7 @@ use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, CreateGroup, Deliver, RemoveMembers, SendMessage,
     UpdateConversationState,
 };
+use carillon_core::consent::Who;
 use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::delivery::DeliveryInfo;
 use carillon_core::memory::MemoryView;
@@ -46,7 +47,7 @@ pub fn hello(to: &str, sender: &str, id: &str) -> SendMessage {
         sender: user(sender),
         client_message_id: ClientMessageId::copied(id).expect("a valid id"),
         content: Bytes::from_static(b"hello"),
-        needs_consent: false,
+        can_message: Some(Who::Everyone),
         expiry: None,
         first_attempt: None,
     }
@@ -109,6 +110,7 @@ impl Chat {
             request_id: RequestId::copied("request").expect("a valid id"),
             kind: ConversationKind::Group,
             settings: Box::default(),
+            consent: None,
         };
         self.apply(command).reply
     }
@@ -118,6 +120,7 @@ impl Chat {
             conversation: conversation(to),
             actor: user(actor),
             members,
+            consent: None,
         };
         self.apply(command).reply
     }

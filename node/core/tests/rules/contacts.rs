@@ -5,6 +5,7 @@ use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
     AnnotateMessage, ChangeMessage, ChangeRelation, SendMessage, UpdateContact,
 };
+use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, RelationChange, TAGS_MAX};
 use carillon_core::reply::{MessageChanged, RelationChanged};
 use carillon_core::text::Text;
@@ -47,7 +48,7 @@ impl Chat {
 
     fn first(&mut self, sender: &str, id: &str) -> Reply {
         let command = SendMessage {
-            needs_consent: true,
+            can_message: Some(Who::Contacts),
             ..hello(BOTH, sender, id)
         };
         self.apply(command).reply

@@ -17,6 +17,7 @@ impl Chat {
             conversation: conversation("team"),
             user: user(who),
             message: Text::parse("it is me").expect("a valid text"),
+            invite_code: Default::default(),
         })
         .reply
     }
@@ -75,7 +76,7 @@ fn rejects_joining_an_invite_only_group() {
         rejected(CommandError::ConversationNotFound)
     );
     chat.create("team", "al", &["bo"]);
-    assert_eq!(chat.join("cy"), rejected(CommandError::InviteOnly));
+    assert_eq!(chat.join("cy"), rejected(CommandError::NotAMember));
     assert!(
         matches!(chat.join("bo"), Reply::GroupChanged(_)),
         "a member may join again"
@@ -85,7 +86,10 @@ fn rejects_joining_an_invite_only_group() {
 #[test]
 fn anyone_can_join_public_group() {
     let mut chat = team(JoinRule::Public);
-    let Reply::GroupChanged(GroupChanged { changed, summary }) = chat.join("cy") else {
+    let Reply::GroupChanged(GroupChanged {
+        changed, summary, ..
+    }) = chat.join("cy")
+    else {
         panic!("cy did not join the public group");
     };
     assert_eq!((changed, summary.member_count), (users(&["cy"]), 3));
@@ -98,7 +102,7 @@ fn anyone_can_join_public_group() {
     chat.apply(delete);
     assert_eq!(
         chat.join("di"),
-        rejected(CommandError::InviteOnly),
+        rejected(CommandError::NotAMember),
         "the group is deleted"
     );
 }
@@ -157,6 +161,7 @@ fn join_request_waits_for_an_admin() {
 fn channel_is_large_from_its_first_entry() {
     let mut chat = Chat::new();
     let create = |large_group_threshold| CreateGroup {
+        consent: None,
         conversation: conversation("news"),
         name: ConversationName::parse("News").expect("a valid name"),
         creator: user("al"),

@@ -3,6 +3,7 @@
 mod annotations;
 mod broadcasts;
 mod chat;
+mod consent;
 mod contacts;
 mod counting;
 mod dead_letters;

@@ -105,6 +105,7 @@ fn retried_group_creation_returns_the_existing_group() {
     let Reply::GroupCreated(GroupCreated {
         summary,
         existed: false,
+        ..
     }) = first
     else {
         panic!("the group was not created: {first:?}");
@@ -114,7 +115,11 @@ fn retried_group_creation_returns_the_existing_group() {
     let existed = true;
     assert_eq!(
         chat.create("team", "al", &["bo", "cy"]),
-        Reply::GroupCreated(GroupCreated { summary, existed })
+        Reply::GroupCreated(GroupCreated {
+            summary,
+            existed,
+            invited: Vec::new()
+        })
     );
     assert_eq!(chat.view, before);
 }
@@ -133,6 +138,7 @@ fn group_creation_respects_the_member_limit() {
         request_id: RequestId::copied("request").expect("a valid id"),
         kind: ConversationKind::Group,
         settings: Box::default(),
+        consent: None,
     };
     let max = MEMBERS_CHANGED_MAX;
     let limit = |actual| rejected(CommandError::MembersLimit { max, actual });

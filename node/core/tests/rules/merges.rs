@@ -174,6 +174,7 @@ fn create(id: &str, member: &str) -> Command {
         request_id: RequestId::copied("request").expect("a valid id"),
         kind: ConversationKind::Group,
         settings: Box::default(),
+        consent: None,
     }
     .into()
 }
@@ -202,6 +203,7 @@ fn every_command(group: &str, member: &str) -> Vec<Command> {
             conversation: conversation.clone(),
             actor: actor.clone(),
             members: users(&["cy"]),
+            consent: None,
         }
         .into(),
         RemoveMembers {

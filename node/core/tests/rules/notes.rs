@@ -1,6 +1,7 @@
 //! Notes to oneself: a direct conversation with only one member.
 
 use carillon_core::command::{ChangeRelation, SendMessage};
+use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, RelationChange};
 use carillon_core::records::Expires;
 use carillon_core::timers::Expiry;
@@ -34,7 +35,7 @@ fn notes_are_delivered_once_and_never_unread() {
 fn notes_need_no_consent_and_no_reader() {
     let mut chat = Chat::new();
     let sent = chat.apply(SendMessage {
-        needs_consent: true,
+        can_message: Some(Who::Contacts),
         expiry: Some(Expiry {
             after_s: 5,
             starts_on_read: true,

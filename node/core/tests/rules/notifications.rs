@@ -76,6 +76,7 @@ impl Chat {
 fn team(kind: ConversationKind, large_group_threshold: u32) -> Chat {
     let mut chat = chat_with_webhooks();
     chat.apply(CreateGroup {
+        consent: None,
         conversation: conversation("team"),
         name: ConversationName::default(),
         creator: user("al"),

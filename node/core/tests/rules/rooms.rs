@@ -15,6 +15,7 @@ const ROOM: &str = "stream";
 fn room(settings: SettingsChange) -> Chat {
     let mut chat = Chat::new();
     let created = chat.apply(CreateGroup {
+        consent: None,
         conversation: conversation(ROOM),
         name: ConversationName::parse("Live").expect("a valid name"),
         creator: user("al"),
@@ -239,8 +240,9 @@ fn room_bans_and_mutes_cannot_be_bypassed() {
         conversation: conversation(ROOM),
         user: user("cy"),
         message: Text::default(),
+        invite_code: Default::default(),
     });
-    assert_eq!(joined.reply, rejected(CommandError::InviteOnly));
+    assert_eq!(joined.reply, rejected(CommandError::NotAMember));
     assert_eq!(chat.finds("cy"), None);
 }
 

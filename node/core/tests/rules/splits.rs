@@ -89,6 +89,7 @@ fn split_shards_accept_only_their_own_slots() {
                 conversation: conversation(&names.group[other]),
                 actor: user("al"),
                 members: users(&["cy"]),
+                consent: None,
             }
             .into(),
             read_through(&names.group[other], &names.user[other], 1, None).into(),

@@ -26,6 +26,7 @@ fn desk() -> Chat {
         request_id: RequestId::copied("r").expect("a valid id"),
         kind: ConversationKind::SupportTeam,
         settings: Box::default(),
+        consent: None,
     });
     assert!(matches!(created.reply, Reply::GroupCreated(_)));
     chat

@@ -62,6 +62,7 @@ impl Chat {
             at,
             content: Bytes::from_static(b"later"),
             expiry: None,
+            needs_consent: true,
         };
         self.change_schedule(message, ScheduleChange::Set(Box::new(scheduled)))
     }

@@ -210,6 +210,7 @@ fn erased_user_leaves_no_records() {
             content: Bytes::from_static(b"tomorrow"),
             at: TimestampMs(chat.now.0 + 1_000),
             expiry: None,
+            needs_consent: true,
         })),
     };
     assert!(matches!(chat.apply(later).reply, Reply::Scheduled(Some(_))));

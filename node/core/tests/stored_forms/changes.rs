@@ -56,6 +56,7 @@ pub fn scheduled() -> ScheduledMessage {
             after_s: 300,
             starts_on_read: false,
         }),
+        needs_consent: true,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use carillon_core::annotations::Annotation;
 use carillon_core::command::*;
+use carillon_core::consent::{Consent, InvitationChange, Who};
 use carillon_core::contacts::{ContactChange, RelationChange};
 use carillon_core::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
 use carillon_core::delivery::{ContactLink, DeliveryInfo, Mentions};
@@ -11,7 +12,7 @@ use carillon_core::ids::{
 };
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
-use carillon_core::records::{ConversationKind, Draft, LastMessage};
+use carillon_core::records::{BlockerRecord, ConversationKind, Draft, LastMessage};
 use carillon_core::settings::{GroupChange, GroupSize};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{Expiry, ScheduleChange, Timer};
@@ -41,7 +42,7 @@ fn message_commands() -> Vec<Command> {
             sender: id("ann"),
             client_message_id: id("m-1"),
             content: "hi".into(),
-            needs_consent: false,
+            can_message: Some(Who::Everyone),
             expiry: Some(Expiry {
                 after_s: 300,
                 starts_on_read: true,
@@ -100,11 +101,19 @@ fn group_commands() -> Vec<Command> {
             request_id: id("r-1"),
             kind: ConversationKind::Channel,
             settings: Box::default(),
+            consent: Some(Consent {
+                invite: vec![id("dan")],
+                withhold: vec![id("eve")],
+            }),
         }),
         Command::from(AddMembers {
             conversation: id("team"),
             actor: id("ann"),
             members: vec![id("bob")],
+            consent: Some(Consent {
+                invite: vec![id("dan")],
+                withhold: vec![id("eve")],
+            }),
         }),
         Command::from(RemoveMembers {
             conversation: id("team"),
@@ -120,6 +129,25 @@ fn group_commands() -> Vec<Command> {
             conversation: id("team"),
             user: id("ann"),
             message: text("hello"),
+            invite_code: text("code"),
+        }),
+        Command::from(SetInviteCode {
+            conversation: id("team"),
+            actor: id("ann"),
+            invite_code: text("code"),
+        }),
+        Command::from(SpendContactBudget {
+            user: id("ann"),
+            others: vec![id("bob")],
+            new_contacts_per_day: 300,
+        }),
+        Command::from(UpdateBlocker {
+            user: id("ann"),
+            blocker: id("bob"),
+            record: BlockerRecord {
+                version: MessageId(300),
+                is_blocking: true,
+            },
         }),
         Command::from(RejectJoinRequests {
             conversation: id("team"),
@@ -218,6 +246,8 @@ fn user_commands() -> Vec<Command> {
                 notifications: Some(Some(NOTIFICATIONS)),
                 quiet_hours: Some(QuietHours::new(1_320, 420)),
                 time_zone: Some(text("Europe/Berlin")),
+                can_message: Some(Who::Contacts),
+                can_add: Some(Who::Nobody),
             },
         }),
         Command::from(NotifyHidden {
@@ -255,6 +285,7 @@ fn shard_commands() -> Vec<Command> {
                     version: MessageId(303),
                     is_mutual: true,
                 }),
+                invitation: Some(InvitationChange::End),
             },
             users: vec![id("bob")],
             leaving: vec![id("cy")],

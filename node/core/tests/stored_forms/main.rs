@@ -5,6 +5,7 @@
 
 mod changes;
 mod commands;
+mod consent;
 mod fixture;
 mod records;
 mod replies;
@@ -38,6 +39,7 @@ fn binary_forms_are_unchanged() {
     changes::add(&mut forms);
     replies::add(&mut forms);
     records::add(&mut forms);
+    consent::add(&mut forms);
     forms.compare();
 }
 

@@ -302,6 +302,7 @@ fn add_inbox_records(forms: &mut Forms) {
         changed: InboxSeq(310),
         timeline_only_through: Seq(311),
         preferences,
+        is_invited: false,
     });
     forms.add(&draft());
     forms.add(&ExpiredRecord {
@@ -331,6 +332,8 @@ fn add_user_records(forms: &mut Forms) {
         notifications: Some(NOTIFICATIONS),
         quiet_hours: QuietHours::new(1_320, 420),
         time_zone: text("Europe/Berlin"),
+        can_message: None,
+        can_add: None,
     };
     add_with_flags(
         forms,

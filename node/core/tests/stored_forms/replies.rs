@@ -52,10 +52,12 @@ fn replies() -> Vec<Reply> {
         Reply::GroupCreated(GroupCreated {
             summary: summary.clone(),
             existed: true,
+            invited: vec![id("cy")],
         }),
         Reply::GroupChanged(GroupChanged {
             changed: vec![id("bob")],
             summary,
+            invited: vec![id("cy")],
         }),
         Reply::ConversationState(state.clone()),
         Reply::RelationChanged(RelationChanged {
@@ -79,6 +81,7 @@ fn replies() -> Vec<Reply> {
         Reply::ReadMarked(ReadMarked {
             state,
             hides_receipts: true,
+            blocked: Default::default(),
         }),
         Reply::UserSettings(UserSettings::default()),
         Reply::Done,
@@ -120,7 +123,6 @@ fn errors() -> Vec<CommandError> {
             reason: text("spam"),
         },
         CommandError::UserDeleted,
-        CommandError::InviteOnly,
         CommandError::JoinRequestRejected { until },
         CommandError::JoinRequestsLimit { max },
         CommandError::ConversationNotEmpty,
@@ -137,5 +139,11 @@ fn errors() -> Vec<CommandError> {
         },
         CommandError::EditsLimit { max },
         CommandError::RetryTooOld,
+        CommandError::FirstMessage,
+        CommandError::InvitationsLimit { max },
+        CommandError::NewContactsLimit {
+            max,
+            until: TimestampMs(400),
+        },
     ]
 }

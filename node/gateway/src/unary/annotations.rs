@@ -169,7 +169,11 @@ impl Call {
         let conversation = ConversationId::copied(&request.conversation_id)?;
         request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
         unwrap(UserList::Receipts, &mut request.page_token)?;
+        let blockers = internal::BlockersQuery {
+            user_id: self.user_id(),
+        };
         let query = internal::ReceiptsQuery {
+            blockers: Some(self.query(self.user.slot(), blockers).await?),
             user_id: self.user_id(),
             request: Some(request),
         };

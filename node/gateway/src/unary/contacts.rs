@@ -2,14 +2,15 @@
 //! and `ListContacts`.
 //!
 //! The relation of two users is stored with their direct conversation. The caller's contact list is
-//! in the caller's shard. A call that changes both returns after both changes. If one of them
-//! fails, the caller can repeat the call.
+//! in the caller's shard, and the other user's shard records a block, too. A call returns after all
+//! its changes. If one of them fails, the caller can repeat the call.
 
-use carillon_core::command::{ChangeRelation, UpdateContact};
+use carillon_core::command::{ChangeRelation, UpdateBlocker, UpdateContact};
 use carillon_core::contacts::{
     BlockMode, ContactChange, NICKNAME_BYTES_MAX, REQUEST_MESSAGE_BYTES_MAX, RelationChange,
     TAG_BYTES_MAX, TAGS_MAX,
 };
+use carillon_core::records::BlockerRecord;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
@@ -33,6 +34,12 @@ impl Call {
             let message = "a user cannot be their own contact or block themselves; name another";
             return Err(Failure::new(Reason::InvalidId, message).with("field", "user id"));
         }
+        if matches!(change, RelationChange::Request(_)) {
+            let others = std::slice::from_ref(other);
+            self.gateway
+                .spend_budget(self.acting(), others, self.deadline)
+                .await?;
+        }
         let conversation = ConversationId::direct(&self.user, other);
         let command = ChangeRelation {
             conversation,
@@ -42,7 +49,19 @@ impl Call {
         let changed = self.execute(&command).await?;
         let contact = self.save_contact(other, ContactChange::Status(changed.status));
         let system_message_seq = changed.system_message_seq.unwrap_or_default();
-        Ok((contact.await?, system_message_seq.0))
+        let contact = contact.await?;
+        if matches!(command.change, RelationChange::Block(_)) {
+            let command = UpdateBlocker {
+                user: other.clone(),
+                blocker: self.user.clone(),
+                record: BlockerRecord {
+                    version: changed.status.version,
+                    is_blocking: changed.status.block_mode.is_some(),
+                },
+            };
+            self.execute(&command).await?;
+        }
+        Ok((contact, system_message_seq.0))
     }
 
     async fn save_contact(

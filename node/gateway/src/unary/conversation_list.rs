@@ -106,6 +106,8 @@ impl Call {
             .iter()
             .flatten()
             .map(|message| message.sender_id.as_str());
+        let groups = resolved.conversations.values();
+        let inviters = groups.map(|group| group.inviter_id.as_str());
         let profiles = self
             .profiles(
                 others
@@ -113,6 +115,7 @@ impl Call {
                     .flatten()
                     .map(UserId::as_str)
                     .chain(senders)
+                    .chain(inviters)
                     .collect(),
             )
             .await?;
@@ -129,6 +132,7 @@ impl Call {
                     v1::ConversationSummary {
                         conversation_id: row.conversation_id.clone(),
                         kind: about.kind,
+                        inviter: profiles.get(&about.inviter_id).cloned(),
                         name: about.name,
                         avatar_url: about.avatar_url,
                         other_user: other.and_then(|user| profiles.get(user.as_str()).cloned()),

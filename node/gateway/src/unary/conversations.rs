@@ -1,5 +1,6 @@
 //! `CreateConversation` and `GetConversation`.
 
+use carillon_config::consent::ConsentRules;
 use carillon_core::command::CreateGroup;
 use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, SettingsChange};
@@ -10,6 +11,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::Gateway;
+use crate::consent::user_ids;
 use crate::unary::groups::settings;
 use crate::unary::{Call, members};
 use carillon_base::convert::conversation;
@@ -24,7 +26,8 @@ impl Call {
         request: v1::CreateConversationRequest,
     ) -> Result<v1::CreateConversationResponse, Failure> {
         let request_id = RequestId::parse(request.request_id)?;
-        let id = if request.conversation_id.is_empty() {
+        let is_generated = request.conversation_id.is_empty();
+        let id = if is_generated {
             generated_id(&self.user, &request_id)
         } else {
             ConversationId::parse(request.conversation_id)?
@@ -51,10 +54,15 @@ impl Call {
                 return Err(Failure::new(Reason::InvalidRequest, message));
             }
         };
+        self.check_not_reserved(kind, (!is_generated).then_some(&id))?;
         let settings = Box::new(first_settings(kind, request.update.unwrap_or_default())?);
         let members = members::first_members(&self.user, request.member_ids)?;
         let picture = settings.avatar_url.as_ref();
         self.gateway.store_picture(picture).await?;
+        let consent = self
+            .gateway
+            .ask_for_consent(self.acting(), None, &members, self.deadline)
+            .await?;
         let command = CreateGroup {
             conversation: id,
             name,
@@ -63,11 +71,32 @@ impl Call {
             request_id,
             kind,
             settings,
+            consent,
         };
         let created = self.execute(&command).await?;
         Ok(v1::CreateConversationResponse {
             conversation: Some(conversation(&created.summary)),
+            invited_ids: user_ids(&created.invited),
         })
+    }
+
+    /// Rejects a user who creates what is reserved for the application backend.
+    fn check_not_reserved(
+        &self,
+        kind: ConversationKind,
+        chosen_id: Option<&ConversationId>,
+    ) -> Result<(), Failure> {
+        let rules = &self.gateway.limits.consent;
+        let message = if !ConsentRules::apply_to(&self.caller) {
+            return Ok(());
+        } else if rules.reserves_kind(kind) {
+            "only the application backend creates conversations of this kind; choose another kind"
+        } else if chosen_id.is_some_and(|id| rules.reserves_id(id)) {
+            "the id is reserved for the application backend; choose another one, or leave it empty"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Reason::NotAllowed, message))
     }
 
     pub(super) async fn get_conversation(
@@ -75,7 +104,12 @@ impl Call {
         request: v1::GetConversationRequest,
     ) -> Result<v1::GetConversationResponse, Failure> {
         let id = ConversationId::parse(request.conversation_id)?;
-        let conversation = self.conversation(&id).await?;
+        let query = internal::ConversationQuery {
+            user_id: self.user_id(),
+            conversation_id: id.as_str().to_owned(),
+            with_invitations: true,
+        };
+        let conversation = self.query(id.slot(), query).await?;
         Ok(v1::GetConversationResponse {
             conversation: Some(conversation),
         })
@@ -103,6 +137,7 @@ impl Gateway {
         let query = internal::ConversationQuery {
             user_id: user.as_str().to_owned(),
             conversation_id: id.as_str().to_owned(),
+            with_invitations: false,
         };
         self.query(id.slot(), query, deadline).await
     }

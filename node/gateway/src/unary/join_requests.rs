@@ -23,6 +23,7 @@ impl Call {
             conversation: ConversationId::parse(request.conversation_id)?,
             user: self.user.clone(),
             message: text("request_message_bytes_max", request.message)?,
+            invite_code: text("invite_code_bytes_max", request.invite_code)?,
         };
         let joined = self.execute(&command).await?;
         Ok(v1::JoinConversationResponse {

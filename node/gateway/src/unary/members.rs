@@ -6,6 +6,7 @@ use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 
+use crate::consent::user_ids;
 use crate::unary::page_token::{UserList, UserPageToken};
 use crate::unary::{Call, page_entries};
 use carillon_base::convert::conversation;
@@ -20,15 +21,22 @@ impl Call {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let members = named_users(request.member_ids)?;
         within_limit(members.len())?;
+        let consent = self
+            .gateway
+            .ask_for_consent(self.acting(), Some(&conversation), &members, self.deadline)
+            .await?;
         let command = AddMembers {
             conversation,
             actor: self.user.clone(),
             members,
+            consent,
         };
-        let (added_ids, conversation) = changed(&self.execute(&command).await?);
+        let reply = self.execute(&command).await?;
+        let (added_ids, conversation) = changed(&reply);
         Ok(v1::AddMembersResponse {
             added_ids,
             conversation: Some(conversation),
+            invited_ids: user_ids(&reply.invited),
         })
     }
 
@@ -78,8 +86,7 @@ impl Call {
 
 /// The users whose membership has changed, and the group.
 fn changed(reply: &GroupChanged) -> (Vec<String>, v1::Conversation) {
-    let users = reply.changed.iter().map(|user| user.as_str().to_owned());
-    (users.collect(), conversation(&reply.summary))
+    (user_ids(&reply.changed), conversation(&reply.summary))
 }
 
 /// Parses the users to add or remove, sorted and without duplicates.

@@ -8,6 +8,7 @@ use carillon_proto::v1::list_messages_request::Start;
 use tokio::time::Instant;
 
 use super::page_token::MessageOrder;
+use crate::consent::initial_can_message;
 use crate::reviews::MessageUnderReview;
 use crate::session::{sent, trace_send};
 use crate::unary::{Call, encoded_content, page_entries};
@@ -41,11 +42,15 @@ impl Call {
             sender: &self.user,
             client_message_id: &client_message_id,
             content: &content,
-            needs_consent: self.gateway.needs_consent(&conversation),
+            can_message: initial_can_message(&self.caller),
             expiry,
             first_attempt,
         };
-        let result = self.gateway.router.command(&message, self.deadline);
+        let rules = self.gateway.first_message_rules(&self.caller);
+        let result = self
+            .gateway
+            .router
+            .send_message(message, rules, self.deadline);
         let sent = sent(result.await);
         if let Some(tracer) = &self.gateway.tracer {
             trace_send(tracer, asked_at, &sent);

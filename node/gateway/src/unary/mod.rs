@@ -11,6 +11,7 @@ mod conversations;
 mod devices;
 mod feed;
 mod groups;
+mod invitations;
 mod join_requests;
 mod large;
 mod media;
@@ -32,7 +33,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_core::command::RoutedCommand;
-use carillon_core::{ConversationId, Slot, UserId};
+use carillon_core::{Slot, UserId};
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1::chat_server::Chat;
 use carillon_proto::{USER_METADATA_KEY, v1};
@@ -156,17 +157,17 @@ impl Call {
         }
     }
 
+    /// The caller, and the user for whom it acts.
+    fn acting(&self) -> (&Caller, &UserId) {
+        (&self.caller, &self.user)
+    }
+
     fn user_id(&self) -> String {
         self.user.as_str().to_owned()
     }
 }
 
 impl Gateway {
-    /// Whether the first message of this conversation needs the recipient's consent.
-    pub(super) fn needs_consent(&self, conversation: &ConversationId) -> bool {
-        !self.limits.allow_messages_from_non_contacts && conversation.is_direct()
-    }
-
     /// Executes a command. A rejection becomes an error.
     pub async fn execute<C: RoutedCommand>(
         &self,

@@ -81,6 +81,8 @@ pub(super) enum UserList {
     Contacts = 6,
     /// `ListJoinRequests`.
     JoinRequests = 7,
+    /// `ListInvitations`.
+    Invitations = 20,
 }
 
 /// The user after whom such a list continues.

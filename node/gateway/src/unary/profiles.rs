@@ -53,6 +53,7 @@ impl Call {
                 user_ids,
                 now_ms: now().0,
                 is_brief: true,
+                reader_id: self.user_id(),
             };
             let answer = self.gateway.query(slot, query, deadline).await;
             answer.map(|answer| answer.users).or_else(on_failure)
@@ -90,7 +91,10 @@ impl Call {
         request: v1::GetProfilesRequest,
     ) -> Result<v1::GetProfilesResponse, Failure> {
         let users = parse_users(request.user_ids)?;
-        let known = self.gateway.users(&users, self.deadline).await?;
+        let known = self
+            .gateway
+            .users_for(Some(&self.user), &users, self.deadline)
+            .await?;
         let profiles = known.into_iter().map(shown);
         Ok(v1::GetProfilesResponse {
             profiles: profiles.collect(),

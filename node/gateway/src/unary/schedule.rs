@@ -2,7 +2,9 @@
 //!
 //! Scheduled messages are stored in the user's shard; `carillon_shard::timers` sends them.
 
+use carillon_config::consent::ConsentRules;
 use carillon_core::command::ChangeSchedule;
+use carillon_core::records::Side;
 use carillon_core::timers::{SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
 use carillon_core::{ClientMessageId, ConversationId, TimestampMs};
 use carillon_proto::internal;
@@ -53,7 +55,17 @@ impl Call {
             let limit = "schedule_ahead_ms_max";
             return Err(Failure::argument_limit(limit, max as u64, actual as u64));
         }
+        if let Some((first, second)) = conversation.direct_pair()
+            && Side::of(&conversation, &self.user).is_some()
+        {
+            // Only the user who is not the sender can count.
+            let both = [first, second];
+            self.gateway
+                .spend_budget(self.acting(), &both, self.deadline)
+                .await?;
+        }
         let scheduled = Box::new(ScheduledMessage {
+            needs_consent: ConsentRules::apply_to(&self.caller),
             conversation,
             at: TimestampMs(request.send_at_ms.max(now)),
             content,

@@ -42,7 +42,10 @@ impl Call {
         let mut profiles: HashMap<String, v1::Profile> = HashMap::new();
         for others in others.chunks(USERS_MAX) {
             let ids: Vec<UserId> = others.iter().map(|(user, _)| user.clone()).collect();
-            let users = self.gateway.users(&ids, self.deadline).await?;
+            let users = self
+                .gateway
+                .users_for(Some(&self.user), &ids, self.deadline)
+                .await?;
             for ((id, conversation_id), user) in others.iter().zip(users) {
                 // Of a deleted user, only the id is visible.
                 let is_gone = matches!(

@@ -1,10 +1,11 @@
 //! `GetSettings` and `UpdateSettings`.
 
-use carillon_base::convert::user_settings;
+use carillon_base::convert::{chosen_who, user_settings, who};
 use carillon_base::error::Failure;
 use carillon_base::limits::time;
 use carillon_base::time_zones;
 use carillon_core::command::ChangeUserSettings;
+use carillon_core::consent::Who;
 use carillon_core::text::Text;
 use carillon_core::user_settings::{
     NotificationLevel, NotificationSetting, QuietHours, TIME_ZONE_BYTES_MAX, UserSettingsChange,
@@ -23,7 +24,7 @@ impl Call {
             user_id: self.user_id(),
         };
         Ok(v1::GetSettingsResponse {
-            settings: Some(self.query(self.user.slot(), query).await?),
+            settings: Some(self.with_defaults(self.query(self.user.slot(), query).await?)),
         })
     }
 
@@ -35,6 +36,8 @@ impl Call {
         let command = ChangeUserSettings {
             user: self.user.clone(),
             change: UserSettingsChange {
+                can_message: consent(update.can_message)?,
+                can_add: consent(update.can_add)?,
                 hides_receipts: update.read_receipts.map(|is_shown| !is_shown),
                 hides_presence: update.presence.map(|is_shown| !is_shown),
                 notifications: update.notifications.map(notifications).transpose()?,
@@ -43,9 +46,26 @@ impl Call {
             },
         };
         Ok(v1::UpdateSettingsResponse {
-            settings: Some(user_settings(&self.execute(&command).await?)),
+            settings: Some(self.with_defaults(user_settings(&self.execute(&command).await?))),
         })
     }
+
+    /// Adds the cluster's defaults for the settings of consent that the user has not chosen.
+    fn with_defaults(&self, mut settings: v1::UserSettings) -> v1::UserSettings {
+        let rules = &self.gateway.limits.consent;
+        let or = |chosen, default| who(chosen_who(chosen).unwrap_or(default));
+        settings.set_can_message(or(settings.can_message(), rules.can_message));
+        settings.set_can_add(or(settings.can_add(), rules.can_add));
+        settings
+    }
+}
+
+/// Checks a setting of consent; `None` leaves it unchanged.
+fn consent(number: i32) -> Result<Option<Who>, Failure> {
+    v1::Who::try_from(number).map(chosen_who).map_err(|_| {
+        let message = format!("unknown value {number} of can_message or can_add");
+        Failure::new(Reason::InvalidRequest, message)
+    })
 }
 
 /// Checks a choice of notifications; `None` removes the choice.

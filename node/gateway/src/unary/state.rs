@@ -39,12 +39,21 @@ impl Call {
         };
         // A rejection means that the caller was just removed; then the members need no receipt.
         let stored = self.gateway.router.command(&receipt, self.deadline).await?;
-        if stored.is_ok() && !receipt.is_private {
+        // Direct conversations have no events during a block. In groups, a user who blocks too many
+        // users to name them gives no live receipts.
+        let blocked = match conversation.is_direct() {
+            true => Some(&[][..]),
+            false => marked.blocked.all(),
+        };
+        if let Some(blocked) = blocked.filter(|_| stored.is_ok() && !receipt.is_private) {
             // The caller's own position may be further, after a private read.
             let kind = ephemeral_event::Kind::ReadSeq(seq.0);
-            self.gateway
-                .ephemeral_events
-                .send(&self.user, &conversation, Some(kind));
+            self.gateway.ephemeral_events.send_except(
+                &self.user,
+                &conversation,
+                Some(kind),
+                blocked,
+            );
         }
         let state = self.complete_row(&conversation, &marked.state).await?;
         let read_seq = state.read_seq;

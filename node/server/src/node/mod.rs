@@ -391,8 +391,7 @@ impl Node {
             replicas.clone(),
             observer.clone(),
         );
-        let allow_messages_from_non_contacts = config.clients.allow_messages_from_non_contacts;
-        let timers = Timers::new(router.clone(), allow_messages_from_non_contacts);
+        let timers = Timers::new(router.clone(), config.clients.consent_rules()?.can_message);
         let batcher = ProposalBatcher::new(&config.raft);
         Ok(Arc::new(Self {
             flusher: Flusher::new(store.clone()),
@@ -554,7 +553,7 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         sessions_max: config.clients.sessions_max,
         streams_per_user_max: config.clients.streams_per_user_max,
         message_change_window: config.clients.message_change_window,
-        allow_messages_from_non_contacts: config.clients.allow_messages_from_non_contacts,
+        consent: config.clients.consent_rules()?,
         rate_limits: config.clients.rate_limits()?,
         concurrent_devices: config.clients.concurrent_devices.into(),
     })

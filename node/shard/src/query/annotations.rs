@@ -108,12 +108,23 @@ pub(super) fn receipts(
         seq => Seq(seq),
     };
     let after = after(&request.page_token)?;
+    let blockers = query.blockers.as_ref().ok_or(QueryError::Malformed)?;
+    let blocks_reader = |user: &UserId| {
+        let ids = &blockers.user_ids;
+        blockers.is_everyone
+            || ids
+                .binary_search_by(|id| id.as_str().cmp(user.as_str()))
+                .is_ok()
+    };
     let mut answer = v1::ListReceiptsResponse::default();
     for user in all_members(reader, &conversation) {
         if user.as_str() == query.user_id {
             continue;
         }
-        let read_seq = read::receipt(reader, &conversation, &user);
+        let read_seq = match blocks_reader(&user) {
+            true => Seq(0),
+            false => read::receipt(reader, &conversation, &user),
+        };
         answer.member_count += 1;
         answer.read_count += u32::from(read_seq >= seq);
         if after.as_ref().is_some_and(|after| user <= *after) {

@@ -139,12 +139,22 @@ pub(super) fn previews(
             ..convert::message(&id, seq, record)
         });
         answer.messages.push(message.unwrap_or_default());
-        answer.conversations.extend(match timeline {
-            Some(timeline) => timeline.summary().map(listed),
-            None => read::conversation(reader, &id)
+        let shown = match timeline {
+            Some(timeline) => timeline
+                .summary()
                 .map(listed)
-                .map(for_outsider),
-        });
+                .map(|group| match group.kind() {
+                    // An invited user is a visitor of a room.
+                    v1::ConversationKind::Room => for_invitee(reader, &id, user).unwrap_or(group),
+                    _ => group,
+                }),
+            None => for_invitee(reader, &id, user).or_else(|| {
+                read::conversation(reader, &id)
+                    .map(listed)
+                    .map(for_outsider)
+            }),
+        };
+        answer.conversations.extend(shown);
     }
     Ok(answer)
 }
@@ -164,6 +174,25 @@ pub(super) fn for_outsider(conversation: v1::Conversation) -> v1::Conversation {
         kind: conversation.kind,
         ..Default::default()
     }
+}
+
+/// A group as a user sees it who is invited to it; `None` for all other users.
+pub(super) fn for_invitee(
+    reader: &impl ReadView,
+    group: &ConversationId,
+    user: &UserId,
+) -> Option<v1::Conversation> {
+    let offer = read::offer(reader, group, user)?;
+    let whole = listed(read::conversation(reader, group)?);
+    Some(v1::Conversation {
+        conversation_id: whole.conversation_id,
+        kind: whole.kind,
+        name: whole.name,
+        avatar_url: whole.avatar_url,
+        member_count: whole.member_count,
+        inviter_id: offer.inviter.as_str().to_owned(),
+        ..Default::default()
+    })
 }
 
 /// Reads changes for watchers. The shard's leader adds their total number.

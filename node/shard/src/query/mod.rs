@@ -8,6 +8,7 @@
 
 mod annotations;
 mod cold;
+mod consent;
 mod contacts;
 mod dead_letters;
 mod devices;
@@ -88,6 +89,14 @@ fn answer_to(
         query::Kind::Changes(query) => answer::Kind::Changes(messages::changes(reader, query)?),
         query::Kind::Settings(query) => answer::Kind::Settings(users::settings(reader, query)?),
         query::Kind::Delivered(query) => answer::Kind::Delivered(users::delivered(reader, query)?),
+        query::Kind::Consent(query) => answer::Kind::Consent(consent::consent(reader, query)?),
+        query::Kind::Candidates(query) => {
+            answer::Kind::Candidates(consent::candidates(reader, query)?)
+        }
+        query::Kind::Invitations(query) => {
+            answer::Kind::Invitations(consent::invitations(reader, query)?)
+        }
+        query::Kind::Blockers(query) => answer::Kind::Blockers(consent::blockers(reader, query)?),
         query::Kind::MessagesByRef(query) => {
             answer::Kind::MessagesByRef(messages_by_ref(reader, query)?)
         }
@@ -188,6 +197,13 @@ pub fn is_within(query: &Query, slots: SlotRange) -> bool {
             let mut users = query.user_ids.iter();
             return users.all(|user| has(user));
         }
+        Some(query::Kind::Consent(query)) => return query.user_ids.iter().all(|user| has(user)),
+        Some(query::Kind::Candidates(query)) => Some(&query.conversation_id),
+        Some(query::Kind::Invitations(query)) => query
+            .request
+            .as_ref()
+            .map(|request| &request.conversation_id),
+        Some(query::Kind::Blockers(query)) => Some(&query.user_id),
         Some(query::Kind::Feed(query)) => {
             let mut channels = query.conversation_ids.iter();
             return channels.all(|channel| has(channel));
@@ -432,6 +448,7 @@ fn conversation_list(
         (None, v1::ConversationFilter::Unspecified) => RowFilter::Inbox,
         (None, v1::ConversationFilter::Archived) => RowFilter::Archived,
         (None, v1::ConversationFilter::All) => RowFilter::All,
+        (None, v1::ConversationFilter::Invitations) => RowFilter::Invitations,
     };
     let summaries = large::from_wire(&query.large_group_summaries)?;
     let rows_query = RowsQuery {
@@ -472,12 +489,30 @@ fn one_conversation(
     query: &internal::ConversationQuery,
 ) -> Result<v1::Conversation, QueryError> {
     let id = ConversationId::copied(&query.conversation_id)?;
+    let (mut inviter_id, mut invite_code) = (String::new(), None);
     if !query.user_id.is_empty() {
-        member(reader, &id, &query.user_id)?;
+        let membership = member(reader, &id, &query.user_id);
+        if query.with_invitations
+            && let Some(invited) =
+                messages::for_invitee(reader, &id, &UserId::copied(&query.user_id)?)
+        {
+            // A user who is invited to moderate a room sees all of it, as every visitor does.
+            if membership.is_err() {
+                return Ok(invited);
+            }
+            inviter_id = invited.inviter_id;
+        }
+        membership?;
+        if query.with_invitations {
+            let may_add = |_: &_| consent::check_may_add(reader, &id, &query.user_id).is_ok();
+            invite_code = read::invite_code(reader, &id).filter(may_add);
+        }
     }
     let summary = read::conversation(reader, &id).ok_or(CommandError::ConversationNotFound)?;
     Ok(v1::Conversation {
         support: read::support(reader, &id).map(|record| Box::new(support(&record))),
+        inviter_id,
+        invite_code: invite_code.unwrap_or_default().as_str().to_owned(),
         ..conversation(&summary)
     })
 }

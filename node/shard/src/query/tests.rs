@@ -3,6 +3,7 @@
 use carillon_core::command::{
     ChangeAccount, ChangeMessage, Command, CreateGroup, Deliver, RemoveMembers, SendMessage,
 };
+use carillon_core::consent::Who;
 use carillon_core::memory::MemoryView;
 use carillon_core::records::{ConversationKind, DeadLetterRecord, ShardClock};
 use carillon_core::users::AccountChange;
@@ -49,6 +50,7 @@ fn state() -> MemoryView {
         request_id: RequestId::copied("r1").expect("an id"),
         kind: ConversationKind::Group,
         settings: Box::default(),
+        consent: None,
     }
     .into());
     for (id, body) in [("m1", "one"), ("m2", "two")] {
@@ -57,7 +59,7 @@ fn state() -> MemoryView {
             sender: user("alice"),
             client_message_id: ClientMessageId::copied(id).expect("an id"),
             content: text(body).encode_to_vec().into(),
-            needs_consent: false,
+            can_message: Some(Who::Everyone),
             expiry: None,
             first_attempt: None,
         }
@@ -156,6 +158,7 @@ fn only_members_may_read() {
         query::Kind::Conversation(internal::ConversationQuery {
             user_id: user.into(),
             conversation_id: id.into(),
+            with_invitations: true,
         })
     };
     assert_eq!(error(one("dave", "g1")), CommandError::NotAMember);

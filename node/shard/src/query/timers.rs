@@ -1,13 +1,13 @@
 //! Queries for a user's scheduled messages and for the join requests of a group.
 
-use carillon_core::permissions::{Action, allows};
 use carillon_core::read;
 use carillon_core::view::ReadView;
-use carillon_core::{ClientMessageId, CommandError, ConversationId, UserId};
+use carillon_core::{ClientMessageId, ConversationId, UserId};
 use carillon_proto::{internal, v1};
 
+use crate::query::QueryError;
 use crate::query::annotations::after;
-use crate::query::{QueryError, member};
+use crate::query::consent::check_may_add;
 use carillon_base::convert;
 
 /// Maximum size of the message contents on a page, in bytes.
@@ -39,11 +39,7 @@ pub(super) fn join_requests(
 ) -> Result<v1::ListJoinRequestsResponse, QueryError> {
     let request = query.request.as_ref().ok_or(QueryError::Malformed)?;
     let group = ConversationId::copied(&request.conversation_id)?;
-    let member = member(reader, &group, &query.user_id)?;
-    let summary = read::conversation(reader, &group).ok_or(CommandError::ConversationNotFound)?;
-    if !allows(member.role, Action::Add, summary.rules) {
-        return Err(CommandError::InsufficientRole.into());
-    }
+    check_may_add(reader, &group, &query.user_id)?;
     let after = after(&request.page_token)?;
     let limit = request.page_size as usize;
     let (page, next) = read::join_requests(reader, &group, after.as_ref(), limit);

@@ -1,5 +1,6 @@
 //! Queries for user accounts, profiles and settings.
 
+use carillon_core::users::Status;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, read};
 use carillon_core::{TimestampMs, UserId};
@@ -14,11 +15,21 @@ pub(super) fn users(
 ) -> Result<internal::UsersAnswer, QueryError> {
     let mut answer = internal::UsersAnswer::default();
     let now = TimestampMs(query.now_ms);
+    let requester = match query.reader_id.as_str() {
+        "" => None,
+        id => Some(UserId::copied(id)?),
+    };
     for id in &query.user_ids {
         let id = UserId::copied(id)?;
         let mut record = read::user(reader, &id);
         if query.is_brief {
             record.attributes.clear();
+        }
+        if let Some(requester) = &requester
+            && !record.status.text.is_empty()
+            && read::contact(reader, &id, requester).block_mode.is_some()
+        {
+            record.status = Status::default();
         }
         answer.users.push(user(&id, &record, now));
     }

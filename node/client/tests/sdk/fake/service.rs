@@ -239,6 +239,7 @@ impl Chat for FakeNode {
             .groups
             .insert(request.conversation_id.clone(), members);
         Ok(Response::new(v1::CreateConversationResponse {
+            invited_ids: Vec::new(),
             conversation: Some(v1::Conversation {
                 conversation_id: request.conversation_id,
                 name: request.name,
@@ -330,6 +331,9 @@ impl Chat for FakeNode {
             get_media_urls(GetMediaUrlsRequest) -> GetMediaUrlsResponse;
             join_conversation(JoinConversationRequest) -> JoinConversationResponse;
             list_join_requests(ListJoinRequestsRequest) -> ListJoinRequestsResponse;
+            list_invitations(ListInvitationsRequest) -> ListInvitationsResponse;
+            create_invite_code(CreateInviteCodeRequest) -> CreateInviteCodeResponse;
+            delete_invite_code(DeleteInviteCodeRequest) -> DeleteInviteCodeResponse;
             reject_join_requests(RejectJoinRequestsRequest) -> RejectJoinRequestsResponse;
             search_conversations(SearchConversationsRequest) -> SearchConversationsResponse;
             search(SearchRequest) -> SearchResponse;

@@ -27,6 +27,7 @@ impl Driver {
             request_id: request.clone(),
             kind: support::kind(&to),
             settings: Box::default(),
+            consent: None,
         });
         let request = Some((creator.clone(), request));
         if let Some(timeline) = self.chat.conversations.get(&to) {
@@ -34,11 +35,14 @@ impl Driver {
                 let Reply::GroupCreated(GroupCreated {
                     summary,
                     existed: true,
+                    ..
                 }) = effects.reply
                 else {
                     panic!("unexpected reply to a retried creation: {effects:?}");
                 };
-                assert_eq!(summary.last_seq, timeline.end());
+                // A creator who has left learns nothing new.
+                let end = timeline.is_member(&creator).then(|| timeline.end());
+                assert_eq!(summary.last_seq, end.unwrap_or_default());
             } else {
                 assert_eq!(
                     effects.reply,
@@ -60,6 +64,7 @@ impl Driver {
         let Reply::GroupCreated(GroupCreated {
             summary,
             existed: false,
+            ..
         }) = effects.reply
         else {
             panic!("unexpected reply to a creation: {effects:?}");
@@ -74,7 +79,10 @@ impl Driver {
         effects: &Effects,
         expected: &[UserId],
     ) -> Option<Seq> {
-        let Reply::GroupChanged(GroupChanged { changed, summary }) = &effects.reply else {
+        let Reply::GroupChanged(GroupChanged {
+            changed, summary, ..
+        }) = &effects.reply
+        else {
             panic!("unexpected reply to a change of members: {effects:?}");
         };
         assert_eq!(changed, expected);
@@ -92,6 +100,7 @@ impl Driver {
             conversation: to.clone(),
             actor: actor.clone(),
             members: members.clone(),
+            consent: None,
         });
         if let Some(error) = self.expected_change_error(&actor, &to) {
             assert_eq!(effects.reply, Reply::Rejected(error));

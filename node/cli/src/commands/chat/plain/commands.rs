@@ -67,7 +67,7 @@ impl PlainChat {
                     .add_members(&id, &members)
                     .await
                     .context("cannot add the members")?;
-                if added.added_ids.is_empty() {
+                if added.added_ids.is_empty() && added.invited_ids.is_empty() {
                     show(&self.view.notice("all of them are already members"))?;
                 }
                 Ok(())

@@ -112,7 +112,7 @@ pub fn call(client: &Client, effect: Effect) -> Option<Call> {
             let members: Vec<&str> = members.iter().map(String::as_str).collect();
             let added = client.add_members(conversation.as_str(), &members).await;
             let note = added.map(|added| {
-                let is_nobody = added.added_ids.is_empty();
+                let is_nobody = added.added_ids.is_empty() && added.invited_ids.is_empty();
                 is_nobody.then(|| "All of them are already members.".to_owned())
             });
             Reply::Done(sentence(note.context("Cannot add the members")))

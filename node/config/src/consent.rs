@@ -1,0 +1,168 @@
+//! The keys of `[clients]` that protect users from strangers: the defaults of consent, the budget of
+//! new contacts, and the ids and kinds that only application backends create.
+
+use carillon_auth::caller::Caller;
+use carillon_core::ConversationId;
+use carillon_core::consent::Who;
+use carillon_core::records::ConversationKind;
+use serde::Deserialize;
+
+use crate::{ClientConfig, ConfigError};
+
+/// Default budget of new contacts per day of a user with a token.
+const NEW_CONTACTS_DEFAULT: u32 = 50;
+/// Maximum number of reserved prefixes.
+const RESERVED_PREFIXES_MAX: usize = 1_000;
+
+/// The users whom a setting allows something.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WhoConfig {
+    /// All users.
+    #[default]
+    Everyone,
+    /// The user's contacts.
+    Contacts,
+    /// No user.
+    Nobody,
+}
+
+/// A kind of conversation that is created by a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KindConfig {
+    /// A group.
+    Group,
+    /// A channel.
+    Channel,
+    /// A room.
+    Room,
+    /// A support team.
+    SupportTeam,
+}
+
+/// What users may do to strangers, and what they may create.
+#[derive(Debug, Clone, Default)]
+pub struct ConsentRules {
+    /// The `can_message` of users who have not chosen one.
+    pub can_message: Who,
+    /// The `can_add` of users who have not chosen one.
+    pub can_add: Who,
+    new_contacts_per_day: Option<u32>,
+    reserved_kinds: Vec<ConversationKind>,
+    /// In lower case.
+    reserved_prefixes: Vec<String>,
+}
+
+impl ConsentRules {
+    /// Whether the rules apply to a caller: to all but application backends and operators.
+    pub fn apply_to(caller: &Caller) -> bool {
+        match caller {
+            Caller::User(_) | Caller::Anyone => true,
+            Caller::Backend(_) | Caller::Operator(_) | Caller::Local => false,
+        }
+    }
+
+    /// The number of strangers whom a caller may contact in a day; `None`: no limit. Without
+    /// authentication, only a configured budget applies.
+    pub fn budget(&self, caller: &Caller) -> Option<u32> {
+        let usual = matches!(caller, Caller::User(_)).then_some(NEW_CONTACTS_DEFAULT);
+        let budget = self.new_contacts_per_day.or(usual);
+        budget.filter(|budget| *budget > 0 && Self::apply_to(caller))
+    }
+
+    /// Whether only application backends create conversations of this kind.
+    pub fn reserves_kind(&self, kind: ConversationKind) -> bool {
+        self.reserved_kinds.contains(&kind)
+    }
+
+    /// Whether only application backends choose this id. Case does not matter, because `General`
+    /// passes for `general`.
+    pub fn reserves_id(&self, id: &ConversationId) -> bool {
+        let id = id.as_str().to_ascii_lowercase();
+        let mut prefixes = self.reserved_prefixes.iter();
+        prefixes.any(|prefix| id.starts_with(prefix))
+    }
+}
+
+impl ClientConfig {
+    /// The rules of consent.
+    ///
+    /// # Errors
+    /// [`ConfigError`] when `clients.reserved_prefixes` is invalid.
+    pub fn consent_rules(&self) -> Result<ConsentRules, ConfigError> {
+        let invalid = |problem| ConfigError::Invalid {
+            field: "clients.reserved_prefixes",
+            problem,
+        };
+        let prefixes = &self.reserved_prefixes;
+        if prefixes.len() > RESERVED_PREFIXES_MAX {
+            let count = prefixes.len();
+            return Err(invalid(format!(
+                "has {count} entries, must have at most {RESERVED_PREFIXES_MAX}"
+            )));
+        }
+        let begins_ids = |prefix: &String| {
+            prefix.is_empty() || ConversationId::copied(prefix).is_ok_and(|id| id.is_group())
+        };
+        if let Some(prefix) = prefixes.iter().find(|prefix| !begins_ids(prefix)) {
+            return Err(invalid(format!(
+                "has {prefix:?}, with which no group id begins; use letters, digits, '.', '_' and '-'"
+            )));
+        }
+        let kinds = self.reserved_kinds.iter().map(|kind| match kind {
+            KindConfig::Group => ConversationKind::Group,
+            KindConfig::Channel => ConversationKind::Channel,
+            KindConfig::Room => ConversationKind::Room,
+            KindConfig::SupportTeam => ConversationKind::SupportTeam,
+        });
+        Ok(ConsentRules {
+            can_message: match self.allow_messages_from_non_contacts {
+                true => Who::Everyone,
+                false => Who::Contacts,
+            },
+            can_add: match self.can_add {
+                WhoConfig::Everyone => Who::Everyone,
+                WhoConfig::Contacts => Who::Contacts,
+                WhoConfig::Nobody => Who::Nobody,
+            },
+            new_contacts_per_day: self.new_contacts_per_day,
+            reserved_kinds: kinds.collect(),
+            reserved_prefixes: prefixes
+                .iter()
+                .map(|prefix| prefix.to_ascii_lowercase())
+                .collect(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rules(text: &str) -> Result<ConsentRules, ConfigError> {
+        let config: ClientConfig = toml::from_str(text).expect("valid TOML");
+        config.consent_rules()
+    }
+
+    #[test]
+    fn budget_applies_in_development_mode_only_when_configured() {
+        let budget = |text| rules(text).expect("valid").budget(&Caller::Anyone);
+        assert_eq!(budget(""), None);
+        assert_eq!(budget("new_contacts_per_day = 3"), Some(3));
+        assert_eq!(budget("new_contacts_per_day = 0"), None);
+    }
+
+    #[test]
+    fn empty_prefix_reserves_all_ids() {
+        let id = ConversationId::copied("team").expect("a valid id");
+        let reserves = |text| rules(text).expect("valid").reserves_id(&id);
+        assert!(reserves("reserved_prefixes = ['']"));
+        assert!(!reserves("reserved_prefixes = ['teams']"));
+    }
+
+    #[test]
+    fn prefix_is_rejected_when_no_id_begins_with_it() {
+        assert!(rules("reserved_prefixes = ['org-*']").is_err());
+    }
+}

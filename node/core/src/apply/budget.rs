@@ -1,0 +1,51 @@
+//! A user's budget of new contacts.
+//!
+//! Invariant: within one period, a user contacts at most as many strangers as the budget allows.
+//! Each of them counts once, ever.
+
+use super::members::{count, distinct};
+use super::{Apply, ApplyContext};
+use crate::command::SpendContactBudget;
+use crate::consent::BUDGET_PERIOD_MS;
+use crate::error::CommandError;
+use crate::ids::{ConversationId, TimestampMs};
+use crate::keys::UserKeys;
+use crate::records::BudgetRecord;
+use crate::view::{View, load_plain};
+
+impl Apply for SpendContactBudget {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let keys = UserKeys::new(&self.user);
+        let mut strangers = distinct(self.others);
+        strangers.retain(|other| {
+            // With a row, one of the two has sent the other a message or a contact request.
+            let row = keys.row(&ConversationId::direct(&self.user, other));
+            *other != self.user
+                && view.get(&keys.contacted(other)).is_none()
+                && view.get(&row).is_none()
+        });
+        if strangers.is_empty() {
+            return Ok(());
+        }
+        // The clock of a new leader may be behind that of the old one.
+        let is_current =
+            |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
+        let budget = load_plain::<BudgetRecord>(view, &keys.budget()).filter(is_current);
+        let mut budget = budget.unwrap_or(BudgetRecord {
+            since: cx.at,
+            spent: 0,
+        });
+        budget.spent = budget.spent.saturating_add(count(strangers.len()));
+        if budget.spent > self.new_contacts_per_day {
+            return Err(CommandError::NewContactsLimit {
+                max: self.new_contacts_per_day,
+                until: TimestampMs(budget.since.0.saturating_add(BUDGET_PERIOD_MS)),
+            });
+        }
+        cx.save(view, &keys.budget(), &budget);
+        for other in &strangers {
+            view.put(&keys.contacted(other), b"");
+        }
+        Ok(())
+    }
+}

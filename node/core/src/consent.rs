@@ -1,0 +1,87 @@
+//! Consent: who may write to a user first or add them to a group, invitations, and the budget of
+//! new contacts.
+//!
+//! A user's choices and blocks are in the user's slot, and a conversation is in its own. So the
+//! gateway asks the users' shards, and the command to the conversation carries their answers.
+//!
+//! These are pure values with their binary forms.
+
+use carillon_codec::{Decode, Encode};
+
+use crate::ids::UserId;
+use crate::text::Text;
+
+/// The maximum number of pending invitations of a group.
+pub const INVITATIONS_MAX: u32 = 1_000;
+/// The maximum length of an invite code, in bytes.
+pub const INVITE_CODE_BYTES_MAX: usize = 64;
+/// The time for which a budget of new contacts lasts from its first use, in milliseconds: one day.
+pub const BUDGET_PERIOD_MS: i64 = 24 * 60 * 60 * 1000;
+
+/// The secret with which users join a group by link; empty: none.
+pub type InviteCode = Text<INVITE_CODE_BYTES_MAX>;
+
+/// The users whom a setting allows something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub enum Who {
+    /// All users.
+    #[default]
+    Everyone = 1,
+    /// The user's contacts, and users to whom the user has sent a contact request.
+    Contacts = 2,
+    /// No user.
+    Nobody = 3,
+}
+
+impl Who {
+    /// Whether the setting includes another user.
+    pub fn includes(self, is_contact: bool) -> bool {
+        match self {
+            Who::Everyone => true,
+            Who::Contacts => is_contact,
+            Who::Nobody => false,
+        }
+    }
+}
+
+/// A user's answer to a member who wants to add them to a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// The member may add the user.
+    Add,
+    /// The member may only invite the user.
+    Invite,
+    /// The user blocks the member, who must see an invitation that the user never gets.
+    Withhold,
+}
+
+/// The answers of the users whom a member wants to add. Users in neither list may be added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct Consent {
+    /// The users who answer [`Admission::Invite`].
+    pub invite: Vec<UserId>,
+    /// The users who answer [`Admission::Withhold`].
+    pub withhold: Vec<UserId>,
+}
+
+impl Consent {
+    /// The answer of a user.
+    pub fn admission(&self, user: &UserId) -> Admission {
+        if self.withhold.contains(user) {
+            Admission::Withhold
+        } else if self.invite.contains(user) {
+            Admission::Invite
+        } else {
+            Admission::Add
+        }
+    }
+}
+
+/// What a system message does to the invitations of the users whom it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum InvitationChange {
+    /// The users are invited.
+    Begin = 1,
+    /// The invitations were declined or withdrawn, or the group has ended.
+    End = 2,
+}

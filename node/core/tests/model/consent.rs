@@ -1,0 +1,415 @@
+//! The model of consent: users block each other, choose who may add them, and add, invite, remove
+//! and join each other in one group. The steps are those of a gateway, and the fan-out lags.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use carillon_core::command::{
+    AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, Deliver, JoinGroup,
+    RemoveMembers, SetInviteCode, SpendContactBudget, UpdateContact,
+};
+use carillon_core::consent::{Admission, BUDGET_PERIOD_MS, Consent, InviteCode, Who};
+use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
+use carillon_core::delivery::DeliveryInfo;
+use carillon_core::memory::MemoryView;
+use carillon_core::read::{self, Membership};
+use carillon_core::records::{ConversationKind, ShardClock};
+use carillon_core::settings::{GroupChange, Role, SettingsChange};
+use carillon_core::user_settings::UserSettingsChange;
+use carillon_core::*;
+use proptest::prelude::*;
+
+const USERS: usize = 6;
+const BUDGET: usize = 3;
+
+#[derive(Clone, Debug)]
+enum Op {
+    Add(usize, BTreeSet<usize>),
+    Remove(usize, BTreeSet<usize>),
+    Leave(usize),
+    /// With the flag, the user has the invite code.
+    Join(usize, bool),
+    SetCode(bool),
+    /// The first user's record of the second one: whether they are a contact, and blocked.
+    Relate(usize, usize, bool, bool),
+    Choose(usize, Who),
+    FanOut,
+    Wait(i64),
+    Delete,
+}
+
+fn any_op() -> impl Strategy<Value = Op> {
+    let some = || prop::collection::btree_set(0..USERS, 1..4);
+    let who = prop::sample::select(vec![Who::Everyone, Who::Contacts, Who::Nobody]);
+    prop_oneof![
+        40 => (0..USERS, some()).prop_map(|(actor, users)| Op::Add(actor, users)),
+        10 => (0..USERS, some()).prop_map(|(actor, users)| Op::Remove(actor, users)),
+        10 => (1..USERS).prop_map(Op::Leave),
+        15 => (0..USERS, any::<bool>()).prop_map(|(user, has_code)| Op::Join(user, has_code)),
+        4 => any::<bool>().prop_map(Op::SetCode),
+        20 => (0..USERS, 0..USERS, any::<(bool, bool)>())
+            .prop_map(|(user, other, (is_contact, blocks))| Op::Relate(user, other, is_contact, blocks)),
+        10 => (0..USERS, who).prop_map(|(user, who)| Op::Choose(user, who)),
+        15 => Just(Op::FanOut),
+        8 => (0..BUDGET_PERIOD_MS).prop_map(Op::Wait),
+        1 => Just(Op::Delete),
+    ]
+}
+
+fn id(user: usize) -> UserId {
+    UserId::copied(&format!("u{user}")).expect("a valid id")
+}
+
+fn ids<'a>(users: impl IntoIterator<Item = &'a usize>) -> Vec<UserId> {
+    users.into_iter().copied().map(id).collect()
+}
+
+fn group() -> ConversationId {
+    ConversationId::copied("team").expect("a valid id")
+}
+
+fn code(is_set: bool) -> InviteCode {
+    InviteCode::parse(if is_set { "code" } else { "" }).expect("a valid code")
+}
+
+#[derive(Default)]
+struct User {
+    can_add: Who,
+    contacts: BTreeSet<usize>,
+    blocks: BTreeSet<usize>,
+    contacted: BTreeSet<usize>,
+    /// When the budget's period began, and how much of it is spent.
+    budget: Option<(i64, usize)>,
+    has_left: bool,
+    was_removed: bool,
+    /// The user was ever a member, or invited by a member whom they did not block.
+    may_know_group: bool,
+}
+
+#[derive(Default)]
+struct Model {
+    view: MemoryView,
+    clock: ShardClock,
+    now_ms: i64,
+    version: u64,
+    users: [User; USERS],
+    members: BTreeSet<usize>,
+    /// For each invited user the last inviter, and whether the user can accept.
+    invitations: BTreeMap<usize, (usize, bool)>,
+    has_code: bool,
+}
+
+impl Model {
+    fn new(large_group_threshold: u32) -> Model {
+        let mut model = Model::default();
+        model.apply(CreateGroup {
+            conversation: group(),
+            name: ConversationName::default(),
+            creator: id(0),
+            members: Vec::new(),
+            request_id: RequestId::copied("request").expect("a valid id"),
+            kind: ConversationKind::Group,
+            settings: Box::new(SettingsChange {
+                large_group_threshold: Some(large_group_threshold),
+                ..SettingsChange::default()
+            }),
+            consent: Some(Consent::default()),
+        });
+        model.enter(0);
+        model
+    }
+
+    fn apply(&mut self, command: impl Into<Command>) -> Reply {
+        let now = TimestampMs(MESSAGE_ID_EPOCH_MS + self.now_ms);
+        let end = self.end();
+        let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, now, &mut self.clock);
+        let effects = apply(&mut self.view, &mut cx, command.into());
+        let reported = match effects.side_effect {
+            Some(SideEffect::Stored { .. }) => 1,
+            Some(SideEffect::StoredAfterSystemMessage { .. }) => 2,
+            _ => 0,
+        };
+        assert_eq!(
+            self.end().0,
+            end.0 + reported,
+            "the fan-out learns of each entry"
+        );
+        effects.reply
+    }
+
+    fn end(&self) -> Seq {
+        read::conversation(&self.view, &group()).map_or(Seq(0), |summary| summary.last_seq)
+    }
+
+    fn owner(&self) -> Option<usize> {
+        (0..USERS).find(|user| {
+            let membership = read::membership(&self.view, &group(), &id(*user));
+            matches!(membership, Membership::Member(member) if member.role == Role::Owner)
+        })
+    }
+
+    fn can_accept(&self, user: usize) -> bool {
+        self.invitations.get(&user).is_some_and(|(_, can)| *can)
+    }
+
+    fn enter(&mut self, user: usize) {
+        self.members.insert(user);
+        self.invitations.remove(&user);
+        let user = &mut self.users[user];
+        (user.has_left, user.was_removed, user.may_know_group) = (false, false, true);
+    }
+
+    /// Returns whether the budget was large enough.
+    fn spend(&mut self, actor: usize, others: &BTreeSet<usize>) -> bool {
+        let reply = self.apply(SpendContactBudget {
+            user: id(actor),
+            others: ids(others),
+            new_contacts_per_day: BUDGET as u32,
+        });
+        let (now_ms, user) = (self.now_ms, &mut self.users[actor]);
+        let strangers: Vec<usize> = others
+            .difference(&user.contacted)
+            .copied()
+            .filter(|other| *other != actor)
+            .collect();
+        let period = user
+            .budget
+            .filter(|(since, _)| now_ms - since < BUDGET_PERIOD_MS);
+        let (since, spent) = period.unwrap_or((now_ms, 0));
+        let is_enough = spent + strangers.len() <= BUDGET;
+        assert_eq!(reply == Reply::Done, is_enough, "{reply:?}");
+        if is_enough && !strangers.is_empty() {
+            user.budget = Some((since, spent + strangers.len()));
+            user.contacted.extend(strangers);
+        }
+        is_enough
+    }
+
+    fn add(&mut self, actor: usize, users: &BTreeSet<usize>) {
+        let candidates = users - &self.members;
+        if self.members.contains(&actor) && !self.spend(actor, &candidates) {
+            return;
+        }
+        let mut consent = Consent::default();
+        for user in ids(users) {
+            match read::admission(&self.view, &user, &id(actor), Who::Everyone) {
+                Admission::Add => {}
+                Admission::Invite => consent.invite.push(user),
+                Admission::Withhold => consent.withhold.push(user),
+            }
+        }
+        let reply = self.apply(AddMembers {
+            conversation: group(),
+            actor: id(actor),
+            members: ids(users),
+            consent: Some(consent),
+        });
+        let reply = match reply {
+            Reply::Rejected(CommandError::NotAMember) if !self.members.contains(&actor) => return,
+            Reply::Rejected(CommandError::NotDeliveredYet) => return,
+            Reply::GroupChanged(reply) if self.members.contains(&actor) => reply,
+            other => panic!("unexpected reply to an addition: {other:?}"),
+        };
+        let (added, invited): (Vec<usize>, Vec<usize>) = candidates.iter().partition(|user| {
+            let user = &self.users[**user];
+            let is_allowed = match user.can_add {
+                Who::Everyone => true,
+                Who::Contacts => user.contacts.contains(&actor),
+                Who::Nobody => false,
+            };
+            is_allowed && !user.blocks.contains(&actor) && !user.has_left
+        });
+        assert_eq!((reply.changed, reply.invited), (ids(&added), ids(&invited)));
+        assert_eq!(reply.summary.last_seq, self.end());
+        added.into_iter().for_each(|user| self.enter(user));
+        for user in invited {
+            let can_accept = self.can_accept(user) || !self.users[user].blocks.contains(&actor);
+            self.users[user].may_know_group |= can_accept;
+            self.invitations.insert(user, (actor, can_accept));
+        }
+    }
+
+    fn remove(&mut self, actor: usize, users: &BTreeSet<usize>) {
+        let is_owner = self.owner() == Some(actor);
+        let reply = self.apply(RemoveMembers {
+            conversation: group(),
+            actor: id(actor),
+            members: ids(users),
+        });
+        if self.can_accept(actor) && users.iter().eq([&actor]) {
+            assert!(
+                matches!(reply, Reply::GroupChanged(reply) if reply.summary.last_seq == Seq(0))
+            );
+            self.invitations.remove(&actor);
+            self.users[actor].has_left = true;
+            return;
+        }
+        if !self.members.contains(&actor) {
+            return assert_eq!(reply, Reply::Rejected(CommandError::NotAMember));
+        }
+        let has_invited = |user| {
+            self.invitations
+                .get(user)
+                .is_some_and(|(by, _)| *by == actor)
+        };
+        if !is_owner && !users.iter().all(|user| *user == actor || has_invited(user)) {
+            return assert_eq!(reply, Reply::Rejected(CommandError::InsufficientRole));
+        }
+        if is_owner && reply == Reply::Rejected(CommandError::OwnerRequired) {
+            return;
+        }
+        for user in users {
+            self.invitations.remove(user);
+            if self.members.remove(user) {
+                self.users[*user].has_left = *user == actor;
+                self.users[*user].was_removed = *user != actor;
+            }
+        }
+    }
+
+    fn join(&mut self, user: usize, has_code: bool) {
+        let reply = self.apply(JoinGroup {
+            conversation: group(),
+            user: id(user),
+            message: Default::default(),
+            invite_code: code(has_code),
+        });
+        let by_code = has_code && self.has_code && !self.users[user].was_removed;
+        let may_join = self.members.contains(&user)
+            || self.can_accept(user)
+            || (by_code && !self.members.is_empty());
+        match reply {
+            Reply::GroupChanged(_) if may_join => self.enter(user),
+            Reply::Rejected(CommandError::NotDeliveredYet) if may_join => {}
+            Reply::Rejected(CommandError::NotAMember) if !may_join => {}
+            other => panic!("unexpected reply to a user who joins: {other:?}"),
+        }
+    }
+
+    fn relate(&mut self, user: usize, other: usize, is_contact: bool, blocks: bool) {
+        self.version += 1;
+        self.apply(UpdateContact {
+            user: id(user),
+            contact: id(other),
+            change: ContactChange::Status(ContactStatus {
+                version: MessageId(self.version),
+                state: match is_contact {
+                    true => ContactState::Contact,
+                    false => ContactState::Stranger,
+                },
+                block_mode: blocks.then_some(BlockMode::Shadow),
+            }),
+        });
+        let user = &mut self.users[user];
+        for (set, is_in) in [(&mut user.contacts, is_contact), (&mut user.blocks, blocks)] {
+            set.remove(&other);
+            set.extend(is_in.then_some(other));
+        }
+    }
+
+    /// Delivers all entries twice, and compares the users' rows.
+    fn fan_out(&mut self) {
+        let delivered = read::outbox_marker(&self.view, &group()).unwrap_or(self.end());
+        let entries = delivered.0 + 1..=self.end().0;
+        for seq in entries.clone().chain(entries).map(Seq) {
+            let message = read::message(&self.view, &group(), seq).expect("the entry is stored");
+            let recipients = read::recipients(&self.view, &group(), seq);
+            let leaving = recipients.iter().filter(|(_, leaves)| *leaves);
+            self.apply(Deliver {
+                conversation: group(),
+                seq,
+                at: message.at,
+                delivery_info: DeliveryInfo::of(&message),
+                sender: message.sender,
+                countable: message.countable,
+                leaving: leaving.map(|(user, _)| user.clone()).collect(),
+                users: recipients.into_iter().map(|(user, _)| user).collect(),
+            });
+        }
+        let items = vec![(group(), self.end())];
+        self.apply(AdvanceOutbox { items });
+        for user in 0..USERS {
+            let row = read::row(&self.view, &id(user), &group());
+            assert!(row.is_none() || self.users[user].may_know_group, "u{user}");
+            let shown = row.map_or((false, false), |row| (row.is_listed(), row.is_invited));
+            assert_eq!(
+                shown,
+                (self.members.contains(&user), self.can_accept(user)),
+                "u{user}"
+            );
+        }
+    }
+
+    fn run(&mut self, op: Op) {
+        match (op, self.owner()) {
+            (Op::Add(actor, users), _) => self.add(actor, &users),
+            (Op::Remove(actor, users), _) => self.remove(actor, &users),
+            (Op::Leave(user), _) => self.remove(user, &[user].into()),
+            (Op::Join(user, has_code), _) => self.join(user, has_code),
+            (Op::Relate(user, other, is_contact, blocks), _) => {
+                self.relate(user, other, is_contact, blocks)
+            }
+            (Op::Choose(user, who), _) => {
+                let change = UserSettingsChange {
+                    can_add: Some(who),
+                    ..UserSettingsChange::default()
+                };
+                self.apply(ChangeUserSettings {
+                    user: id(user),
+                    change,
+                });
+                self.users[user].can_add = who;
+            }
+            (Op::FanOut, _) => self.fan_out(),
+            (Op::Wait(ms), _) => self.now_ms += ms,
+            (Op::SetCode(is_set), Some(owner)) => {
+                self.apply(SetInviteCode {
+                    conversation: group(),
+                    actor: id(owner),
+                    invite_code: code(is_set),
+                });
+                self.has_code = is_set;
+            }
+            (Op::Delete, Some(owner)) => {
+                self.apply(ChangeGroup {
+                    conversation: group(),
+                    actor: id(owner),
+                    change: GroupChange::Delete,
+                });
+                self.members.clear();
+            }
+            (Op::SetCode(_) | Op::Delete, None) => {}
+        }
+        if self.members.is_empty() {
+            self.invitations.clear();
+        }
+        let members = read::members_page(&self.view, &group(), None, USERS).members;
+        assert_eq!(
+            members
+                .into_iter()
+                .map(|(user, _)| user)
+                .collect::<Vec<_>>(),
+            ids(&self.members)
+        );
+        let (stored, _) = read::invitations(&self.view, &group(), None, USERS);
+        let stored = stored
+            .into_iter()
+            .map(|(user, record)| (user, record.inviter, record.offer.is_some()));
+        let expected = self
+            .invitations
+            .iter()
+            .map(|(user, (by, can))| (id(*user), id(*by), *can));
+        assert_eq!(stored.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+    }
+}
+
+proptest! {
+    #[test]
+    fn users_are_in_a_group_only_with_their_consent(
+        threshold in prop::sample::select(vec![0, 2, 500]),
+        ops in prop::collection::vec(any_op(), 1..120),
+    ) {
+        let mut model = Model::new(threshold);
+        ops.into_iter().for_each(|op| model.run(op));
+        model.fan_out();
+    }
+}

@@ -1,0 +1,45 @@
+//! The values and records of consent.
+
+use carillon_core::consent::{InvitationChange, Who};
+use carillon_core::ids::{Seq, TimestampMs};
+use carillon_core::records::{
+    BlockedUsers, BudgetRecord, ConversationRow, DepartureRecord, InvitationRecord, Offer,
+};
+use carillon_core::user_settings::UserSettings;
+
+use crate::fixture::Forms;
+use crate::id;
+
+pub fn add(forms: &mut Forms) {
+    forms.add_variants(&[Who::Everyone, Who::Contacts, Who::Nobody]);
+    forms.add_variants(&[InvitationChange::Begin, InvitationChange::End]);
+    forms.add(&InvitationRecord {
+        inviter: id("ann"),
+        at: TimestampMs(400),
+        offer: Some(Offer {
+            seq: Seq(300),
+            inviter: id("bob"),
+        }),
+    });
+    forms.add(&DepartureRecord {
+        has_left: true,
+        was_removed: false,
+    });
+    forms.add(&BudgetRecord {
+        since: TimestampMs(400),
+        spent: 300,
+    });
+    forms.add(&BlockedUsers {
+        named: vec![id("bob")],
+        unnamed: 300,
+    });
+    forms.add(&UserSettings {
+        can_message: Some(Who::Contacts),
+        can_add: Some(Who::Nobody),
+        ..UserSettings::default()
+    });
+    forms.add(&ConversationRow {
+        is_invited: true,
+        ..ConversationRow::default()
+    });
+}

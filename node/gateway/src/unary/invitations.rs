@@ -1,0 +1,58 @@
+//! `ListInvitations`, `CreateInviteCode` and `DeleteInviteCode`.
+
+use carillon_base::error::Failure;
+use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, text};
+use carillon_core::ConversationId;
+use carillon_core::command::SetInviteCode;
+use carillon_proto::{internal, v1};
+
+use crate::unary::annotations::{unwrap, wrap};
+use crate::unary::page_token::UserList;
+use crate::unary::{Call, page_entries};
+
+impl Call {
+    pub(super) async fn list_invitations(
+        self,
+        mut request: v1::ListInvitationsRequest,
+    ) -> Result<v1::ListInvitationsResponse, Failure> {
+        let id = ConversationId::copied(&request.conversation_id)?;
+        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
+        unwrap(UserList::Invitations, &mut request.page_token)?;
+        let query = internal::InvitationsQuery {
+            user_id: self.user_id(),
+            request: Some(request),
+        };
+        let mut page = self.query(id.slot(), query).await?;
+        wrap(UserList::Invitations, &mut page.next_page_token)?;
+        Ok(page)
+    }
+
+    pub(super) async fn create_invite_code(
+        self,
+        request: v1::CreateInviteCodeRequest,
+    ) -> Result<v1::CreateInviteCodeResponse, Failure> {
+        // The generator is cryptographically secure.
+        let invite_code = format!("{:032x}", rand::random::<u128>());
+        self.set_invite_code(request.conversation_id, invite_code.clone())
+            .await?;
+        Ok(v1::CreateInviteCodeResponse { invite_code })
+    }
+
+    pub(super) async fn delete_invite_code(
+        self,
+        request: v1::DeleteInviteCodeRequest,
+    ) -> Result<v1::DeleteInviteCodeResponse, Failure> {
+        self.set_invite_code(request.conversation_id, String::new())
+            .await?;
+        Ok(v1::DeleteInviteCodeResponse {})
+    }
+
+    async fn set_invite_code(&self, conversation_id: String, code: String) -> Result<(), Failure> {
+        let command = SetInviteCode {
+            conversation: ConversationId::parse(conversation_id)?,
+            actor: self.user.clone(),
+            invite_code: text("invite_code_bytes_max", code)?,
+        };
+        self.execute(&command).await
+    }
+}

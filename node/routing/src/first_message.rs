@@ -1,0 +1,80 @@
+//! The first message of a direct conversation. It needs the recipient's consent and the sender's
+//! budget, which are in the shards of the two users.
+//!
+//! Only the conversation's shard knows that a message is the first, and it rejects such a message
+//! with [`CommandError::FirstMessage`]. So all later messages cost one command.
+
+use carillon_base::convert::chosen_who;
+use carillon_core::CommandError;
+use carillon_core::command::{SendMessage, SendMessageRef, SpendContactBudget};
+use carillon_core::consent::Who;
+use carillon_proto::internal::SettingsQuery;
+use tokio::time::Instant;
+
+use crate::operation::{CommandResult, OperationError};
+use crate::router::Router;
+
+/// The rules for the first messages of a sender.
+#[derive(Debug, Clone, Copy)]
+pub struct FirstMessageRules {
+    /// The `can_message` of recipients who have not chosen one.
+    pub default_can_message: Who,
+    /// The sender's budget of new contacts per day; `None`: no limit.
+    pub new_contacts_per_day: Option<u32>,
+}
+
+impl Router {
+    /// Sends a message that may be the first of its conversation.
+    pub async fn send_message(
+        &self,
+        message: SendMessageRef<'_>,
+        rules: FirstMessageRules,
+        deadline: Instant,
+    ) -> Result<CommandResult<SendMessage>, OperationError> {
+        match self.command(&message, deadline).await? {
+            Err(CommandError::FirstMessage) => {
+                Box::pin(self.send_first_message(message, rules, deadline)).await
+            }
+            result => Ok(result),
+        }
+    }
+
+    /// Sends a message that was rejected with [`CommandError::FirstMessage`].
+    pub async fn send_first_message(
+        &self,
+        message: SendMessageRef<'_>,
+        rules: FirstMessageRules,
+        deadline: Instant,
+    ) -> Result<CommandResult<SendMessage>, OperationError> {
+        let recipient = match message.conversation.direct_pair() {
+            Some((first, second)) if first == *message.sender => second,
+            Some((first, _)) => first,
+            None => return Ok(Err(CommandError::ConversationNotFound)),
+        };
+        let query = SettingsQuery {
+            user_id: recipient.as_str().to_owned(),
+        };
+        let can_message = match self.query(recipient.slot(), query, deadline).await? {
+            Ok(settings) => chosen_who(settings.can_message()).unwrap_or(rules.default_can_message),
+            Err(error) => return Ok(Err(error)),
+        };
+        // With any other setting, the conversation rejects the message of a stranger.
+        if let (Who::Everyone, Some(new_contacts_per_day)) =
+            (can_message, rules.new_contacts_per_day)
+        {
+            let spend = SpendContactBudget {
+                user: message.sender.clone(),
+                others: vec![recipient],
+                new_contacts_per_day,
+            };
+            if let Err(error) = self.command(&spend, deadline).await? {
+                return Ok(Err(error));
+            }
+        }
+        let checked = SendMessageRef {
+            can_message: Some(can_message),
+            ..message
+        };
+        self.command(&checked, deadline).await
+    }
+}
