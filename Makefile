@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run build test e2e bench lint lint-charts dist clean
+.PHONY: help run build test e2e soak bench lint lint-charts dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -7,6 +7,7 @@ help:
 	@echo 'make build  build all programs and tests'
 	@echo 'make test   run all tests that need no Kubernetes'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it'
+	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make bench  repeat the measurements of docs/performance.md'
 	@echo 'make lint   check format, code, layers, words and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
@@ -31,6 +32,12 @@ e2e:
 	@scripts/install-tools.sh charts
 	@scripts/build.sh all
 	@tests/kubernetes/run.sh
+
+MINUTES ?= 120
+soak:
+	@scripts/install-tools.sh test
+	@scripts/build.sh all
+	@scripts/soak.sh $(MINUTES)
 
 bench:
 	@scripts/build-release.sh --package carillon-node --package carillon-cli --package carillon-bench \

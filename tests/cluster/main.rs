@@ -23,6 +23,7 @@ mod scaling;
 mod search;
 mod security;
 mod snapshot;
+mod soak;
 mod splits;
 mod standby;
 mod store_crashes;
