@@ -5,7 +5,7 @@ mod users;
 
 use std::time::Duration;
 
-use carillon_proto::v1;
+use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::{Stream, StreamExt};
 
 use crate::caller::Caller;
@@ -29,6 +29,13 @@ pub struct Api {
 impl Api {
     pub(crate) fn new(caller: Caller) -> Self {
         Self { caller }
+    }
+
+    /// Returns the API for another user, over the same connections. For application backends: the
+    /// credentials must have an API key that may act as that user.
+    pub fn as_user(&self, user: &str) -> Result<Self, ClientError> {
+        let caller = self.caller.with_identity(USER_METADATA_KEY, user)?;
+        Ok(Self { caller })
     }
 
     /// Sends a message with a new random id. Returns when a majority of the replicas has it on

@@ -57,6 +57,12 @@ impl Caller {
         })
     }
 
+    /// Returns a caller with another identity and the same connections.
+    pub(crate) fn with_identity(&self, key: &'static str, name: &str) -> Result<Self, ClientError> {
+        let (endpoints, identity) = (self.endpoints.clone(), Some((key, name)));
+        Self::new(endpoints, identity, self.call_timeout, self.attempt_timeout)
+    }
+
     pub(crate) fn endpoints(&self) -> &Arc<Endpoints> {
         &self.endpoints
     }

@@ -1,27 +1,30 @@
 //! Files in messages. The client uploads and downloads them directly from the object store, over
 //! HTTP and with URLs that a node signs.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Display;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use carillon_proto::errors::Reason;
 use carillon_proto::v1;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use http::header::CONTENT_LENGTH;
-use http::{Method, Request};
+use http::{Method, Request, StatusCode};
 use http_body::{Body as _, Frame, SizeHint};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use rustls::crypto::aws_lc_rs::default_provider;
 use tokio::io::{AsyncRead, ReadBuf};
+use tonic::Code;
 use tonic::body::Body;
 
 use crate::Api;
-use crate::error::ClientError;
+use crate::error::{ApiError, ClientError};
 use crate::stubs::chat;
 
 /// Number of bytes that are read and sent at a time.
@@ -71,7 +74,8 @@ impl Api {
         Ok(answer.urls)
     }
 
-    /// Downloads a file of a message, `media:…`, in chunks.
+    /// Downloads a file of a message, `media:…`, in chunks. If the file is deleted, the error has
+    /// the reason `MEDIA_NOT_FOUND`.
     pub async fn download(
         &self,
         url: &str,
@@ -100,7 +104,7 @@ impl Api {
 
 /// Sends a request to the object store. Returns its host and the body of a successful response.
 async fn ask(what: &'static str, request: Request<Body>) -> Result<(String, Body), ClientError> {
-    let uri = request.uri();
+    let (uri, is_download) = (request.uri(), request.method() == Method::GET);
     let host = uri.authority().map(ToString::to_string).unwrap_or_default();
     let client = Client::builder(TokioExecutor::new());
     let answer = match uri.scheme_str() {
@@ -116,6 +120,15 @@ async fn ask(what: &'static str, request: Request<Body>) -> Result<(String, Body
     };
     let answer = answer.map_err(|error| failed(what, &host, &error))?;
     let status = answer.status();
+    if is_download && status == StatusCode::NOT_FOUND {
+        return Err(ClientError::from_api_error(ApiError {
+            code: Code::FailedPrecondition,
+            reason: Reason::MediaNotFound.name().to_owned(),
+            message: format!("the store at {host} does not have the file"),
+            metadata: BTreeMap::new(),
+            retry_delay: None,
+        }));
+    }
     if !status.is_success() {
         return Err(ClientError::Unavailable {
             what,

@@ -2,25 +2,41 @@
 
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
+use carillon_proto::v1::text_style::Style;
 use prost::Message as _;
+use unicode_segmentation::GraphemeCursor;
 
 /// The limits of a content in the protocol.
 const CONTENT_BYTES_MAX: usize = 65_536;
 const ATTACHMENTS_MAX: usize = 30;
 const STYLES_MAX: usize = 500;
-const NAME_BYTES_MAX: usize = 256;
-/// The bytes of a content that stay free for the reference to the answered message.
-const REPLY_BYTES: usize = 11;
+const MENTIONS_MAX: usize = 100;
+const ATTRIBUTES_MAX: usize = 32;
+const LANGUAGE_BYTES_MAX: usize = 64;
+const LABEL_BYTES_MAX: usize = 256;
+const URL_BYTES_MAX: usize = 2_048;
+const DESCRIPTION_BYTES_MAX: usize = 4_096;
+const NUMBER_MAX: u64 = (1 << 53) - 1;
 
-/// Creates an attachment with a file. The file stays at its URL.
-pub(crate) fn file(media: v1::Media, (width, height): (u32, u32)) -> v1::Attachment {
-    let kind = match media.mime_type.starts_with("image/") {
-        true => Kind::Image(Box::new(v1::Image {
-            media: Some(media),
+/// Creates an attachment with a file. `size` is in pixels.
+pub(crate) fn file(media: v1::Media, size: (u32, u32), duration_ms: u32) -> v1::Attachment {
+    let (width, height) = size;
+    let family = media.mime_type.split('/').next().unwrap_or_default();
+    let (family, media) = (family.to_owned(), Some(media));
+    let kind = match family.as_str() {
+        "image" => Kind::Image(Box::new(v1::Image {
+            media,
             width,
             height,
         })),
-        false => Kind::File(Box::new(v1::File { media: Some(media) })),
+        "audio" => Kind::Audio(Box::new(v1::Audio { media, duration_ms })),
+        "video" => Kind::Video(Box::new(v1::Video {
+            media,
+            width,
+            height,
+            duration_ms,
+        })),
+        _ => Kind::File(Box::new(v1::File { media })),
     };
     v1::Attachment {
         fallback: String::new(),
@@ -33,39 +49,189 @@ pub(crate) fn style_length(text: &str) -> u32 {
     u32::try_from(text.encode_utf16().count()).unwrap_or(u32::MAX)
 }
 
-/// Drops the parts of a content that Carillon would reject as too long. Returns whether there were
-/// any.
-pub(crate) fn cut_to_fit(content: &mut v1::Content) -> bool {
-    let mut is_cut =
-        content.attachments.len() > ATTACHMENTS_MAX || content.styles.len() > STYLES_MAX;
-    content.attachments.truncate(ATTACHMENTS_MAX);
-    content.styles.truncate(STYLES_MAX);
-    for attachment in &mut content.attachments {
-        let media = match &mut attachment.kind {
-            Some(Kind::Image(image)) => image.media.as_mut(),
-            Some(Kind::File(file)) => file.media.as_mut(),
-            _ => None,
-        };
-        is_cut |= media.is_some_and(|media| cut(&mut media.name, NAME_BYTES_MAX));
-    }
-    let excess = (content.encoded_len() + REPLY_BYTES).saturating_sub(CONTENT_BYTES_MAX);
-    let text_bytes = content.text.len().saturating_sub(excess);
-    if cut(&mut content.text, text_bytes) {
-        let end = style_length(&content.text);
-        content
-            .styles
-            .retain(|style| style.start.saturating_add(style.length) <= end);
-        is_cut = true;
-    }
-    is_cut
+/// Whether a content has neither a text nor attachments.
+pub(crate) fn is_empty(content: &v1::Content) -> bool {
+    content.text.is_empty() && content.attachments.is_empty()
 }
 
-fn cut(text: &mut String, bytes_max: usize) -> bool {
-    let is_long = text.len() > bytes_max;
-    if is_long {
-        text.truncate(text.floor_char_boundary(bytes_max));
+/// Shortens a text to whole characters as readers see them. Returns whether it was too long.
+pub(crate) fn cut(text: &mut String, bytes_max: usize) -> bool {
+    if text.len() <= bytes_max {
+        return false;
     }
-    is_long
+    let mut end = text.floor_char_boundary(bytes_max);
+    let mut cursor = GraphemeCursor::new(end, text.len(), true);
+    if cursor.is_boundary(text, 0) == Ok(false)
+        && let Ok(Some(start @ 1..)) = cursor.prev_boundary(text, 0)
+    {
+        end = start;
+    }
+    text.truncate(end);
+    true
+}
+
+/// Drops the parts of a content that exceed Carillon's limits. Returns whether there were any.
+pub fn fit(content: &mut v1::Content) -> bool {
+    let counts = |content: &v1::Content| {
+        let (styles, attributes) = (content.styles.len(), content.attributes.len());
+        let mentions = content.mentioned_user_ids.len();
+        [content.attachments.len(), styles, attributes, mentions]
+    };
+    if content.mentioned_user_ids.len() > MENTIONS_MAX {
+        content.mentioned_user_ids.sort_unstable();
+        content.mentioned_user_ids.dedup();
+    }
+    let before = (counts(content), content.encoded_len());
+    content.mentioned_user_ids.truncate(MENTIONS_MAX);
+    content.attachments.retain_mut(fit_attachment);
+    content.attachments.truncate(ATTACHMENTS_MAX);
+    content.styles.retain_mut(fit_style);
+    content.styles.truncate(STYLES_MAX);
+    let mut attributes = 0;
+    content.attributes.retain(|name, value| {
+        cut(value, DESCRIPTION_BYTES_MAX);
+        attributes += 1;
+        attributes <= ATTRIBUTES_MAX && (1..=LABEL_BYTES_MAX).contains(&name.len())
+    });
+    // Each round makes the content smaller. The text is worth more than its styles.
+    while let excess @ 1.. = content.encoded_len().saturating_sub(CONTENT_BYTES_MAX) {
+        if excess < content.text.len() {
+            let bytes_max = content.text.len() - excess;
+            cut(&mut content.text, bytes_max);
+        } else if content.styles.pop().is_none()
+            && content.attachments.pop().is_none()
+            && content.attributes.pop_last().is_none()
+        {
+            break;
+        }
+    }
+    if !content.styles.is_empty() {
+        let end = style_length(&content.text);
+        let is_within = |style: &v1::TextStyle| style.start.saturating_add(style.length) <= end;
+        content.styles.retain(is_within);
+    }
+    before != (counts(content), content.encoded_len())
+}
+
+/// Returns whether the style is usable.
+fn fit_style(style: &mut v1::TextStyle) -> bool {
+    match &mut style.style {
+        None => return false,
+        Some(Style::LinkUrl(url)) if !(1..=URL_BYTES_MAX).contains(&url.len()) => return false,
+        Some(Style::CodeLanguage(name)) if name.len() > LANGUAGE_BYTES_MAX => name.clear(),
+        Some(_) => {}
+    }
+    style.length > 0
+}
+
+/// Returns whether the attachment is usable.
+fn fit_attachment(attachment: &mut v1::Attachment) -> bool {
+    cut(&mut attachment.fallback, DESCRIPTION_BYTES_MAX);
+    let Some(kind) = &mut attachment.kind else {
+        return false;
+    };
+    match kind {
+        Kind::Location(location) => {
+            cut(&mut location.name, LABEL_BYTES_MAX);
+            cut(&mut location.address, DESCRIPTION_BYTES_MAX);
+            return location.latitude.abs() <= 90.0 && location.longitude.abs() <= 180.0;
+        }
+        Kind::Link(link) => {
+            cut(&mut link.title, LABEL_BYTES_MAX);
+            cut(&mut link.site_name, LABEL_BYTES_MAX);
+            cut(&mut link.description, DESCRIPTION_BYTES_MAX);
+        }
+        Kind::Contact(contact) => _ = cut(&mut contact.name, LABEL_BYTES_MAX),
+        Kind::Forwarded(forwarded) => _ = cut(&mut forwarded.title, LABEL_BYTES_MAX),
+        _ => {}
+    }
+    let Some(media) = media_of(kind) else {
+        return true;
+    };
+    cut(&mut media.name, LABEL_BYTES_MAX);
+    cut(&mut media.mime_type, LABEL_BYTES_MAX);
+    if media.size_bytes > NUMBER_MAX {
+        media.size_bytes = 0;
+    }
+    (1..=URL_BYTES_MAX).contains(&media.url.len())
+}
+
+fn media_of(kind: &mut Kind) -> Option<&mut v1::Media> {
+    match kind {
+        Kind::Image(image) => image.media.as_mut(),
+        Kind::Audio(audio) => audio.media.as_mut(),
+        Kind::Video(video) => video.media.as_mut(),
+        Kind::File(file) => file.media.as_mut(),
+        Kind::Link(link) => link.image.as_mut()?.media.as_mut(),
+        Kind::Sticker(_)
+        | Kind::Forwarded(_)
+        | Kind::Encrypted(_)
+        | Kind::Custom(_)
+        | Kind::Location(_)
+        | Kind::Contact(_) => None,
+    }
+}
+
+/// A place in a content that may refer to a file.
+pub enum FileReference<'a> {
+    /// A file with its description.
+    Media(&'a mut v1::Media),
+    /// A text that may be the address of an upload: an attribute, or the picture of a sticker.
+    Address(&'a mut String),
+}
+
+impl FileReference<'_> {
+    /// Returns the address.
+    pub fn url(&mut self) -> &mut String {
+        match self {
+            Self::Media(media) => &mut media.url,
+            Self::Address(url) => url,
+        }
+    }
+}
+
+/// Calls `visit` for each place in a content that may refer to a file.
+pub fn visit_files<'a>(content: &'a mut v1::Content, visit: &mut impl FnMut(FileReference<'a>)) {
+    for value in content.attributes.values_mut() {
+        visit(FileReference::Address(value));
+    }
+    let attachments = content.attachments.iter_mut();
+    for kind in attachments.filter_map(|attachment| attachment.kind.as_mut()) {
+        match kind {
+            Kind::Sticker(sticker) => visit(FileReference::Address(&mut sticker.url)),
+            Kind::Forwarded(forwarded) => {
+                let messages = forwarded.messages.iter_mut();
+                for content in messages.filter_map(|message| message.content.as_mut()) {
+                    visit_files(content, visit);
+                }
+            }
+            kind => media_of(kind).map_or((), |media| visit(FileReference::Media(media))),
+        }
+    }
+}
+
+/// Calls `visit` for each user id in a content.
+pub(crate) fn visit_users(content: &mut v1::Content, visit: &mut impl FnMut(&mut String)) {
+    content.mentioned_user_ids.iter_mut().for_each(&mut *visit);
+    for style in &mut content.styles {
+        if let Some(Style::UserId(user)) = &mut style.style {
+            visit(user);
+        }
+    }
+    for attachment in &mut content.attachments {
+        match &mut attachment.kind {
+            Some(Kind::Contact(contact)) => visit(&mut contact.user_id),
+            Some(Kind::Forwarded(forwarded)) => {
+                for message in &mut forwarded.messages {
+                    visit(&mut message.sender_id);
+                    if let Some(content) = &mut message.content {
+                        visit_users(content, visit);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 #[cfg(test)]
@@ -77,15 +243,19 @@ mod tests {
         let style = |start| v1::TextStyle {
             start,
             length: 2,
-            style: Some(v1::text_style::Style::Emphasis(v1::Emphasis::Bold.into())),
+            style: Some(Style::Emphasis(v1::Emphasis::Bold.into())),
+        };
+        let media = v1::Media {
+            url: "https://a.example".to_owned(),
+            ..Default::default()
         };
         let mut long = v1::Content {
             styles: vec![style(0), style(39_000)],
-            attachments: vec![file(v1::Media::default(), (0, 0)); ATTACHMENTS_MAX + 1],
+            attachments: vec![file(media, (0, 0), 0); ATTACHMENTS_MAX + 1],
+            reply_to_seq: NUMBER_MAX,
             ..v1::Content::plain("ü".repeat(40_000))
         };
-        assert!(cut_to_fit(&mut long) && !cut_to_fit(&mut long));
-        long.reply_to_seq = u64::MAX;
+        assert!(fit(&mut long) && !fit(&mut long));
         assert!(long.encoded_len() <= CONTENT_BYTES_MAX);
         assert_eq!(long.styles, [style(0)]);
         assert_eq!(long.attachments.len(), ATTACHMENTS_MAX);

@@ -1,17 +1,24 @@
-//! Carillon's own format: one item on each line, `{"user": …}`, `{"conversation": …}` or
-//! `{"message": …}`.
+//! Carillon's own format: one item on each line, `{"user": …}`, `{"conversation": …}`,
+//! `{"message": …}` or `{"file": …}`. docs/import-export.md describes the fields.
 //!
-//! `content` is the JSON form of `carillon.v1.Content`, with the field names of the `.proto` file.
+//! `content`, `settings` and `profile` are the JSON forms of `Content`, `ConversationUpdate` and
+//! `ProfileUpdate` of `carillon.v1`, with the field names of the `.proto` file.
 
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Write};
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Write};
+use std::ops::Not;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use carillon_proto::json;
+use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Conversation, Item, ItemSink, Kind, Message, ReadError, User};
+use crate::entries::each_line;
+use crate::{
+    Conversation, FilePiece, Item, ItemSink, Kind, Message, Omission, Reaction, ReadError, User,
+};
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -20,6 +27,8 @@ enum Line {
         user_id: String,
         #[serde(default)]
         name: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        profile: Option<Value>,
     },
     Conversation {
         conversation_id: String,
@@ -28,6 +37,12 @@ enum Line {
         name: String,
         #[serde(default)]
         member_ids: Vec<String>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        admin_ids: Vec<String>,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        muted_until_ms: BTreeMap<String, i64>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        settings: Option<Value>,
     },
     Message {
         conversation_id: String,
@@ -37,39 +52,71 @@ enum Line {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reply_to: Option<String>,
         content: Value,
+        #[serde(default, skip_serializing_if = "Not::not")]
+        pinned: bool,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        reactions: Vec<Reaction>,
+    },
+    File {
+        url: String,
+        offset: u64,
+        data: String,
+        #[serde(default, skip_serializing_if = "Not::not")]
+        last: bool,
     },
 }
 
-pub(crate) fn read(file: &Path, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    let lines = BufReader::new(File::open(file)?).lines();
-    for (number, line) in (1..).zip(lines) {
-        let line = line?;
-        if line.trim().is_empty() {
-            continue;
+pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
+    let (mut has_items, mut first_error) = (false, None);
+    let lines = each_line(input, sink, |line, entry| match item(line) {
+        Ok(item) => {
+            has_items = true;
+            entry.sink.push(item)
         }
-        let item = parse(&line).map_err(|source| ReadError::Json {
-            location: format!("line {number}"),
-            source,
-        })?;
-        sink.push(item)?;
+        Err(error) => {
+            entry.omit_part(Omission::UnreadableEntry, &error.to_string());
+            first_error.get_or_insert_with(|| format!("{}: {error}", entry.location));
+            Ok(())
+        }
+    })?;
+    // The export of a user without conversations is empty.
+    match has_items || lines == 0 {
+        true => Ok(()),
+        false => Err(ReadError::WrongFormat {
+            expected: "a file of `carillon export`",
+            why: first_error.unwrap_or_else(|| "no line is a JSON object".to_owned()),
+        }),
     }
-    Ok(())
 }
 
-/// Parses one line.
-pub(crate) fn parse(line: &str) -> serde_json::Result<Item> {
-    Ok(match serde_json::from_str(line)? {
-        Line::User { user_id, name } => Item::User(User { id: user_id, name }),
+fn item(line: Value) -> serde_json::Result<Item> {
+    Ok(match serde_json::from_value(line)? {
+        Line::User {
+            user_id,
+            name,
+            profile,
+        } => Item::User(User {
+            id: user_id,
+            name,
+            profile: profile.map(json::from_value).transpose()?.map(Box::new),
+        }),
         Line::Conversation {
             conversation_id,
             kind,
             name,
             member_ids,
+            admin_ids,
+            muted_until_ms,
+            settings,
         } => Item::Conversation(Conversation {
             id: conversation_id,
             kind,
             name,
             members: member_ids,
+            senders_are_members: false,
+            admins: admin_ids,
+            muted_until_ms,
+            settings: settings.map(json::from_value).transpose()?.map(Box::new),
         }),
         Line::Message {
             conversation_id,
@@ -78,14 +125,32 @@ pub(crate) fn parse(line: &str) -> serde_json::Result<Item> {
             sent_at_ms,
             reply_to,
             content,
+            pinned,
+            reactions,
         } => Item::Message(Box::new(Message {
             conversation: conversation_id,
             id,
             sender: sender_id,
             sent_at_ms,
+            fraction_us: 0,
             reply_to,
             content: json::from_value(content)?,
+            is_pinned: pinned,
+            reactions,
         })),
+        Line::File {
+            url,
+            offset,
+            data,
+            last,
+        } => Item::File(FilePiece {
+            url,
+            offset,
+            data: BASE64_STANDARD
+                .decode(data)
+                .map_err(serde_json::Error::custom)?,
+            is_last: last,
+        }),
     })
 }
 
@@ -99,14 +164,18 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
         Item::User(user) => Line::User {
             user_id: user.id.clone(),
             name: user.name.clone(),
+            profile: user.profile.as_deref().map(json::to_value),
         },
         Item::Conversation(conversation) => Line::Conversation {
             conversation_id: conversation.id.clone(),
             kind: conversation.kind,
             name: conversation.name.clone(),
             member_ids: conversation.members.clone(),
+            admin_ids: conversation.admins.clone(),
+            muted_until_ms: conversation.muted_until_ms.clone(),
+            settings: conversation.settings.as_deref().map(json::to_value),
         },
-        Item::Member(..) => return Ok(()),
+        Item::Member { .. } => return Ok(()),
         Item::Message(message) => Line::Message {
             conversation_id: message.conversation.clone(),
             id: message.id.clone(),
@@ -114,6 +183,14 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             sent_at_ms: message.sent_at_ms,
             reply_to: message.reply_to.clone(),
             content: json::to_value(&message.content),
+            pinned: message.is_pinned,
+            reactions: message.reactions.clone(),
+        },
+        Item::File(piece) => Line::File {
+            url: piece.url.clone(),
+            offset: piece.offset,
+            data: BASE64_STANDARD.encode(&piece.data),
+            last: piece.is_last,
         },
     };
     serde_json::to_writer(&mut *out, &line)?;

@@ -2,31 +2,41 @@
 //! format.
 //!
 //! [`read`] passes on the items of a file one after another, so files may have any size.
-//! [`SortedExport`] sorts the items on disk by conversation and time. This library never connects
-//! to a cluster.
+//! [`ExportSorter`] makes them fit Carillon's limits, and sorts the messages on disk by
+//! conversation and time. This library never connects to a cluster.
 //!
-//! Items that cannot be imported are counted by reason ([`ItemSink::skip`]).
+//! Invariants: no entry of a file makes a reader fail; each entry that a reader leaves out is an
+//! [`Omission`]; memory grows with users and memberships, but not with messages.
 
 mod content;
+mod entries;
+mod external_sort;
+mod ids;
 mod jsonl;
 mod mattermost;
+mod omissions;
+mod repair;
 mod slack;
 mod sorted_export;
+mod sorter;
 mod table;
 mod telegram;
+mod user_map;
 
-use std::io;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Seek};
 
-use carillon_core::ids::ID_BYTES_MAX;
-use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
+pub use self::content::{FileReference, fit, visit_files};
+pub use self::ids::is_upload;
 pub use self::jsonl::write;
-pub use self::sorted_export::{ExportedConversation, SortedExport};
+pub use self::omissions::{Omission, Omissions, Tally};
+pub use self::sorted_export::{ExportedConversation, FileRange, SortedExport};
+pub use self::sorter::ExportSorter;
 pub use self::table::Table;
+pub use self::user_map::UserMap;
 
 /// The program that wrote a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,30 +52,48 @@ pub enum Format {
 }
 
 /// A user.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct User {
     /// The user's id.
     pub id: String,
     /// The user's name. May be empty.
     pub name: String,
+    /// The rest of the profile, without the name.
+    pub profile: Option<Box<v1::ProfileUpdate>>,
+}
+
+impl User {
+    fn named(id: String, name: String) -> Self {
+        let profile = None;
+        Self { id, name, profile }
+    }
 }
 
 /// A kind of conversation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     /// Between two users, or a user's notes to themselves.
     Direct,
     /// All members can send messages.
+    #[default]
     Group,
-    /// Only the owner can send messages.
+    /// Only the owner and admins can send messages.
     Channel,
+    /// Users enter and leave without becoming members.
+    Room,
+    /// A group whose members answer customers.
+    SupportTeam,
+    /// Between a customer and a support team. It cannot be imported.
+    Support,
+    /// From the application backend to all users. It cannot be imported.
+    Broadcast,
 }
 
 /// A conversation without its messages.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Conversation {
-    /// The id in Carillon. For direct conversations, see [`direct`].
+    /// The id in Carillon.
     pub id: String,
     /// The kind of conversation.
     pub kind: Kind,
@@ -73,23 +101,78 @@ pub struct Conversation {
     pub name: String,
     /// The ids of the members. The first one is the owner.
     pub members: Vec<String>,
+    /// Whether all senders are members, too, because the format has no lists of members.
+    pub senders_are_members: bool,
+    /// The ids of the members who are admins.
+    pub admins: Vec<String>,
+    /// The muted members, with the ends of their mutes in milliseconds since 1970.
+    pub muted_until_ms: BTreeMap<String, i64>,
+    /// A group's profile and rules, without the name.
+    pub settings: Option<Box<v1::ConversationUpdate>>,
 }
 
-/// A message.
-#[derive(Clone, Debug, PartialEq)]
+/// A message. Its protobuf encoding is used only in temporary files.
+#[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
     /// The id of its conversation.
+    #[prost(string, tag = "1")]
     pub conversation: String,
     /// The message's id in its conversation. It is the same each time the file is read.
+    #[prost(string, tag = "2")]
     pub id: String,
     /// The id of the sender.
+    #[prost(string, tag = "3")]
     pub sender: String,
     /// The time at which the message was sent, in milliseconds since 1970.
+    #[prost(int64, tag = "4")]
     pub sent_at_ms: i64,
+    /// The microseconds within that millisecond, if the file has them. They only decide the order.
+    #[prost(uint32, tag = "5")]
+    pub fraction_us: u32,
     /// The id of the message to which this one replies.
+    #[prost(string, optional, tag = "6")]
     pub reply_to: Option<String>,
     /// The content, without the reference to that message.
+    #[prost(message, required, tag = "7")]
     pub content: v1::Content,
+    /// Whether it is pinned.
+    #[prost(bool, tag = "8")]
+    pub is_pinned: bool,
+    /// The reactions, in the order of their first use.
+    #[prost(message, repeated, tag = "9")]
+    pub reactions: Vec<Reaction>,
+}
+
+impl Message {
+    /// Names the message in reports.
+    pub fn location(&self) -> String {
+        format!("{}, message {}", self.conversation, self.id)
+    }
+}
+
+/// A reaction to a message.
+#[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Reaction {
+    /// An emoji, or a name that the application defines.
+    #[prost(string, tag = "1")]
+    pub reaction: String,
+    /// The users with this reaction.
+    #[prost(string, repeated, tag = "2")]
+    pub user_ids: Vec<String>,
+}
+
+/// A piece of an uploaded file. The pieces of a file follow each other without other files between.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FilePiece {
+    /// The address by which messages and profiles refer to the file.
+    pub url: String,
+    /// The position of `data` in the file, in bytes.
+    pub offset: u64,
+    /// The bytes of this piece.
+    pub data: Vec<u8>,
+    /// Whether the file ends with this piece.
+    pub is_last: bool,
 }
 
 /// An item of a file.
@@ -99,10 +182,19 @@ pub enum Item {
     User(User),
     /// A conversation.
     Conversation(Conversation),
-    /// A membership: the ids of the conversation and the user.
-    Member(String, String),
+    /// A member of a conversation, in addition to those that it lists.
+    Member {
+        /// The id of the conversation.
+        conversation: String,
+        /// The id of the user.
+        user: String,
+        /// Whether the user is an admin there.
+        is_admin: bool,
+    },
     /// A message.
     Message(Box<Message>),
+    /// A piece of an uploaded file.
+    File(FilePiece),
 }
 
 /// Receives the items of a file.
@@ -113,89 +205,39 @@ pub trait ItemSink {
     /// The errors of the disk.
     fn push(&mut self, item: Item) -> io::Result<()>;
 
-    /// Counts an item that cannot be imported, by reason.
-    fn skip(&mut self, why: &'static str);
+    /// Counts something that is left out. `location` says where it is in the file.
+    fn omit(&mut self, what: Omission, location: &str);
 }
 
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The disk failed, or the file is no zip file.
+    /// The disk failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A part of the file does not have the expected format.
-    #[error("{location}: {source}")]
-    Json {
-        /// The part of the file, such as a line.
-        location: String,
-        /// The error in this part.
-        source: serde_json::Error,
+    /// No part of the file has the format.
+    #[error("it is not {expected}: {why}")]
+    WrongFormat {
+        /// The file that the format has.
+        expected: &'static str,
+        /// How this file differs.
+        why: String,
     },
 }
 
-/// Reads a whole file.
+/// Reads a whole file. For bytes in memory, use an [`io::Cursor`].
 ///
 /// # Errors
-/// [`ReadError`]. `sink` has then already received some items.
-pub fn read(file: &Path, format: Format, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
+/// [`ReadError`]. `sink` may then have received some items.
+pub fn read(
+    input: impl BufRead + Seek,
+    format: Format,
+    sink: &mut dyn ItemSink,
+) -> Result<(), ReadError> {
     match format {
-        Format::Jsonl => jsonl::read(file, sink),
-        Format::Telegram => telegram::read(file, sink),
-        Format::Slack => slack::read(file, sink),
-        Format::Mattermost => mattermost::read(file, sink),
-    }
-}
-
-/// Returns the id of the direct conversation of two users, or `None` if an id is invalid. If both
-/// are the same user, it has the user's notes to themselves.
-pub fn direct(first: &str, second: &str) -> Option<String> {
-    let ids = (UserId::copied(first).ok()?, UserId::copied(second).ok()?);
-    Some(ConversationId::direct(&ids.0, &ids.1).as_str().to_owned())
-}
-
-/// Returns a valid user id: `text` itself if it is valid, otherwise a similar, unique id.
-fn id_of(text: &str) -> String {
-    match UserId::copied(text) {
-        Ok(_) => text.to_owned(),
-        Err(_) => similar_id(text),
-    }
-}
-
-/// Returns a valid group id, in the same way.
-fn group_id_of(text: &str) -> String {
-    match ConversationId::copied(text).is_ok_and(|id| id.is_group()) {
-        true => text.to_owned(),
-        false => similar_id(text),
-    }
-}
-
-fn similar_id(text: &str) -> String {
-    let known = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
-    let letters = text
-        .chars()
-        .map(|letter| if known(letter) { letter } else { '_' });
-    let like: String = letters.take(ID_BYTES_MAX - 9).collect();
-    format!("{like}-{:08x}", xxh3_64(text.as_bytes()) as u32)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn imported_ids_are_valid_and_unique() {
-        assert_eq!(id_of("U012.ab@example"), "U012.ab@example");
-        assert_eq!(group_id_of("acme.town"), "acme.town");
-        for text in ["a@b", "a/b", "direct:al,bob"] {
-            let id = ConversationId::copied(&group_id_of(text));
-            assert!(id.is_ok_and(|id| id.is_group()), "{text}");
-        }
-        let [first, second] = ["Jörg K", "Jürg K"].map(id_of);
-        assert!(first.starts_with("J_rg_K-") && first != second, "{first}");
-        let long = id_of(&"ü".repeat(500));
-        assert!(UserId::copied(&long).is_ok(), "{long}");
-        assert_eq!(direct("bob", "al").as_deref(), Some("direct:al,bob"));
-        assert_eq!(direct("al", "al").as_deref(), Some("direct:al,al"));
-        assert_eq!(direct("al", "b,c"), None);
+        Format::Jsonl => jsonl::read(input, sink),
+        Format::Telegram => telegram::read(input, sink),
+        Format::Slack => slack::read(input, sink),
+        Format::Mattermost => mattermost::read(input, sink),
     }
 }

@@ -1,228 +1,225 @@
 //! Mattermost's bulk export: a JSON object on each line.
-//! <https://developers.mattermost.com/contribute/more-info/server/bulk-loading/>
+//! <https://docs.mattermost.com/onboard/bulk-loading-data.html>
 
-use std::collections::HashMap;
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::collections::HashSet;
+use std::io::{self, BufRead};
 use std::path::Path;
 
+use carillon_cli::commands::media::mime_type;
 use carillon_proto::v1;
-use serde::Deserialize;
+use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::entries::{Entry, each_line, first_text, integer, joined, text};
+use crate::ids::{direct, group_id};
 use crate::{
-    Conversation, Item, ItemSink, Kind, Message, ReadError, User, content, direct, group_id_of,
-    id_of,
+    Conversation, Item, ItemSink, Kind, Message, Omission, ReadError, User, content, slack,
 };
 
-#[derive(Deserialize)]
-struct Line {
-    user: Option<Person>,
-    channel: Option<Channel>,
-    post: Option<Post>,
-    direct_channel: Option<DirectChannel>,
-    direct_post: Option<Post>,
-}
+/// The fields of a line that this reader knows. A line has one of them.
+const LINE_KINDS: [&str; 7] = [
+    "user",
+    "bot",
+    "channel",
+    "post",
+    "direct_channel",
+    "direct_post",
+    "version",
+];
 
-#[derive(Deserialize)]
-struct Person {
-    username: String,
-    #[serde(default)]
-    first_name: String,
-    #[serde(default)]
-    last_name: String,
-    teams: Option<Vec<Team>>,
-}
-
-#[derive(Deserialize)]
-struct Team {
-    name: String,
-    channels: Option<Vec<Membership>>,
-}
-
-#[derive(Deserialize)]
-struct Membership {
-    name: String,
-}
-
-#[derive(Deserialize)]
-struct Channel {
-    team: String,
-    name: String,
-    #[serde(default)]
-    display_name: String,
-}
-
-#[derive(Deserialize)]
-struct DirectChannel {
-    members: Option<Vec<String>>,
-}
-
-#[derive(Deserialize)]
-struct Post {
-    team: Option<String>,
-    channel: Option<String>,
-    channel_members: Option<Vec<String>>,
-    user: String,
-    #[serde(default)]
-    message: String,
-    create_at: i64,
-    replies: Option<Vec<Post>>,
-    reactions: Option<Vec<serde::de::IgnoredAny>>,
-    attachments: Option<Vec<Attachment>>,
-    #[serde(default)]
-    r#type: String,
-}
-
-#[derive(Deserialize)]
-struct Attachment {
-    path: String,
-}
-
-pub(crate) fn read(file: &Path, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    // Private groups of several users have no name, so their name consists of the members' names.
-    let mut groups = HashMap::new();
-    for (number, line) in (1..).zip(BufReader::new(File::open(file)?).lines()) {
-        let line: Line = serde_json::from_str(&line?).map_err(|source| ReadError::Json {
-            location: format!("line {number}"),
-            source,
-        })?;
-        if let Some(user) = line.user {
-            person(user, sink)?;
-        } else if let Some(channel) = line.channel {
-            sink.push(Item::Conversation(Conversation {
-                id: group_id_of(&format!("{}.{}", channel.team, channel.name)),
-                kind: Kind::Group,
-                name: match channel.display_name.is_empty() {
-                    true => channel.name,
-                    false => channel.display_name,
-                },
-                members: Vec::new(),
-            }))?;
-        } else if let Some(channel) = line.direct_channel {
-            between(channel.members.unwrap_or_default(), &mut groups, sink)?;
-        } else if let Some(post) = line.post {
-            let (Some(team), Some(channel)) = (&post.team, &post.channel) else {
-                sink.skip("posts without a channel");
-                continue;
-            };
-            let conversation = group_id_of(&format!("{team}.{channel}"));
-            thread(post, &conversation, sink)?;
-        } else if let Some(mut post) = line.direct_post {
-            let members = post.channel_members.take().unwrap_or_default();
-            if let Some(conversation) = between(members, &mut groups, sink)? {
-                thread(post, &conversation, sink)?;
+pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
+    let mut known = HashSet::new();
+    let mut is_export = false;
+    each_line(input, sink, |line, entry| {
+        let kind = LINE_KINDS.into_iter().find(|kind| !line[*kind].is_null());
+        let Some(kind) = kind else {
+            // Teams, roles, permission schemes and custom emoji.
+            let kind = text(&line["type"]).unwrap_or_default();
+            entry.omit_part(Omission::OtherData, &kind);
+            return Ok(());
+        };
+        let value = &line[kind];
+        is_export |= line["type"] == kind || kind != "user";
+        match kind {
+            "user" | "bot" => person(value, entry),
+            "channel" => channel(value, entry),
+            "post" => {
+                let conversation = channel_id(&value["team"], &value["channel"]);
+                thread(value, conversation.as_deref(), entry)
             }
+            "direct_channel" => {
+                // Newer versions describe each member.
+                let participants = entry.list(value, "participants").iter();
+                let mut members = entry.ids(value, "members");
+                members.extend(participants.filter_map(|member| text(&member["username"])));
+                match between(members, &mut known, entry)? {
+                    Some(_) => Ok(()),
+                    None => entry.skip(Omission::EmptyConversation),
+                }
+            }
+            "direct_post" => {
+                let members = entry.ids(value, "channel_members");
+                let conversation = between(members, &mut known, entry)?;
+                thread(value, conversation.as_deref(), entry)
+            }
+            _ => Ok(()),
         }
+    })?;
+    match is_export {
+        true => Ok(()),
+        false => Err(ReadError::WrongFormat {
+            expected: "import.jsonl from the zip file of a Mattermost export",
+            why: "no line has a version, a user, a channel or a post".to_owned(),
+        }),
     }
-    Ok(())
 }
 
-fn person(user: Person, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    let id = id_of(&user.username);
-    let name = format!("{} {}", user.first_name, user.last_name);
-    sink.push(Item::User(User {
-        id: id.clone(),
-        name: name.trim().to_owned(),
-    }))?;
-    for team in user.teams.into_iter().flatten() {
-        for channel in team.channels.into_iter().flatten() {
-            let conversation = group_id_of(&format!("{}.{}", team.name, channel.name));
-            sink.push(Item::Member(conversation, id.clone()))?;
-        }
-    }
-    Ok(())
+fn channel_id(team: &Value, name: &Value) -> Option<String> {
+    Some(group_id(&format!("{}.{}", text(team)?, text(name)?)))
 }
 
-/// Returns the conversation between these users, and passes it to `sink` if it is new. Returns
-/// `None` if there are no users.
-fn between(
-    members: Vec<String>,
-    groups: &mut HashMap<Vec<String>, Option<String>>,
-    sink: &mut dyn ItemSink,
-) -> Result<Option<String>, ReadError> {
-    let mut members: Vec<String> = members.iter().map(|member| id_of(member)).collect();
-    members.sort_unstable();
-    members.dedup();
-    if let Some(known) = groups.get(&members) {
-        return Ok(known.clone());
-    }
-    let (kind, id) = match &members[..] {
-        [] => {
-            sink.skip("direct conversations without users");
-            (Kind::Direct, None)
-        }
-        [one] => (Kind::Direct, direct(one, one)),
-        [first, second] => (Kind::Direct, direct(first, second)),
-        all => {
-            let hash = xxh3_64(all.join(" ").as_bytes());
-            (Kind::Group, Some(format!("group-{hash:016x}")))
-        }
-    };
-    if let Some(id) = &id {
-        sink.push(Item::Conversation(Conversation {
-            id: id.clone(),
-            kind,
-            name: match kind {
-                Kind::Direct => String::new(),
-                _ => members.join(", "),
-            },
-            members: members.clone(),
-        }))?;
-    }
-    groups.insert(members, id.clone());
-    Ok(id)
-}
-
-/// Converts a post and its replies.
-fn thread(mut post: Post, conversation: &str, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    let replies = post.replies.take();
-    let Some(id) = message(post, conversation, None, sink)? else {
+fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
+    let Some(id) = text(&user["username"]) else {
+        entry.omit_part(Omission::UnreadableEntry, "the user has no name");
         return Ok(());
     };
-    for reply in replies.into_iter().flatten() {
-        message(reply, conversation, Some(&id), sink)?;
+    let mut name = joined(user, &["first_name", "last_name"], " ");
+    if name.is_empty() {
+        name = first_text([&user["nickname"], &user["display_name"]]).unwrap_or_default();
+    }
+    entry.sink.push(Item::User(User::named(id.clone(), name)))?;
+    for team in entry.list(user, "teams") {
+        for channel in entry.list(team, "channels") {
+            let Some(conversation) = channel_id(&team["name"], &channel["name"]) else {
+                entry.omit_part(Omission::UnreadablePart, "channels");
+                continue;
+            };
+            let roles = text(&channel["roles"]).unwrap_or_default();
+            entry.sink.push(Item::Member {
+                conversation,
+                user: id.clone(),
+                is_admin: roles.split(' ').any(|role| role == "channel_admin"),
+            })?;
+        }
     }
     Ok(())
 }
 
-/// Converts a post and returns its message id, or `None` if it was skipped.
+fn channel(channel: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
+    let Some(id) = channel_id(&channel["team"], &channel["name"]) else {
+        entry.omit_part(Omission::UnreadableEntry, "the channel has no team or name");
+        return Ok(());
+    };
+    entry.sink.push(Item::Conversation(Conversation {
+        id,
+        name: first_text([&channel["display_name"], &channel["name"]]).unwrap_or_default(),
+        settings: slack::announcing(joined(channel, &["header", "purpose"], "\n")),
+        ..Conversation::default()
+    }))
+}
+
+/// Returns the conversation between these users, and passes it on if it is not `known`. Returns
+/// `None` if there are no users.
+fn between(
+    mut members: Vec<String>,
+    known: &mut HashSet<String>,
+    entry: &mut Entry<'_>,
+) -> io::Result<Option<String>> {
+    members.sort_unstable();
+    members.dedup();
+    let (kind, id, name) = match &members[..] {
+        [] => return Ok(None),
+        [one] => (Kind::Direct, direct(one, one), String::new()),
+        [first, second] => (Kind::Direct, direct(first, second), String::new()),
+        // Private groups of several users have neither an id nor a name.
+        all => {
+            let hash = xxh3_64(all.join(" ").as_bytes());
+            (Kind::Group, format!("group-{hash:016x}"), all.join(", "))
+        }
+    };
+    if known.insert(id.clone()) {
+        entry.sink.push(Item::Conversation(Conversation {
+            id: id.clone(),
+            kind,
+            name,
+            members,
+            ..Conversation::default()
+        }))?;
+    }
+    Ok(Some(id))
+}
+
+/// Converts a post and its replies. The replies do not depend on the post.
+fn thread(post: &Value, conversation: Option<&str>, entry: &mut Entry<'_>) -> io::Result<()> {
+    let id = message_id(post);
+    message(post, conversation, None, entry)?;
+    let line = entry.location.clone();
+    for (number, reply) in (1_u64..).zip(entry.list(post, "replies")) {
+        entry.location = format!("{line}, reply {number}");
+        message(reply, conversation, Some(&id), entry)?;
+    }
+    Ok(())
+}
+
+/// Derives an id, because the format has none.
+fn message_id(post: &Value) -> String {
+    let (user, message, files) = (&post["user"], &post["message"], &post["attachments"]);
+    let hash = xxh3_64(format!("{user} {message} {files}").as_bytes());
+    let at_ms: i64 = integer(&post["create_at"]).unwrap_or_default();
+    format!("{at_ms}-{:08x}", hash as u32)
+}
+
 fn message(
-    post: Post,
-    conversation: &str,
+    post: &Value,
+    conversation: Option<&str>,
     reply_to: Option<&str>,
-    sink: &mut dyn ItemSink,
-) -> Result<Option<String>, ReadError> {
-    if post.r#type.starts_with("system_") {
-        sink.skip("system messages, such as joins");
-        return Ok(None);
+    entry: &mut Entry<'_>,
+) -> io::Result<()> {
+    let Some(conversation) = conversation else {
+        return entry.skip(Omission::NoConversation);
+    };
+    if text(&post["type"]).is_some_and(|kind| kind.starts_with("system_")) {
+        return entry.skip(Omission::SystemMessage);
     }
-    for _ in post.reactions.into_iter().flatten() {
-        sink.skip("reactions");
+    let Some(sender) = text(&post["user"]) else {
+        return entry.skip(Omission::NoSender);
+    };
+    let Some(sent_at_ms) = integer(&post["create_at"]) else {
+        return entry.skip(Omission::NoTime);
+    };
+    for _ in entry.list(post, "reactions") {
+        entry.omit(Omission::Reaction);
     }
-    let said = format!("{} {}", post.user, post.message);
-    let id = format!("{}-{:08x}", post.create_at, xxh3_64(said.as_bytes()) as u32);
-    let mut content = v1::Content::plain(post.message);
-    for attachment in post.attachments.into_iter().flatten() {
-        let name = attachment.path.rsplit('/').next().unwrap_or_default();
+    if integer(&post["edit_at"]).is_some_and(|at_ms: i64| at_ms > 0) {
+        entry.omit(Omission::Edit);
+    }
+    let mut content = v1::Content::plain(entry.text(post, "message"));
+    // Webhooks use Slack's attachments.
+    slack::append_cards(&mut content.text, &post["props"], entry);
+    for attachment in entry.list(post, "attachments") {
+        let Some(path) = text(&attachment["path"]) else {
+            entry.omit(Omission::FileNotExported);
+            continue;
+        };
         let media = v1::Media {
-            name: name.to_owned(),
-            url: attachment.path.clone(),
+            name: path.rsplit('/').next().unwrap_or_default().to_owned(),
+            mime_type: mime_type(Path::new(&path)).to_owned(),
+            url: path,
             ..Default::default()
         };
-        content.attachments.push(content::file(media, (0, 0)));
+        content.attachments.push(content::file(media, (0, 0), 0));
     }
-    if content.text.is_empty() && content.attachments.is_empty() {
-        sink.skip("messages without text");
-        return Ok(None);
+    if content::is_empty(&content) {
+        return entry.skip(Omission::NoText);
     }
-    sink.push(Item::Message(Box::new(Message {
+    entry.sink.push(Item::Message(Box::new(Message {
         conversation: conversation.to_owned(),
-        id: id.clone(),
-        sender: id_of(&post.user),
-        sent_at_ms: post.create_at,
+        id: message_id(post),
+        sender,
+        sent_at_ms,
         reply_to: reply_to.map(str::to_owned),
         content,
-    })))?;
-    Ok(Some(id))
+        is_pinned: post["is_pinned"] == true,
+        ..Message::default()
+    })))
 }

@@ -1,312 +1,213 @@
 //! The export of a Slack workspace: a zip file with lists of users and channels, and a folder for
 //! each channel with one file a day. <https://slack.com/help/articles/220556107>
+//!
+//! The lists may be in any folder, and in several: users pack exports again, and the export of an
+//! organization has a folder for each workspace. The folders of channels are beside their list.
 
-use std::borrow::Cow;
+mod posts;
+
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, BufReader, Read as _};
-use std::path::Path;
+use std::io::{self, BufRead, BufReader, Seek};
 
 use carillon_proto::v1;
-use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use icu_normalizer::ComposingNormalizerBorrowed;
+use serde_json::Value;
 use zip::ZipArchive;
 
-use crate::{
-    Conversation, Item, ItemSink, Kind, Message, ReadError, User, content, direct, group_id_of,
-    id_of,
-};
+pub(crate) use self::posts::append_cards;
+use self::posts::{Names, message};
+use crate::entries::{Entry, Scanner, first_text, text};
+use crate::ids::{direct, group_id};
+use crate::{Conversation, Item, ItemSink, Kind, Omission, ReadError, User};
 
-/// Maximum decompressed size of a file in the archive, in bytes. The file of one day is far
-/// smaller.
-const FILE_BYTES_MAX: u64 = 1 << 30;
-/// The subtypes of messages by users. Posts with other subtypes are system messages.
-const MESSAGE_SUBTYPES: [&str; 6] = [
-    "",
-    "bot_message",
-    "file_share",
-    "me_message",
-    "thread_broadcast",
-    "reminder_add",
-];
+const EXPECTED: &str = "the zip file of a Slack export";
 
-#[derive(Deserialize)]
-struct Person {
-    id: String,
-    name: Option<String>,
-    profile: Option<Profile>,
+/// What a file of the archive contains. Files are read in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    Users,
+    Channels,
+    DirectConversations,
+    Posts,
+    Other,
 }
 
-#[derive(Deserialize)]
-struct Profile {
-    real_name: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Channel {
-    id: String,
-    name: Option<String>,
-    creator: Option<String>,
-    members: Option<Vec<String>>,
-}
-
-#[derive(Deserialize)]
-struct Post {
-    #[serde(default)]
-    subtype: String,
-    user: Option<String>,
-    bot_id: Option<String>,
-    username: Option<String>,
-    #[serde(default)]
-    text: String,
-    ts: String,
-    thread_ts: Option<String>,
-    files: Option<Vec<Upload>>,
-    reactions: Option<Vec<IgnoredAny>>,
-}
-
-#[derive(Deserialize)]
-struct Upload {
-    id: String,
-    name: Option<String>,
-    mimetype: Option<String>,
-    url_private: Option<String>,
-    size: Option<u64>,
-    original_w: Option<u32>,
-    original_h: Option<u32>,
-}
-
-/// The lists of conversations: the name of the file, and whether the folders have the id as their
-/// name.
-const LISTS: [(&str, bool); 4] = [
-    ("channels.json", false),
-    ("groups.json", false),
-    ("mpims.json", false),
-    ("dms.json", true),
-];
-
-pub(crate) fn read(file: &Path, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    let mut archive =
-        ZipArchive::new(BufReader::new(File::open(file)?)).map_err(io::Error::from)?;
-    let mut names = HashMap::new();
-    for person in json::<Vec<Person>>(&mut archive, "users.json")?.unwrap_or_default() {
-        let real_name = person.profile.and_then(|profile| profile.real_name);
-        let name = real_name.filter(|name| !name.is_empty()).or(person.name);
-        let name = name.unwrap_or_default();
-        names.insert(person.id.clone(), name.clone());
-        let id = id_of(&person.id);
-        sink.push(Item::User(User { id, name }))?;
+impl Role {
+    fn of(path: &str) -> Self {
+        match path.rsplit('/').next().unwrap_or_default() {
+            "users.json" | "org_users.json" => Self::Users,
+            "channels.json" | "groups.json" | "mpims.json" => Self::Channels,
+            "dms.json" => Self::DirectConversations,
+            // macOS adds a file with attributes for each file.
+            name if name.ends_with(".json") && !name.starts_with("._") => Self::Posts,
+            _ => Self::Other,
+        }
     }
-    let mut folders = HashMap::new();
-    for (list, is_direct) in LISTS {
-        let channels = json::<Vec<Channel>>(&mut archive, list)?;
-        for channel in channels.unwrap_or_default() {
-            let folder = match is_direct {
-                true => channel.id.clone(),
-                false => channel.name.clone().unwrap_or_else(|| channel.id.clone()),
-            };
-            match conversation(channel, is_direct) {
-                Some(conversation) => {
-                    folders.insert(folder, conversation.id.clone());
-                    sink.push(Item::Conversation(conversation))?;
+}
+
+pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
+    let wrong_format = |why| ReadError::WrongFormat {
+        expected: EXPECTED,
+        why,
+    };
+    let mut archive = ZipArchive::new(input).map_err(|error| wrong_format(error.to_string()))?;
+    let mut files = Vec::new();
+    for (index, raw) in archive.file_names_raw().enumerate() {
+        // Slack does not mark its names as UTF-8.
+        let name = match (str::from_utf8(raw), archive.name_for_index(index)) {
+            (Err(_), Some(Ok(name))) => name,
+            _ => String::from_utf8_lossy(raw),
+        };
+        let path = composed(&name).replace('\\', "/");
+        if !path.ends_with('/') {
+            files.push((Role::of(&path), path, index));
+        }
+    }
+    files.sort_unstable();
+    let is_list = |role: Role| matches!(role, Role::Channels | Role::DirectConversations);
+    if !files.iter().any(|(role, ..)| is_list(*role)) {
+        return Err(wrong_format("it has no channels.json".to_owned()));
+    }
+    let mut names = Names::default();
+    // The conversations by the paths of their folders.
+    let mut folders: HashMap<String, String> = HashMap::new();
+    for (role, path, index) in files {
+        let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let is_unlisted = role == Role::Posts && !folders.contains_key(folder);
+        if role == Role::Other || (is_unlisted && !is_day(&path)) {
+            sink.omit(Omission::OtherData, &path);
+            continue;
+        }
+        each_entry(&mut archive, (index, &path), sink, |value, entry| {
+            match role {
+                Role::Users => return person(&value, &mut names, entry),
+                Role::Posts | Role::Other => {
+                    return match folders.get(folder).map(String::as_str) {
+                        Some(conversation) => message(&value, conversation, &mut names, entry),
+                        None => entry.skip(Omission::UnlistedFolder),
+                    };
                 }
-                None => sink.skip("direct conversations without users"),
+                Role::Channels | Role::DirectConversations => {}
             }
-        }
-    }
-    let days = archive.file_names();
-    let days = days.map(|name| name.map(Cow::into_owned).map_err(io::Error::from));
-    let days = days.collect::<io::Result<Vec<String>>>()?;
-    for day in days {
-        let Some((folder, _)) = day.split_once('/').filter(|_| day.ends_with(".json")) else {
-            continue;
-        };
-        let Some(conversation) = folders.get(folder) else {
-            continue;
-        };
-        for post in json::<Vec<Post>>(&mut archive, &day)?.unwrap_or_default() {
-            message(post, conversation, &names, sink)?;
-        }
+            let Some(conversation) = conversation(&value, role, entry) else {
+                return Ok(());
+            };
+            let (id, name) = (text(&value["id"]), text(&value["name"]));
+            for name in id.iter().chain(&name) {
+                let path = composed(&format!("{folder}/{name}"));
+                let path = path
+                    .strip_prefix('/')
+                    .filter(|_| folder.is_empty())
+                    .unwrap_or(&path);
+                folders.insert(path.to_owned(), conversation.id.clone());
+            }
+            names.channels.extend(id.zip(name));
+            entry.sink.push(Item::Conversation(conversation))
+        })?;
     }
     Ok(())
 }
 
-/// Parses a file of the archive. Returns `None` if it does not exist.
-fn json<T: DeserializeOwned>(
-    archive: &mut ZipArchive<BufReader<File>>,
-    name: &str,
-) -> Result<Option<T>, ReadError> {
-    let file = match archive.by_name(name) {
-        Ok(file) => file,
-        Err(zip::result::ZipError::FileNotFound) => return Ok(None),
-        Err(error) => return Err(io::Error::from(error).into()),
-    };
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    let parsed = serde_json::from_slice(&bytes);
-    parsed.map(Some).map_err(|source| ReadError::Json {
-        location: name.to_owned(),
-        source,
-    })
+/// Returns the composed form of a name. macOS stores `ü` in file names as two characters.
+fn composed(name: &str) -> String {
+    let normalizer = const { ComposingNormalizerBorrowed::new_nfc() };
+    normalizer.normalize(name).into_owned()
 }
 
-fn conversation(channel: Channel, is_direct: bool) -> Option<Conversation> {
-    let members = channel.members.unwrap_or_default();
-    let mut members: Vec<String> = members.iter().map(|member| id_of(member)).collect();
-    if is_direct {
-        let (first, second) = match &members[..] {
-            [one] => (one, one),
-            [first, second] => (first, second),
-            _ => return None,
-        };
+/// Whether a file has a name such as `2020-01-31.json`.
+fn is_day(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    let day = name.trim_end_matches(".json");
+    day.parse::<jiff::civil::Date>().is_ok()
+}
+
+/// Calls `on_entry` for each entry of a file in the archive. Counts what is damaged.
+fn each_entry<R: BufRead + Seek>(
+    archive: &mut ZipArchive<R>,
+    (index, path): (usize, &str),
+    sink: &mut dyn ItemSink,
+    on_entry: impl FnMut(Value, &mut Entry<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut scanner = match archive.by_index(index) {
+        Ok(file) => Scanner::new(BufReader::new(file)),
+        Err(error) => {
+            sink.omit(Omission::DamagedRest, &format!("{path}: {error}"));
+            return Ok(());
+        }
+    };
+    let is_list = scanner.enter(b'[');
+    if is_list {
+        scanner.each_element(path, sink, on_entry)?;
+    }
+    // At the end of the file, the archive compares its checksum.
+    let has_rest = scanner.peek().is_some();
+    if let Err(error) = scanner.check() {
+        sink.omit(Omission::DamagedRest, &format!("{path}: {error}"));
+    } else if !is_list && Role::of(path) == Role::Posts && !is_day(path) {
+        sink.omit(Omission::NoMessage, path);
+    } else if !is_list || has_rest || scanner.is_truncated() {
+        sink.omit(Omission::DamagedRest, path);
+    }
+    Ok(())
+}
+
+fn person(person: &Value, names: &mut Names, entry: &mut Entry<'_>) -> io::Result<()> {
+    let Some(id) = text(&person["id"]) else {
+        entry.omit_part(Omission::UnreadableEntry, "the user has no id");
+        return Ok(());
+    };
+    let profile = &person["profile"];
+    let name = first_text([
+        &profile["real_name"],
+        &person["real_name"],
+        &profile["display_name"],
+        &person["name"],
+    ]);
+    if let Some(name) = &name {
+        names.users.insert(id.clone(), name.clone());
+    }
+    let user = User::named(id, name.unwrap_or_default());
+    entry.sink.push(Item::User(user))
+}
+
+fn conversation(channel: &Value, role: Role, entry: &mut Entry<'_>) -> Option<Conversation> {
+    let mut members = entry.ids(channel, "members");
+    if role == Role::DirectConversations
+        && let [first @ second] | [first, second] = &members[..]
+    {
         return Some(Conversation {
-            id: direct(first, second)?,
+            id: direct(first, second),
             kind: Kind::Direct,
-            name: String::new(),
-            members,
+            ..Conversation::default()
         });
     }
+    let Some(id) = first_text([&channel["id"], &channel["name"]]) else {
+        entry.omit_part(Omission::UnreadableEntry, "the channel has no id");
+        return None;
+    };
     // The creator becomes the owner if they are still a member.
-    let creator = channel.creator.map(|creator| id_of(&creator));
-    if let Some(position) = members
-        .iter()
-        .position(|member| Some(member) == creator.as_ref())
-    {
+    let creator = text(&channel["creator"]);
+    let is_creator = |member: &String| Some(member) == creator.as_ref();
+    if let Some(position) = members.iter().position(is_creator) {
         members.swap(0, position);
     }
+    let about = [&channel["topic"]["value"], &channel["purpose"]["value"]];
+    let about: Vec<String> = about.into_iter().filter_map(text).collect();
     Some(Conversation {
-        name: channel.name.unwrap_or_else(|| channel.id.clone()),
-        id: group_id_of(&channel.id),
-        kind: Kind::Group,
+        id: group_id(&id),
+        name: text(&channel["name"]).unwrap_or(id),
         members,
+        settings: announcing(posts::unescaped(&about.join("\n"))),
+        ..Conversation::default()
     })
 }
 
-fn message(
-    post: Post,
-    conversation: &str,
-    names: &HashMap<String, String>,
-    sink: &mut dyn ItemSink,
-) -> Result<(), ReadError> {
-    if !MESSAGE_SUBTYPES.contains(&post.subtype.as_str()) {
-        sink.skip("system messages, such as joins");
-        return Ok(());
-    }
-    let Some(sender) = post.user.or(post.bot_id).or(post.username) else {
-        sink.skip("messages without a sender");
-        return Ok(());
-    };
-    let Some(sent_at_ms) = milliseconds(&post.ts) else {
-        sink.skip("messages without a time");
-        return Ok(());
-    };
-    for _ in post.reactions.into_iter().flatten() {
-        sink.skip("reactions");
-    }
-    let mut content = plain(&post.text, names);
-    for upload in post.files.into_iter().flatten() {
-        let Some(url) = upload.url_private else {
-            sink.skip("files that were deleted");
-            continue;
-        };
-        let size = (
-            upload.original_w.unwrap_or_default(),
-            upload.original_h.unwrap_or_default(),
-        );
-        let media = v1::Media {
-            url,
-            name: upload.name.unwrap_or(upload.id),
-            mime_type: upload.mimetype.unwrap_or_default(),
-            size_bytes: upload.size.unwrap_or_default(),
+/// Returns the settings of a group with this announcement, unless it is empty.
+pub(crate) fn announcing(announcement: String) -> Option<Box<v1::ConversationUpdate>> {
+    (!announcement.is_empty()).then(|| {
+        Box::new(v1::ConversationUpdate {
+            announcement: Some(announcement),
             ..Default::default()
-        };
-        content.attachments.push(content::file(media, size));
-    }
-    if content.text.is_empty() && content.attachments.is_empty() {
-        sink.skip("messages without text");
-        return Ok(());
-    }
-    sink.push(Item::Message(Box::new(Message {
-        conversation: conversation.to_owned(),
-        reply_to: post.thread_ts.filter(|thread| *thread != post.ts),
-        id: post.ts,
-        sender: id_of(&sender),
-        sent_at_ms,
-        content,
-    })))?;
-    Ok(())
-}
-
-/// Converts a timestamp such as `1610000000.000100`: seconds, and a fraction that makes it unique
-/// in its channel.
-fn milliseconds(ts: &str) -> Option<i64> {
-    let (seconds, fraction) = ts.split_once('.')?;
-    let seconds: i64 = seconds.parse().ok()?;
-    let micros: i64 = fraction.parse().ok()?;
-    seconds.checked_mul(1_000)?.checked_add(micros / 1_000)
-}
-
-/// Replaces Slack's markup by text: `<@U1>`, `<#C1|general>`, `<https://…|here>`, `<!channel>`,
-/// `&amp;`.
-fn plain(marked: &str, names: &HashMap<String, String>) -> v1::Content {
-    let mut content = v1::Content::default();
-    let mut words = String::with_capacity(marked.len());
-    let mut rest = marked;
-    while let Some((before, after)) = rest.split_once('<') {
-        let Some((mark, after)) = after.split_once('>') else {
-            break;
-        };
-        words.push_str(before);
-        let (target, label) = mark.split_once('|').unwrap_or((mark, ""));
-        match (target.split_at_checked(1), label) {
-            (Some(("@", user)), _) => {
-                content.mentioned_user_ids.push(id_of(user));
-                let name = names.get(user).filter(|name| !name.is_empty());
-                words.push('@');
-                words.push_str(name.map_or(user, String::as_str));
-            }
-            (Some(("#", channel)), label) => {
-                words.push('#');
-                words.push_str(if label.is_empty() { channel } else { label });
-            }
-            (Some(("!", mention)), label) => {
-                content.mentions_all |= matches!(mention, "channel" | "here" | "everyone");
-                words.push('@');
-                words.push_str(if label.is_empty() { mention } else { label });
-            }
-            (_, "") => words.push_str(target),
-            (_, label) => {
-                words.push_str(label);
-                if label != target {
-                    words.push_str(&format!(" ({target})"));
-                }
-            }
-        }
-        rest = after;
-    }
-    words.push_str(rest);
-    content.text = words
-        .replace("&lt;", "<")
-        .replace("&gt;", ">")
-        .replace("&amp;", "&");
-    content
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slack_markup_becomes_plain_text() {
-        let names = HashMap::from([("U1".to_owned(), "Ann".to_owned())]);
-        let marked =
-            "hi <@U1>, <!here>: see <#C1|general> &amp; <https://a.example|the page> 1 &lt; 2 <";
-        let content = plain(marked, &names);
-        let expected = "hi @Ann, @here: see #general & the page (https://a.example) 1 < 2 <";
-        assert_eq!(content.text, expected);
-        assert_eq!(content.mentioned_user_ids, ["U1"]);
-        assert!(content.mentions_all);
-        assert_eq!(milliseconds("1610000000.123400"), Some(1_610_000_000_123));
-        assert_eq!(milliseconds("soon"), None);
-    }
+        })
+    })
 }

@@ -172,6 +172,7 @@ mod tests {
                 true => v1::Content::plain(format!("hello {number} ♪")),
                 false => v1::Content::default(),
             },
+            ..Message::default()
         };
         // The last case has more rows than are written together.
         for count in [0, 3, ROWS_MAX + 1] {

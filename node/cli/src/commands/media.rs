@@ -38,7 +38,7 @@ const MIME_TYPES: [(&str, &str); 18] = [
     ("zip", "application/zip"),
 ];
 /// MIME type of all other files.
-const ANY_BYTES: &str = "application/octet-stream";
+pub const ANY_BYTES: &str = "application/octet-stream";
 
 #[derive(Debug, Subcommand)]
 pub enum MediaCommand {
@@ -121,7 +121,8 @@ pub async fn attachment(api: &Api, path: &Path) -> anyhow::Result<v1::Attachment
     })
 }
 
-fn mime_type(path: &Path) -> &'static str {
+/// Returns the MIME type that the extension of a file suggests.
+pub fn mime_type(path: &Path) -> &'static str {
     let end = path.extension().unwrap_or_default();
     let known = MIME_TYPES
         .into_iter()

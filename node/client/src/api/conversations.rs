@@ -213,8 +213,16 @@ impl Api {
             kind: kind.into(),
             update: None,
         };
+        self.create_conversation(request).await
+    }
+
+    /// Creates a conversation of any kind together with its settings. The caller becomes its owner.
+    pub async fn create_conversation(
+        &self,
+        request: v1::CreateConversationRequest,
+    ) -> Result<v1::Conversation, ClientError> {
         let answer = chat::create_conversation(&self.caller, request).await?;
-        present(answer.conversation, "create_group")
+        present(answer.conversation, "create_conversation")
     }
 
     /// Accepts an invitation, joins a group or channel, or asks to join if it requires approval.

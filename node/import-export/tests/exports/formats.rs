@@ -1,95 +1,11 @@
 //! The exports of other chats are read completely and in order, and skipped items are counted.
 
-use std::collections::HashMap;
-use std::fs::File;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::io::Cursor;
 
-use carillon_import_export::{Format, Item, Kind, Message, SortedExport, read, write};
-use carillon_proto::v1::attachment::Kind as AttachmentKind;
+use carillon_import_export::{Format, Item, ItemSink, Kind, Omission, read, write};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-struct Files(TempDir);
-
-impl Files {
-    fn new() -> Self {
-        Self(TempDir::new().expect("a directory"))
-    }
-
-    fn write(&self, name: &str, content: &str) -> PathBuf {
-        let path = self.0.path().join(name);
-        std::fs::write(&path, content).expect("a file");
-        path
-    }
-}
-
-fn export(file: &Path, format: Format) -> SortedExport {
-    export_named(file, format, &[])
-}
-
-fn export_named(file: &Path, format: Format, names: &[(&str, &str)]) -> SortedExport {
-    let names = names
-        .iter()
-        .map(|(there, here)| ((*there).to_owned(), (*here).to_owned()));
-    let mut export = SortedExport::new(names.collect()).expect("a directory");
-    read(file, format, &mut export).expect("a good export");
-    export
-}
-
-fn ids(export: &SortedExport) -> Vec<&str> {
-    export.conversations().map(|(id, _)| id).collect()
-}
-
-/// Returns the text of a message, followed by its attachments.
-fn words(message: &Message) -> String {
-    let mut words = message.content.text.clone();
-    for attachment in &message.content.attachments {
-        let (kind, media) = match &attachment.kind {
-            Some(AttachmentKind::Image(image)) => ("image", &image.media),
-            Some(AttachmentKind::File(file)) => ("file", &file.media),
-            other => panic!("{other:?}"),
-        };
-        words += &format!(" [{kind} {}]", media.as_ref().expect("a file").url);
-    }
-    words
-}
-
-/// Returns the sender, the time, the text of the replied message and the text of each message.
-fn contents(
-    export: &mut SortedExport,
-    conversation: &str,
-) -> Vec<(String, i64, Option<String>, String)> {
-    let messages = export.messages(conversation).expect("a good archive");
-    let line = |message: &Message| {
-        let reply_to = message.reply_to.clone();
-        let reply_to = reply_to.and_then(|id| {
-            let answered = messages.iter().find(|message| message.id == id);
-            answered.map(words)
-        });
-        (
-            message.sender.clone(),
-            message.sent_at_ms,
-            reply_to,
-            words(message),
-        )
-    };
-    messages.iter().map(line).collect()
-}
-
-fn line(
-    sender: &str,
-    at: i64,
-    reply_to: Option<&str>,
-    words: &str,
-) -> (String, i64, Option<String>, String) {
-    (
-        sender.to_owned(),
-        at,
-        reply_to.map(str::to_owned),
-        words.to_owned(),
-    )
-}
+use crate::support::{Parsed, line, lines, zipped};
 
 fn telegram_messages(other: i64) -> Value {
     json!([
@@ -113,7 +29,6 @@ fn telegram_chat(name: &str, kind: &str, id: i64, other: i64) -> String {
 
 #[test]
 fn telegram_full_and_single_chat_exports_are_read() {
-    let files = Files::new();
     let chats = [
         telegram_chat("\"Bob\"", "personal_chat", 2, 2),
         telegram_chat("\"Team\"", "private_supergroup", 77, 3),
@@ -124,10 +39,9 @@ fn telegram_full_and_single_chat_exports_are_read() {
         r#"{{"about":"…","personal_information":{me},"contacts":{{"list":[{{"user_id":2}}]}},"chats":{{"about":"…","list":[{}]}}}}"#,
         chats.join(",")
     );
-    let whole = files.write("result.json", &whole);
-    let mut export = export(&whole, Format::Telegram);
+    let export = Parsed::new(&whole, Format::Telegram);
     let notes = "direct:user1,user1";
-    assert_eq!(ids(&export), ["chat77", notes, "direct:user1,user2"]);
+    assert_eq!(export.ids(), ["chat77", notes, "direct:user1,user2"]);
     let expected = [
         line("user2", 1_600_000_001_000, None, "hello"),
         line("user1", 1_600_000_002_000, Some("hello"), "look, this!"),
@@ -138,37 +52,26 @@ fn telegram_full_and_single_chat_exports_are_read() {
             "us [image photos/photo_1.jpg]",
         ),
     ];
-    assert_eq!(contents(&mut export, "direct:user1,user2"), expected);
-    assert_eq!(contents(&mut export, "chat77").len(), 3);
-    assert_eq!(contents(&mut export, notes).len(), 3);
+    assert_eq!(export.contents("direct:user1,user2"), expected);
+    assert_eq!(export.contents("chat77").len(), 3);
+    assert_eq!(export.contents(notes).len(), 3);
     assert_eq!(export.members(notes), ["user1"]);
     assert_eq!(export.members("chat77"), ["user3", "user1"]);
-    let skipped: HashMap<_, _> = export
-        .skipped()
-        .iter()
-        .map(|(why, count)| (*why, *count))
-        .collect();
-    assert_eq!(skipped["system messages, such as joins"], 3);
-    assert_eq!(skipped["files that were not exported"], 3);
-    let names: Vec<_> = export
-        .users()
-        .map(|user| (&*user.id, &*user.name))
-        .collect();
+    assert_eq!(export.count(Omission::SystemMessage), 3);
+    assert_eq!(export.count(Omission::FileNotExported), 3);
+    let names = export.names();
     assert_eq!(
         names,
         [("user1", "Al Ey"), ("user2", "Bob"), ("user3", "Bob")]
     );
 
     let one = telegram_chat("\"Bob\"", "personal_chat", 2, 2);
-    let one = files.write("one.json", &one);
-    let names = [("user1", "alice"), ("user2", "bob")];
-    let mut export = export_named(&one, Format::Telegram, &names);
-    assert_eq!(ids(&export), ["direct:alice,bob"]);
-    assert_eq!(contents(&mut export, "direct:alice,bob")[0].0, "bob");
+    let export = Parsed::mapped(&one, Format::Telegram, "user1,alice\nuser2,bob");
+    assert_eq!(export.ids(), ["direct:alice,bob"]);
+    assert_eq!(export.contents("direct:alice,bob")[0].0, "bob");
     // Two accounts of one user: the conversation becomes the user's notes.
-    let names = [("user1", "alice"), ("user2", "alice")];
-    let export = export_named(&one, Format::Telegram, &names);
-    assert_eq!(ids(&export), ["direct:alice,alice"]);
+    let export = Parsed::mapped(&one, Format::Telegram, "user1,alice\nuser2,alice");
+    assert_eq!(export.ids(), ["direct:alice,alice"]);
     assert_eq!(export.members("direct:alice,alice"), ["alice"]);
 }
 
@@ -182,10 +85,8 @@ fn telegram_entities_become_styles_that_count_utf16_units() {
         ]},
     ]);
     let chat = format!(r#"{{"name":"T","type":"private_group","id":7,"messages":{messages}}}"#);
-    let files = Files::new();
-    let file = files.write("result.json", &chat);
-    let mut export = export_named(&file, Format::Telegram, &[("user2", "bob")]);
-    let messages = export.messages("chat7").expect("a good archive");
+    let export = Parsed::mapped(&chat, Format::Telegram, "user2,bob");
+    let messages = export.messages("chat7");
     let expected = json!({
         "text": "🎉 für #a Bob!",
         "styles": [
@@ -203,15 +104,8 @@ fn telegram_entities_become_styles_that_count_utf16_units() {
 
 #[test]
 fn slack_threads_files_and_private_conversations_are_read() {
-    let files = Files::new();
-    let path = files.0.path().join("export.zip");
-    let mut zip = zip::ZipWriter::new(File::create(&path).expect("a file"));
-    let mut add = |name: &str, content: Value| {
-        let options = zip::write::SimpleFileOptions::default();
-        zip.start_file(name, options).expect("a part");
-        zip.write_all(content.to_string().as_bytes())
-            .expect("a part");
-    };
+    let mut files = Vec::new();
+    let mut add = |name, content: Value| files.push((name, content.to_string()));
     add(
         "users.json",
         json!([
@@ -252,9 +146,8 @@ fn slack_threads_files_and_private_conversations_are_read() {
             {"type": "message", "user": "U1", "text": "psst", "ts": "1600000002.000100"},
         ]),
     );
-    zip.finish().expect("a zip file");
-    let mut export = export(&path, Format::Slack);
-    assert_eq!(ids(&export), ["C1", "direct:U1,U2"]);
+    let export = Parsed::new(zipped(&files), Format::Slack);
+    assert_eq!(export.ids(), ["C1", "direct:U1,U2"]);
     let expected = [
         line("U1", 1_600_000_000_000, None, "is @bob here?"),
         line(
@@ -265,16 +158,15 @@ fn slack_threads_files_and_private_conversations_are_read() {
         ),
         line("U2", 1_600_000_100_000, Some("is @bob here?"), "yes"),
     ];
-    assert_eq!(contents(&mut export, "C1"), expected);
+    assert_eq!(export.contents("C1"), expected);
     assert_eq!(export.members("C1"), ["U2", "U1"], "the owner first");
-    assert_eq!(contents(&mut export, "direct:U1,U2").len(), 1);
-    assert_eq!(export.skipped()["reactions"], 1);
+    assert_eq!(export.contents("direct:U1,U2").len(), 1);
+    assert_eq!(export.count(Omission::Reaction), 1);
 }
 
 #[test]
 fn mattermost_teams_and_direct_channels_are_read() {
-    let files = Files::new();
-    let lines = [
+    let file = [
         json!({"type": "version", "version": 1}),
         json!({"type": "channel", "channel": {"team": "acme", "name": "town", "display_name": "Town Square"}}),
         json!({"type": "user", "user": {"username": "al", "first_name": "Al", "last_name": "",
@@ -290,20 +182,20 @@ fn mattermost_teams_and_direct_channels_are_read() {
         json!({"type": "direct_post", "direct_post": {"channel_members": ["al", "bob", "cy"], "user": "cy",
             "message": "all", "create_at": 6}}),
     ];
-    let lines: Vec<String> = lines.iter().map(Value::to_string).collect();
-    let file = files.write("import.jsonl", &lines.join("\n"));
-    let mut export = export(&file, Format::Mattermost);
+    let export = Parsed::new(lines(&file), Format::Mattermost);
     let expected = [
         line("al", 1_000, None, "who?"),
         line("al", 2_000, None, "anybody"),
         line("bob", 3_000, Some("who?"), "me"),
     ];
-    assert_eq!(contents(&mut export, "acme.town"), expected);
+    assert_eq!(export.contents("acme.town"), expected);
     assert_eq!(export.members("acme.town"), ["al"]);
-    assert_eq!(contents(&mut export, "direct:al,bob").len(), 1);
+    assert_eq!(export.contents("direct:al,bob").len(), 1);
     let groups = export
+        .sorted
         .conversations()
-        .filter_map(|(_, found)| found.conversation.as_ref());
+        .iter()
+        .map(|one| &one.conversation);
     let named: Vec<_> = groups.map(|group| (group.kind, &*group.name)).collect();
     assert_eq!(
         named,
@@ -317,24 +209,26 @@ fn mattermost_teams_and_direct_channels_are_read() {
 
 #[test]
 fn jsonl_export_round_trips() {
-    let files = Files::new();
     let text = r#"{"user":{"user_id":"al","name":"Al"}}
 {"conversation":{"conversation_id":"team","kind":"group","name":"The team","member_ids":["al","bob"]}}
 {"message":{"conversation_id":"team","id":"7","sender_id":"al","sent_at_ms":5,"content":{"text":"hi","styles":[{"length":2,"emphasis":"EMPHASIS_BOLD"}],"attributes":{"a":"b"}}}}
 {"message":{"conversation_id":"team","id":"8","sender_id":"bob","sent_at_ms":6,"reply_to":"7","content":{"attachments":[{"fallback":"here","location":{"latitude":1.5,"longitude":2.0}}]}}}
+{"user":{"user_id":"bob","name":"Bob","profile":{"attributes":{"plan":"pro"}}}}
+{"conversation":{"conversation_id":"news","kind":"channel","name":"","member_ids":["al","bob"],"admin_ids":["bob"],"muted_until_ms":{"bob":9},"settings":{"retention_days":0}}}
+{"message":{"conversation_id":"news","id":"2","sender_id":"al","sent_at_ms":7,"content":{"text":"!"},"pinned":true,"reactions":[{"reaction":"👍","user_ids":["bob"]}]}}
+{"file":{"url":"media:0","offset":0,"data":"aGk=","last":true}}
 "#;
-    let file = files.write("own.jsonl", text);
     struct Lines(Vec<u8>);
-    impl carillon_import_export::ItemSink for Lines {
+    impl ItemSink for Lines {
         fn push(&mut self, item: Item) -> std::io::Result<()> {
             write(&mut self.0, &item)
         }
-        fn skip(&mut self, why: &'static str) {
-            panic!("{why}")
+        fn omit(&mut self, what: Omission, location: &str) {
+            panic!("{what:?}: {location}")
         }
     }
     let mut lines = Lines(Vec::new());
-    read(&file, Format::Jsonl, &mut lines).expect("a good file");
+    read(Cursor::new(text), Format::Jsonl, &mut lines).expect("a good file");
     let written = String::from_utf8(lines.0).expect("text");
     let values = |text: &str| -> Vec<Value> {
         let lines = text.lines();
@@ -343,11 +237,4 @@ fn jsonl_export_round_trips() {
             .collect()
     };
     assert_eq!(values(&written), values(text));
-    let bad = files.write(
-        "bad.jsonl",
-        "{\"user\":{\"user_id\":\"al\"}}\n{\"user\":{}}\n",
-    );
-    let error =
-        read(&bad, Format::Jsonl, &mut Lines(Vec::new())).expect_err("a user without an id");
-    assert!(error.to_string().starts_with("line 2: "), "{error}");
 }

@@ -1,0 +1,347 @@
+//! Imports one conversation: the group, its members, its messages, their reactions and pins, and
+//! the mutes. Each step adds only what is missing, so all steps run again after an interruption.
+//!
+//! Members come before messages, because they may not see earlier ones. Mutes come last, because
+//! muted members cannot react.
+
+use std::collections::HashSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::Context as _;
+use carillon_client::proto as v1;
+use carillon_client::{Api, ClientError};
+use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
+use carillon_proto::errors::Reason;
+use futures_util::stream::{self, TryStreamExt as _};
+use prost::Message as _;
+
+use super::context::Import;
+use super::progress::Progress;
+use super::{has_reason, members};
+
+/// Maximum number of messages in one call.
+const IMPORTED_MAX: usize = 500;
+/// Maximum total size of the messages in one call, in bytes, so that calls stay short.
+const IMPORTED_BYTES_MAX: usize = 512 << 10;
+/// Number of uploads at which a call ends, because the node moves each of them in the store.
+const IMPORTED_FILES_MAX: usize = 32;
+/// Number of members with which a group is created. The others are added afterwards.
+const FIRST_MEMBERS_MAX: usize = 100;
+/// Number of messages whose reactions and pins are set concurrently.
+const ANNOTATED_MAX: usize = 16;
+/// The reasons for which the cluster rejects a message for its own sake, before it stores any.
+const INVALID_MESSAGE: [Reason; 4] = [
+    Reason::InvalidContent,
+    Reason::InvalidId,
+    Reason::TooLarge,
+    Reason::MediaNotFound,
+];
+
+/// The import of one conversation.
+struct ConversationImport<'a> {
+    import: &'a Import<'a>,
+    exported: &'a ExportedConversation,
+    conversation: &'a Conversation,
+    id: &'a str,
+    owner: Api,
+    progress: Progress<'a>,
+    /// The number of the file's messages that earlier runs have handled.
+    existing_messages: u64,
+}
+
+/// A message whose files are uploaded.
+struct Prepared {
+    index: u64,
+    /// The index of the earlier message to which it replies.
+    reply_to: Option<u64>,
+    message: Message,
+}
+
+/// Imports what the cluster lacks of a conversation.
+pub(super) async fn import<'a>(
+    import: &'a Import<'a>,
+    exported: &'a ExportedConversation,
+) -> anyhow::Result<()> {
+    let conversation = &exported.conversation;
+    let mut this = ConversationImport {
+        import,
+        exported,
+        conversation,
+        id: &conversation.id,
+        owner: import.chat.as_user(&conversation.members[0])?,
+        progress: Progress::new(import, exported),
+        existing_messages: 0,
+    };
+    let existing = this.catch_up().await?;
+    let mut is_ours = true;
+    if conversation.kind != Kind::Direct {
+        let group = match existing {
+            Some(group) => group,
+            None => this.create().await.context("cannot create it")?,
+        };
+        // Otherwise the group may only happen to have the same id, or users may have left unseen.
+        is_ours = this.progress.unreadable == 0
+            && (this.progress.foreign_at_ms.is_none()
+                || group.creator_id == conversation.members[0]);
+        let added = this.add_members(is_ours).await;
+        added.context("cannot add its members")?;
+        this.catch_up().await?;
+    }
+    this.existing_messages = this.progress.next_index;
+    let imported = this.import_messages().await;
+    imported.context("cannot import its messages")?;
+    let annotated = this.annotate().await;
+    annotated.context("cannot set its reactions and pins")?;
+    this.mute(is_ours).await.context("cannot mute its members")
+}
+
+impl ConversationImport<'_> {
+    /// Compares the timeline with the file. Returns the conversation, if it exists.
+    async fn catch_up(&mut self) -> anyhow::Result<Option<v1::Conversation>> {
+        let existing = match self.owner.get_conversation(self.id).await {
+            Ok(existing) => existing,
+            Err(ClientError::ConversationNotFound(_)) if self.progress.last_seq == 0 => {
+                return Ok(None);
+            }
+            Err(error) => return Err(error).context("cannot get it"),
+        };
+        let read = self.progress.catch_up(&self.owner, existing.last_seq).await;
+        read.context("cannot read its messages")?;
+        self.progress.check_continuable()?;
+        Ok(Some(existing))
+    }
+
+    async fn create(&self) -> anyhow::Result<v1::Conversation> {
+        let mut update = self.conversation.settings.as_deref().cloned();
+        if let Some(update) = &mut update {
+            let (files, avatar) = (&self.import.files, &mut update.avatar_url);
+            files.upload_avatar(&self.owner, avatar, self.id).await?;
+        }
+        let kind = match self.conversation.kind {
+            Kind::Channel => v1::ConversationKind::Channel,
+            Kind::Room => v1::ConversationKind::Room,
+            Kind::SupportTeam => v1::ConversationKind::SupportTeam,
+            _ => v1::ConversationKind::Group,
+        };
+        let first = self.conversation.members[1..].iter();
+        let request = v1::CreateConversationRequest {
+            conversation_id: self.id.to_owned(),
+            name: self.conversation.name.clone(),
+            member_ids: first.take(FIRST_MEMBERS_MAX).cloned().collect(),
+            // The same in each run: the request of a killed import may still be in flight.
+            request_id: "import".to_owned(),
+            kind: kind.into(),
+            update,
+        };
+        Ok(self.owner.create_conversation(request).await?)
+    }
+
+    /// Returns the members of the file whom the group lacks.
+    async fn missing_members(&self) -> Result<Vec<&String>, ClientError> {
+        let present = members(&self.owner, self.id).await?.into_iter();
+        let present: HashSet<String> = present.map(|member| member.user_id).collect();
+        let listed = self.conversation.members.iter();
+        Ok(listed.filter(|user| !present.contains(*user)).collect())
+    }
+
+    /// Adds the missing members, and sets their roles. Counts those who are still missing.
+    async fn add_members(&self, may_change: bool) -> Result<(), ClientError> {
+        let mut missing = self.missing_members().await?;
+        if may_change && !missing.is_empty() {
+            let users = missing.iter().map(|user| (*user).clone());
+            let users = users.filter(|user| !self.progress.removed.contains(user));
+            self.owner.add_many_members(self.id, users, |_| {}).await?;
+            missing = self.missing_members().await?;
+        }
+        for user in missing {
+            let location = format!("{}, user {user}", self.id);
+            self.import
+                .omissions
+                .add(Omission::MemberNotAdded, &location);
+        }
+        let admins = self.conversation.admins.iter();
+        for admin in admins.filter(|user| !self.progress.has_role.contains(*user)) {
+            let set = self
+                .owner
+                .set_member_role(self.id, admin, v1::MemberRole::Admin);
+            self.change_member(admin, may_change.then_some(set)).await?;
+        }
+        Ok(())
+    }
+
+    async fn mute(&self, may_change: bool) -> anyhow::Result<()> {
+        for (user, until_ms) in &self.conversation.muted_until_ms {
+            let until = Duration::from_millis((*until_ms).try_into().unwrap_or_default());
+            let left = until.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH)?);
+            if !left.is_zero() && !self.progress.has_mute.contains(user) {
+                let muted = self.owner.mute_member(self.id, user, left);
+                self.change_member(user, may_change.then_some(muted))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a call that changes a member. Counts the change if there is no call.
+    async fn change_member(
+        &self,
+        user: &str,
+        call: Option<impl Future<Output = Result<v1::Conversation, ClientError>>>,
+    ) -> Result<(), ClientError> {
+        let location = format!("{}, user {user}", self.id);
+        match call {
+            Some(call) => return self.count_rejection(call.await, Omission::Role, &location),
+            None => self.import.omissions.add(Omission::Role, &location),
+        }
+        Ok(())
+    }
+
+    /// Counts a part that the cluster rejected. Returns errors that another run may not have.
+    fn count_rejection<T>(
+        &self,
+        result: Result<T, ClientError>,
+        what: Omission,
+        location: &str,
+    ) -> Result<(), ClientError> {
+        match result {
+            Ok(_) => {}
+            Err(error @ ClientError::Unauthenticated(_)) => return Err(error),
+            Err(error) if error.is_transient() || error.reason().is_none() => return Err(error),
+            Err(error) => self
+                .import
+                .omissions
+                .add(what, &format!("{location}: {error}")),
+        }
+        Ok(())
+    }
+
+    async fn import_messages(&mut self) -> anyhow::Result<()> {
+        let Import { export, files, .. } = self.import;
+        let (mut batch, mut bytes, mut uploads) = (Vec::new(), 0, 0);
+        for index in self.progress.next_index..self.exported.messages {
+            let mut message = export.message(self.exported, index)?;
+            uploads += files.upload_all(&self.owner, &mut message).await?;
+            let reply_to = match &message.reply_to {
+                Some(id) => export.index_of(self.exported, id)?,
+                None => None,
+            };
+            bytes += message.encoded_len();
+            batch.push(Prepared {
+                index,
+                // The sorter has counted the other replies.
+                reply_to: reply_to.filter(|target| *target < index),
+                message,
+            });
+            let is_full = batch.len() == IMPORTED_MAX
+                || bytes >= IMPORTED_BYTES_MAX
+                || uploads >= IMPORTED_FILES_MAX;
+            if is_full || index + 1 == self.exported.messages {
+                self.send(&batch).await?;
+                (batch, bytes, uploads) = (Vec::new(), 0, 0);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends messages. Halves a call that has an invalid message, until that message is alone.
+    async fn send(&mut self, batch: &[Prepared]) -> Result<(), ClientError> {
+        let Import {
+            backend, omissions, ..
+        } = self.import;
+        let mut parts = vec![batch];
+        while let Some(part) = parts.pop() {
+            let mut omitted = Vec::new();
+            let messages = part.iter();
+            let messages = messages.map(|one| self.to_imported(one, part, &mut omitted));
+            let messages = messages.collect();
+            let first_seq = self.progress.last_seq + 1;
+            match (
+                backend.import_messages(self.id, first_seq, messages).await,
+                part,
+            ) {
+                (Ok(_), _) => {
+                    part.iter().for_each(|one| self.progress.record(one.index));
+                    for (what, location) in omitted {
+                        omissions.add(what, &location);
+                    }
+                }
+                (Err(error), _) if !has_reason(&error, &INVALID_MESSAGE) => return Err(error),
+                (Err(error), [one]) => {
+                    let location = format!("{}: {error}", one.message.location());
+                    omissions.add(Omission::RejectedMessage, &location);
+                }
+                (Err(_), _) => {
+                    let (earlier, later) = part.split_at(part.len() / 2);
+                    parts.extend([later, earlier]);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts a message for a call that has the messages `part`.
+    fn to_imported(
+        &self,
+        one: &Prepared,
+        part: &[Prepared],
+        omitted: &mut Vec<(Omission, String)>,
+    ) -> v1::ImportedMessage {
+        let mut content = one.message.content.clone();
+        if let Some(target) = one.reply_to {
+            let seq = match target.checked_sub(part[0].index) {
+                Some(offset) => Some(self.progress.last_seq + 1 + offset),
+                None => self.progress.seq_of(target),
+            };
+            match seq {
+                Some(seq) => content.reply_to_seq = seq,
+                None => omitted.push((Omission::ReplyTarget, one.message.location())),
+            }
+        }
+        // The reference and the new addresses of files may need more bytes.
+        if fit(&mut content) {
+            omitted.push((Omission::LongContent, one.message.location()));
+        }
+        v1::ImportedMessage {
+            sender_id: one.message.sender.clone(),
+            client_message_id: one.message.id.clone(),
+            content: Some(content),
+            sent_at_ms: one.message.sent_at_ms,
+        }
+    }
+
+    /// Sets the reactions and pins of all messages.
+    async fn annotate(&self) -> anyhow::Result<()> {
+        if !self.exported.has_annotations {
+            return Ok(());
+        }
+        let indexes = stream::iter((0..self.exported.messages).map(Ok));
+        let annotate = |index| self.annotate_one(index);
+        indexes
+            .try_for_each_concurrent(ANNOTATED_MAX, annotate)
+            .await
+    }
+
+    async fn annotate_one(&self, index: u64) -> anyhow::Result<()> {
+        let Some(seq) = self.progress.seq_of(index) else {
+            return Ok(());
+        };
+        let message = self.import.export.message(self.exported, index)?;
+        if message.is_pinned {
+            let pinned = self.owner.pin_message(self.id, seq).await;
+            self.count_rejection(pinned, Omission::Pin, &message.location())?;
+        }
+        for reaction in &message.reactions {
+            for user in &reaction.user_ids {
+                // An earlier run has set the reactions of a muted user, who cannot repeat them.
+                if index < self.existing_messages && self.progress.has_mute.contains(user) {
+                    continue;
+                }
+                let api = self.import.chat.as_user(user)?;
+                let added = api.add_reaction(self.id, seq, &reaction.reaction).await;
+                let location = format!("{}, user {user}", message.location());
+                self.count_rejection(added, Omission::Reaction, &location)?;
+            }
+        }
+        Ok(())
+    }
+}

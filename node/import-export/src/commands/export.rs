@@ -1,0 +1,381 @@
+//! `carillon export`: writes conversations as a user sees them, with their files.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fs::File;
+use std::io::{self, BufWriter, Write};
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use carillon_cli::arguments::{Actor, Cluster, Output};
+use carillon_cli::output;
+use carillon_client::proto::message::Body;
+use carillon_client::proto::{self as v1, list_conversations_request::Which};
+use carillon_client::{Api, ClientError, Range};
+use carillon_import_export::{
+    Conversation, FilePiece, Item, Kind, Message, Omission, Omissions, Reaction, Table, User,
+    is_upload, visit_files, write,
+};
+use clap::{Args, ValueEnum};
+use futures_util::TryStreamExt as _;
+use serde_json::json;
+
+use super::files::NO_SUCH_FILE;
+use super::report::{self, ReportArguments};
+use super::{PAGE_ENTRIES, USERS_MAX, connect, has_reason, members, progress_bar};
+
+/// Size from which the bytes of a file are written as a line.
+const PIECE_BYTES: usize = 192 << 10;
+/// Number of written files that are remembered. Beyond it, a file that several messages refer to
+/// may be written again.
+const REMEMBERED_MAX: usize = 10_000;
+
+/// The options of `carillon export`.
+#[derive(Debug, Args)]
+pub struct ExportArguments {
+    #[command(flatten)]
+    actor: Actor,
+    /// Conversation IDs (default: all of the user's)
+    #[arg(value_name = "CONVERSATION")]
+    conversations: Vec<String>,
+    /// Output file (default: standard output)
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Format of the file
+    #[arg(long, value_enum, default_value_t = ExportFormat::Jsonl)]
+    format: ExportFormat,
+    /// Leave out the uploaded files
+    #[arg(long)]
+    without_files: bool,
+    #[command(flatten)]
+    report: ReportArguments,
+}
+
+/// The format of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum ExportFormat {
+    /// JSON lines, which `carillon import` reads
+    Jsonl,
+    /// A table of the messages, for DuckDB, Spark or pandas
+    Parquet,
+}
+
+/// The output of an export.
+enum ExportWriter {
+    Lines(Box<dyn Write + Send>),
+    Table(Box<Table<Box<dyn Write + Send>>>),
+}
+
+impl ExportWriter {
+    fn write(&mut self, item: &Item) -> io::Result<()> {
+        match (self, item) {
+            (ExportWriter::Lines(out), item) => write(out, item),
+            (ExportWriter::Table(table), Item::Message(message)) => table.push(message),
+            (ExportWriter::Table(_), _) => Ok(()),
+        }
+    }
+
+    fn finish(self) -> io::Result<()> {
+        match self {
+            ExportWriter::Lines(mut out) => out.flush(),
+            ExportWriter::Table(table) => table.finish(),
+        }
+    }
+}
+
+/// A running export.
+struct Export<'a> {
+    user: Api,
+    out: ExportWriter,
+    omissions: &'a Omissions,
+    has_files: bool,
+    /// The addresses of the files that were written last.
+    written: HashSet<String>,
+    /// The users whose profiles the export needs.
+    users: BTreeSet<String>,
+    messages: u64,
+    files: u64,
+}
+
+/// Exports conversations as a user sees them.
+pub async fn export(
+    arguments: ExportArguments,
+    cluster: &Cluster,
+    output: Output,
+) -> anyhow::Result<()> {
+    let user = connect(cluster, &arguments.actor.user).await?;
+    let are_all = arguments.conversations.is_empty();
+    let ids = match are_all {
+        true => all_of(&user).await?,
+        false => arguments.conversations,
+    };
+    let out: Box<dyn Write + Send> = match &arguments.to {
+        Some(file) => {
+            let created = File::create(file);
+            let created = created.with_context(|| format!("cannot write {}", file.display()))?;
+            Box::new(BufWriter::new(created))
+        }
+        None => Box::new(BufWriter::new(io::stdout())),
+    };
+    let omissions = &arguments.report.omissions()?;
+    let mut export = Export {
+        user,
+        out: match arguments.format {
+            ExportFormat::Jsonl => ExportWriter::Lines(out),
+            ExportFormat::Parquet => ExportWriter::Table(Box::new(Table::new(out)?)),
+        },
+        omissions,
+        has_files: arguments.format == ExportFormat::Jsonl && !arguments.without_files,
+        written: HashSet::new(),
+        users: BTreeSet::new(),
+        messages: 0,
+        files: 0,
+    };
+    let has_bar = output == Output::Table && arguments.to.is_some();
+    let bar = progress_bar(ids.len() as u64, "conversations", has_bar);
+    for id in ids {
+        let written = match export.user.get_conversation(id.as_str()).await {
+            Ok(conversation) => export.conversation(conversation).await,
+            Err(ClientError::ConversationNotFound(_)) if are_all => {
+                omissions.add(Omission::HiddenConversation, &id);
+                Ok(())
+            }
+            Err(error) => Err(error.into()),
+        };
+        written.with_context(|| format!("cannot export {id}"))?;
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    let written = export.profiles().await;
+    written.context("cannot export the profiles of the users")?;
+    export.out.finish()?;
+    let (messages, files) = (export.messages, export.files);
+    let lines = report::lines(omissions);
+    match (&arguments.to, output) {
+        (None, _) => lines.iter().try_for_each(|line| output::note(line))?,
+        (Some(to), Output::Table) => {
+            let to = to.display();
+            output::line(&format!(
+                "exported {messages} messages and {files} files to {to}"
+            ))?;
+            lines.iter().try_for_each(|line| output::line(line))?;
+        }
+        (Some(_), Output::Json) => {
+            let report = json!({ "messages": messages, "files": files });
+            output::json(&report::with_omissions(report, omissions))?;
+        }
+    }
+    report::finish(omissions)
+}
+
+/// Returns the ids of all conversations in a user's list, including archived ones.
+async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
+    let (mut ids, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let which = Which::Filter(v1::ConversationFilter::All.into());
+        let page = user.list_conversations_with(Some(which), PAGE_ENTRIES, &page_token);
+        let page = page.await.context("cannot list the conversations")?;
+        let listed = page.conversations.into_iter();
+        ids.extend(listed.map(|one| one.conversation_id));
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            return Ok(ids);
+        }
+    }
+}
+
+impl Export<'_> {
+    async fn conversation(&mut self, conversation: v1::Conversation) -> anyhow::Result<()> {
+        let id = conversation.conversation_id.clone();
+        self.file(&conversation.avatar_url, &id).await?;
+        let members = match conversation.kind() {
+            v1::ConversationKind::Broadcast => Vec::new(),
+            _ => members(&self.user, &id).await?,
+        };
+        let described = described(conversation, members);
+        self.users.extend(described.members.iter().cloned());
+        self.out.write(&Item::Conversation(described))?;
+        let mut next = Some(Range::after(0).limit(PAGE_ENTRIES));
+        while let Some(range) = next {
+            let page = self.user.list_messages(id.as_str(), range.clone()).await?;
+            next = range.next(&page);
+            for entry in page.messages {
+                self.message(entry).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn message(&mut self, entry: v1::Message) -> anyhow::Result<()> {
+        let location = format!("{}, message {}", entry.conversation_id, entry.seq);
+        let omissions = self.omissions;
+        let omit = |what| omissions.add(what, &location);
+        let Some(Body::Content(mut content)) = entry.body else {
+            omit(match entry.body {
+                Some(Body::Deletion(_)) => Omission::DeletedMessage,
+                _ => Omission::SystemMessage,
+            });
+            return Ok(());
+        };
+        if entry.edited_at_ms != 0 {
+            omit(Omission::Edit);
+        }
+        if entry.expires_at_ms != 0 || entry.expires_after_read_s != 0 {
+            omit(Omission::Expiry);
+        }
+        let mut urls = Vec::new();
+        visit_files(&mut content, &mut |mut file| urls.push(file.url().clone()));
+        for url in urls {
+            self.file(&url, &location).await?;
+        }
+        let annotations = entry.annotations.unwrap_or_default();
+        let mut reactions = Vec::new();
+        if let ExportWriter::Lines(_) = self.out {
+            for v1::Reaction { reaction, .. } in annotations.reactions {
+                let users = self.reactors(&entry.conversation_id, entry.seq, &reaction);
+                let user_ids = users.await?;
+                reactions.push(Reaction { reaction, user_ids });
+            }
+        } else {
+            let reactions = annotations.reactions.iter();
+            reactions.for_each(|_| omit(Omission::Reaction));
+            if annotations.pinned {
+                omit(Omission::Pin);
+            }
+        }
+        let answered = std::mem::take(&mut content.reply_to_seq);
+        self.users.insert(entry.sender_id.clone());
+        self.messages += 1;
+        Ok(self.out.write(&Item::Message(Box::new(Message {
+            conversation: entry.conversation_id,
+            id: entry.seq.to_string(),
+            sender: entry.sender_id,
+            sent_at_ms: entry.sent_at_ms,
+            fraction_us: 0,
+            reply_to: (answered > 0).then(|| answered.to_string()),
+            content,
+            is_pinned: annotations.pinned,
+            reactions,
+        })))?)
+    }
+
+    /// Returns the users with a reaction to a message.
+    async fn reactors(&self, id: &str, seq: u64, reaction: &str) -> anyhow::Result<Vec<String>> {
+        let (mut users, mut page_token) = (Vec::new(), String::new());
+        loop {
+            let page = self.user.list_reactions(id, seq, reaction, &page_token);
+            let page = page.await?;
+            users.extend(page.users.into_iter().map(|user| user.user_id));
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                return Ok(users);
+            }
+        }
+    }
+
+    /// Writes the file at an address, if it is an upload.
+    async fn file(&mut self, url: &str, location: &str) -> anyhow::Result<()> {
+        if !is_upload(url) || self.written.contains(url) {
+            return Ok(());
+        }
+        let location = format!("{location}: {url}");
+        if !self.has_files {
+            self.omissions.add(Omission::FileLinked, &location);
+            return Ok(());
+        }
+        let cannot = || format!("cannot download {url}; --without-files leaves out all files");
+        let mut download = match self.user.download(url).await {
+            Err(error) if has_reason(&error, &NO_SUCH_FILE) => {
+                self.omissions.add(Omission::FileDeleted, &location);
+                return Ok(());
+            }
+            download => download.with_context(cannot)?,
+        };
+        let (mut offset, mut data, mut is_last) = (0, Vec::new(), false);
+        while !is_last {
+            match download.try_next().await.with_context(cannot)? {
+                Some(bytes) => data.extend_from_slice(&bytes),
+                None => is_last = true,
+            }
+            if is_last || data.len() >= PIECE_BYTES {
+                let length = data.len() as u64;
+                self.out.write(&Item::File(FilePiece {
+                    url: url.to_owned(),
+                    offset,
+                    data: std::mem::take(&mut data),
+                    is_last,
+                }))?;
+                offset += length;
+            }
+        }
+        if self.written.len() >= REMEMBERED_MAX {
+            self.written.clear();
+        }
+        self.written.insert(url.to_owned());
+        self.files += 1;
+        Ok(())
+    }
+
+    async fn profiles(&mut self) -> anyhow::Result<()> {
+        let users = std::mem::take(&mut self.users);
+        let users: Vec<&str> = users.iter().map(String::as_str).collect();
+        for ids in users.chunks(USERS_MAX) {
+            for profile in self.user.get_profiles(ids).await? {
+                let location = format!("user {}", profile.user_id);
+                self.file(&profile.avatar_url, &location).await?;
+                let rest = v1::ProfileUpdate {
+                    name: None,
+                    avatar_url: Some(profile.avatar_url).filter(|url| !url.is_empty()),
+                    status: profile.status,
+                    attributes: profile.attributes,
+                };
+                self.out.write(&Item::User(User {
+                    id: profile.user_id,
+                    name: profile.name,
+                    profile: (rest != v1::ProfileUpdate::default()).then(|| Box::new(rest)),
+                }))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Converts a conversation and its members.
+fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Conversation {
+    let kind = match conversation.kind() {
+        v1::ConversationKind::Direct => Kind::Direct,
+        v1::ConversationKind::Group | v1::ConversationKind::Unspecified => Kind::Group,
+        v1::ConversationKind::Channel => Kind::Channel,
+        v1::ConversationKind::Room => Kind::Room,
+        v1::ConversationKind::SupportTeam => Kind::SupportTeam,
+        v1::ConversationKind::Support => Kind::Support,
+        v1::ConversationKind::Broadcast => Kind::Broadcast,
+    };
+    let settings = v1::ConversationUpdate {
+        name: None,
+        avatar_url: Some(conversation.avatar_url).filter(|url| !url.is_empty()),
+        announcement: Some(conversation.announcement).filter(|text| !text.is_empty()),
+        attributes: conversation.attributes,
+        send_permission: conversation.send_permission,
+        add_members_permission: conversation.add_members_permission,
+        history_visibility: conversation.history_visibility,
+        large_group_threshold: Some(conversation.large_group_threshold),
+        join_rule: conversation.join_rule,
+        retention_days: Some(conversation.retention_days),
+        retention_entries: Some(conversation.retention_entries),
+    };
+    members.sort_by_key(|member| member.role() != v1::MemberRole::Owner);
+    let admins = members.iter();
+    let admins = admins.filter(|member| member.role() == v1::MemberRole::Admin);
+    let muted = members.iter().filter(|member| member.muted_until_ms > 0);
+    let muted = muted.map(|member| (member.user_id.clone(), member.muted_until_ms));
+    Conversation {
+        id: conversation.conversation_id,
+        kind,
+        name: conversation.name,
+        admins: admins.map(|member| member.user_id.clone()).collect(),
+        muted_until_ms: muted.collect(),
+        members: members.into_iter().map(|member| member.user_id).collect(),
+        senders_are_members: false,
+        settings: (kind != Kind::Direct).then(|| Box::new(settings)),
+    }
+}

@@ -1,0 +1,69 @@
+//! The two commands, and what they share.
+
+mod context;
+mod conversation;
+pub mod export;
+mod files;
+pub mod import;
+mod progress;
+mod report;
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use carillon_cli::arguments::Cluster;
+use carillon_client::proto as v1;
+use carillon_client::{Api, Client, ClientError};
+use carillon_proto::errors::Reason;
+use indicatif::{ProgressBar, ProgressStyle};
+
+/// Maximum number of users in one call.
+const USERS_MAX: usize = 100;
+/// Number of entries on one page.
+const PAGE_ENTRIES: u32 = 500;
+/// Time limit of a call with its retries. An election must not end a command that runs for hours.
+const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// Time limit of one attempt of a call.
+const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
+
+/// Returns the API for a user. Fails quickly if the cluster is unreachable.
+async fn connect(cluster: &Cluster, user: &str) -> anyhow::Result<Api> {
+    let probe = carillon_cli::commands::api(cluster, user)?;
+    let reached = probe.server_info().await;
+    reached.context("cannot reach the cluster")?;
+    let builder = Client::builder(&cluster.endpoints).credentials(cluster.credentials()?);
+    let builder = builder
+        .call_timeout(CALL_LIMIT)
+        .attempt_timeout(ATTEMPT_LIMIT);
+    Ok(builder.user(user).api()?)
+}
+
+/// Whether the cluster rejected a call for one of these reasons.
+fn has_reason(error: &ClientError, reasons: &[Reason]) -> bool {
+    let is_it = |reason: &Reason| error.reason() == Some(reason.name());
+    reasons.iter().any(is_it)
+}
+
+/// Returns all members of a conversation, sorted by id.
+async fn members(user: &Api, id: &str) -> Result<Vec<v1::Member>, ClientError> {
+    let (mut members, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let page = user.list_members(id, PAGE_ENTRIES, &page_token).await?;
+        members.extend(page.members);
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            return Ok(members);
+        }
+    }
+}
+
+/// Creates a progress bar that counts `unit`.
+fn progress_bar(total: u64, unit: &str, is_shown: bool) -> ProgressBar {
+    let bar = match is_shown {
+        true => ProgressBar::new(total),
+        false => ProgressBar::hidden(),
+    };
+    let style =
+        ProgressStyle::with_template(&format!("{{bar:32}} {{pos}}/{{len}} {unit}  {{eta}}"));
+    bar.with_style(style.expect("a valid template"))
+}

@@ -1,0 +1,145 @@
+//! The account of everything that an import or an export leaves out.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use parking_lot::Mutex;
+
+use crate::content::cut;
+
+/// Number of locations that are kept for each kind of omission.
+const EXAMPLES_MAX: usize = 5;
+/// Maximum size of a location, in bytes.
+const LOCATION_BYTES_MAX: usize = 512;
+
+macro_rules! omissions {
+    ($($name:ident = $text:literal,)*) => {
+        /// A kind of thing that is left out.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Omission {
+            $(#[doc = concat!("Reported as \"", $text, "\".")] $name,)*
+        }
+
+        impl Omission {
+            /// Returns the words for it in reports, in the plural.
+            pub fn text(self) -> &'static str {
+                match self {
+                    $(Self::$name => $text,)*
+                }
+            }
+        }
+    };
+}
+
+omissions! {
+    DamagedRest = "unreadable ends of damaged files",
+    UnreadableEntry = "unreadable entries",
+    HugeEntry = "entries of more than 64 MiB",
+    UnreadablePart = "unreadable parts of entries",
+    Repaired = "errors in the JSON of entries that were repaired",
+    OtherData = "parts of the export that are not chats",
+    NoMessage = "entries that are not messages",
+    UnlistedFolder = "entries in folders that no list of channels names",
+    EmptyConversation = "conversations without members or messages",
+    HiddenConversation = "conversations that the user can no longer read",
+    UnsupportedConversation = "support conversations and broadcasts",
+    UnsupportedMessage = "messages of support conversations and broadcasts",
+    SystemMessage = "system messages, such as joins",
+    DeletedMessage = "deleted messages",
+    NoConversation = "messages without a conversation",
+    NoSender = "messages without a sender",
+    NoTime = "messages without a time",
+    NoText = "messages without text",
+    Duplicate = "messages with the id of an earlier one",
+    RejectedMessage = "messages that the cluster rejected",
+    Gap = "messages that are missing between those of an earlier import",
+    LongName = "ends of names and titles that are too long",
+    LongContent = "parts of messages that are too long or invalid",
+    UnsupportedPart = "buttons, previews and other parts that Carillon does not have",
+    ReplyTarget = "references to messages that are not imported",
+    Edit = "marks of edits",
+    Expiry = "expiry times of messages",
+    Reaction = "reactions",
+    Pin = "pins",
+    FileNotExported = "files that were not exported",
+    FileDeleted = "files that were deleted",
+    FileRejected = "files that the cluster rejected",
+    FileLinked = "files that stay at their address",
+    FileMissing = "files that an earlier import left out",
+    ExcessMember = "members beyond the limit of a group",
+    MemberNotAdded = "members who were not added",
+    Role = "roles and mutes of members",
+    Setting = "invalid settings and profiles",
+    InvalidRow = "invalid rows of the user map",
+    UnusedRow = "rows of the user map that name no user of the file",
+}
+
+/// The omissions of one kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// Their number.
+    pub count: u64,
+    /// The locations of the first ones.
+    pub examples: Vec<String>,
+}
+
+/// Counts omissions in constant memory, and optionally lists all of them in a file.
+#[derive(Default)]
+pub struct Omissions(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    tallies: BTreeMap<Omission, Tally>,
+    list: Option<Box<dyn Write + Send>>,
+    /// The error that ended the list.
+    list_error: Option<io::Error>,
+}
+
+impl Omissions {
+    /// Creates an account that also writes each omission to `list`: its kind, a tab and its
+    /// location.
+    pub fn listed_in(list: Box<dyn Write + Send>) -> Self {
+        Self(Mutex::new(State {
+            list: Some(list),
+            ..State::default()
+        }))
+    }
+
+    /// Counts an omission.
+    pub fn add(&self, what: Omission, location: &str) {
+        let state = &mut *self.0.lock();
+        let tally = state.tallies.entry(what).or_default();
+        tally.count += 1;
+        let is_example = tally.examples.len() < EXAMPLES_MAX;
+        if !is_example && state.list.is_none() {
+            return;
+        }
+        let mut location = location.replace(char::is_control, " ");
+        cut(&mut location, LOCATION_BYTES_MAX);
+        if let Some(list) = &mut state.list
+            && let Err(error) = writeln!(list, "{}\t{location}", what.text())
+        {
+            (state.list, state.list_error) = (None, Some(error));
+        }
+        if is_example {
+            tally.examples.push(location);
+        }
+    }
+
+    /// Returns the omissions so far.
+    pub fn tallies(&self) -> BTreeMap<Omission, Tally> {
+        self.0.lock().tallies.clone()
+    }
+
+    /// Writes the rest of the list.
+    ///
+    /// # Errors
+    /// If the list is incomplete.
+    pub fn flush(&self) -> io::Result<()> {
+        let mut state = self.0.lock();
+        match state.list_error.take() {
+            Some(error) => Err(error),
+            None => state.list.as_mut().map_or(Ok(()), Write::flush),
+        }
+    }
+}

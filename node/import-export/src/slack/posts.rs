@@ -1,0 +1,276 @@
+//! The messages of a Slack export. <https://docs.slack.dev/reference/events/message>
+
+use std::collections::HashMap;
+use std::io;
+
+use carillon_proto::v1;
+use serde_json::Value;
+
+use crate::entries::{Entry, first_text, integer, joined, text};
+use crate::{Item, Message, Omission, User, content};
+
+/// The beginnings of the subtypes of system messages. Slack adds subtypes, so an unknown one counts
+/// as a message.
+const SYSTEM_SUBTYPES: [&str; 10] = [
+    "channel_",
+    "group_",
+    "pinned_item",
+    "unpinned_item",
+    "bot_add",
+    "bot_remove",
+    "bot_enable",
+    "bot_disable",
+    "app_conversation_",
+    "sh_room_",
+];
+/// The number of digits after the point of a timestamp.
+const FRACTION_DIGITS: usize = 6;
+
+/// The names of users and channels, by id.
+#[derive(Default)]
+pub(super) struct Names {
+    pub users: HashMap<String, String>,
+    pub channels: HashMap<String, String>,
+}
+
+pub(super) fn message(
+    post: &Value,
+    conversation: &str,
+    names: &mut Names,
+    entry: &mut Entry<'_>,
+) -> io::Result<()> {
+    let subtype = post["subtype"].as_str().unwrap_or_default();
+    match subtype {
+        // Canvases and lists.
+        _ if post["ts"].is_null() && post["type"] != "message" => {
+            return entry.skip(Omission::NoMessage);
+        }
+        "message_changed" => return entry.skip(Omission::Edit),
+        "message_deleted" | "tombstone" => return entry.skip(Omission::DeletedMessage),
+        _ if SYSTEM_SUBTYPES.iter().any(|kind| subtype.starts_with(kind)) => {
+            return entry.skip(Omission::SystemMessage);
+        }
+        _ if post.get("text") == Some(&Value::Null) => return entry.skip(Omission::NoText),
+        _ => {}
+    }
+    let Some(sender) = first_text([
+        &post["user"],
+        &post["comment"]["user"],
+        &post["bot_id"],
+        &post["file"]["user"],
+        &post["username"],
+    ]) else {
+        return entry.skip(Omission::NoSender);
+    };
+    let Some(at_us) = microseconds(&post["ts"]) else {
+        return entry.skip(Omission::NoTime);
+    };
+    // Bots and users of other organizations are not in the list of users.
+    if !names.users.contains_key(&sender)
+        && let Some(name) = first_text([
+            &post["user_profile"]["real_name"],
+            &post["bot_profile"]["name"],
+            &post["username"],
+        ])
+    {
+        names.users.insert(sender.clone(), name.clone());
+        let user = User::named(sender.clone(), name);
+        entry.sink.push(Item::User(user))?;
+    }
+    let content = content(post, names, entry);
+    if content::is_empty(&content) {
+        return entry.skip(Omission::NoText);
+    }
+    let thread = microseconds(&post["thread_ts"]).filter(|thread| *thread != at_us);
+    let is_pinned = !entry.list(post, "pinned_to").is_empty();
+    entry.sink.push(Item::Message(Box::new(Message {
+        conversation: conversation.to_owned(),
+        id: message_id(at_us),
+        sender,
+        sent_at_ms: at_us / 1_000,
+        fraction_us: (at_us % 1_000) as u32,
+        reply_to: thread.map(message_id),
+        content,
+        is_pinned,
+        reactions: Vec::new(),
+    })))
+}
+
+fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
+    for reaction in entry.list(post, "reactions") {
+        let name = reaction["name"].as_str().unwrap_or_default();
+        entry.omit_part(Omission::Reaction, name);
+    }
+    if !post["edited"].is_null() {
+        entry.omit(Omission::Edit);
+    }
+    let mut marked = text(&post["comment"]["comment"]).unwrap_or_else(|| entry.text(post, "text"));
+    // Otherwise the blocks repeat the text.
+    if marked.is_empty() {
+        append_blocks(&mut marked, &post["blocks"]);
+        marked.truncate(marked.trim_end().len());
+    }
+    append_cards(&mut marked, post, entry);
+    let mut content = plain(&marked, names);
+    // Until 2018 a message had at most one file.
+    let single = Some(&post["file"]).filter(|file| file.is_object() && post["files"].is_null());
+    for file in entry.list(post, "files").iter().chain(single) {
+        let name = first_text([&file["name"], &file["title"], &file["id"]]).unwrap_or_default();
+        let Some(url) = first_text([&file["url_private"], &file["external_url"]]) else {
+            let what = match file["mode"] == "tombstone" {
+                true => Omission::FileDeleted,
+                false => Omission::FileNotExported,
+            };
+            entry.omit_part(what, &name);
+            continue;
+        };
+        entry.omit_part(Omission::FileLinked, &name);
+        let number = |field: &str| integer(&file[field]).unwrap_or(0_u32);
+        let media = v1::Media {
+            url,
+            name,
+            mime_type: text(&file["mimetype"]).unwrap_or_default(),
+            size_bytes: integer(&file["size"]).unwrap_or_default(),
+            ..Default::default()
+        };
+        let size = (number("original_w"), number("original_h"));
+        let attachment = content::file(media, size, number("duration_ms"));
+        content.attachments.push(attachment);
+    }
+    content
+}
+
+/// Appends the words of Block Kit elements, in Slack's markup. The JSON parser limits their depth.
+fn append_blocks(marked: &mut String, block: &Value) {
+    let field = |name: &str| block[name].as_str().unwrap_or_default();
+    match (block, field("type")) {
+        (Value::Array(blocks), _) => blocks.iter().for_each(|one| append_blocks(marked, one)),
+        (Value::String(words), _) => marked.push_str(words),
+        (_, "user") => marked.push_str(&format!("<@{}>", field("user_id"))),
+        (_, "channel") => marked.push_str(&format!("<#{}>", field("channel_id"))),
+        (_, "broadcast") => marked.push_str(&format!("<!{}>", field("range"))),
+        (_, "emoji") => marked.push_str(&format!(":{}:", field("name"))),
+        (_, "link") => marked.push_str(&format!("<{}|{}>", field("url"), field("text"))),
+        (_, "text") => marked.push_str(&field("text").replace('&', "&amp;").replace('<', "&lt;")),
+        (Value::Object(_), _) => {
+            for part in ["text", "fields", "elements"] {
+                append_blocks(marked, &block[part]);
+            }
+            if !marked.is_empty() && !marked.ends_with('\n') {
+                marked.push('\n');
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Appends the words of the `attachments` of apps and of shared messages. Counts link previews.
+pub(crate) fn append_cards(words: &mut String, post: &Value, entry: &mut Entry<'_>) {
+    for card in entry.list(post, "attachments") {
+        let mut lines = vec![joined(
+            card,
+            &["pretext", "title", "title_link", "text"],
+            "\n",
+        )];
+        let fields = entry.list(card, "fields").iter();
+        lines.extend(fields.map(|field| joined(field, &["title", "value"], ": ")));
+        let mut blocks = String::new();
+        append_blocks(&mut blocks, &card["blocks"]);
+        lines.push(blocks.trim_end().to_owned());
+        lines.retain(|line| !line.is_empty());
+        if lines.is_empty() {
+            lines.extend(text(&card["fallback"]));
+        }
+        let is_link = !card["from_url"].is_null() || !card["original_url"].is_null();
+        if lines.is_empty() || (is_link && card["is_share"] != true && !words.is_empty()) {
+            entry.omit_part(Omission::UnsupportedPart, "attachments");
+            continue;
+        }
+        if !words.is_empty() {
+            words.push('\n');
+        }
+        words.push_str(&lines.join("\n"));
+    }
+}
+
+/// Converts a timestamp such as `1610000000.000100`: seconds, and a fraction that makes it unique
+/// in its channel.
+fn microseconds(ts: &Value) -> Option<i64> {
+    let ts = text(ts)?;
+    let (seconds, fraction) = ts.split_once('.').unwrap_or((&ts, ""));
+    let digits = format!("{seconds}{fraction:0<FRACTION_DIGITS$.FRACTION_DIGITS$}");
+    let is_number = digits.bytes().all(|digit| digit.is_ascii_digit());
+    digits.parse().ok().filter(|_| is_number)
+}
+
+/// Formats a timestamp as Slack does.
+fn message_id(at_us: i64) -> String {
+    format!("{}.{:06}", at_us / 1_000_000, at_us % 1_000_000)
+}
+
+/// Replaces Slack's markup by text: `<@U1>`, `<#C1|general>`, `<https://…|here>`, `<!channel>`,
+/// `&amp;`.
+fn plain(marked: &str, names: &Names) -> v1::Content {
+    let mut content = v1::Content::default();
+    let mut words = String::with_capacity(marked.len());
+    let mut rest = marked;
+    while let Some((before, after)) = rest.split_once('<') {
+        let Some((mark, after)) = after.split_once('>') else {
+            break;
+        };
+        words.push_str(before);
+        let (target, label) = mark.split_once('|').unwrap_or((mark, ""));
+        let label_or = |id| if label.is_empty() { id } else { label };
+        match target.split_at_checked(1) {
+            Some(("@", user)) => {
+                content.mentioned_user_ids.push(user.to_owned());
+                words.push('@');
+                words.push_str(names.users.get(user).map_or(label_or(user), String::as_str));
+            }
+            Some(("#", channel)) => {
+                let name = names.channels.get(channel).map_or(channel, String::as_str);
+                words.push('#');
+                words.push_str(label_or(name));
+            }
+            Some(("!", date)) if date.starts_with("date^") => words.push_str(label_or(date)),
+            Some(("!", mention)) => {
+                content.mentions_all |= matches!(mention, "channel" | "here" | "everyone");
+                words.push('@');
+                words.push_str(label_or(mention).trim_start_matches('@'));
+            }
+            _ if label.is_empty() || label == target => words.push_str(target),
+            _ => words.push_str(&format!("{label} ({target})")),
+        }
+        rest = after;
+    }
+    words.push_str(rest);
+    content.text = unescaped(&words);
+    content
+}
+
+/// Replaces the three HTML entities that Slack uses.
+pub(super) fn unescaped(words: &str) -> String {
+    let words = words.replace("&lt;", "<").replace("&gt;", ">");
+    words.replace("&amp;", "&")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slack_markup_becomes_plain_text() {
+        let mut names = Names::default();
+        names.users.insert("U1".to_owned(), "Ann".to_owned());
+        let marked =
+            "hi <@U1>, <!here>: see <#C1|general> &amp; <https://a.example|the page> 1 &lt; 2 <";
+        let content = plain(marked, &names);
+        let expected = "hi @Ann, @here: see #general & the page (https://a.example) 1 < 2 <";
+        assert_eq!(content.text, expected);
+        assert_eq!(content.mentioned_user_ids, ["U1"]);
+        assert!(content.mentions_all);
+        let at_us = microseconds(&"1610000000.1234".into());
+        assert_eq!(at_us, Some(1_610_000_000_123_400));
+        assert_eq!(microseconds(&"soon".into()), None);
+    }
+}

@@ -1,0 +1,376 @@
+//! Collects the items of a file: maps their ids, makes them fit Carillon's limits, and sorts them.
+//!
+//! All formats pass through here, so no reader checks limits or ids.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use carillon_core::ConversationId;
+use carillon_core::apply::MEMBERS_MAX;
+use carillon_core::ids::NAME_BYTES_MAX;
+use carillon_core::settings::{
+    ANNOUNCEMENT_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, AVATAR_URL_BYTES_MAX,
+};
+use carillon_core::users::USER_NAME_BYTES_MAX;
+use carillon_proto::v1;
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::content::{self, cut};
+use crate::external_sort::{RecordWriter, Sorter, Spool};
+use crate::sorted_export::{key, stored_message};
+use crate::{
+    Conversation, ExportedConversation, FilePiece, Item, ItemSink, Kind, Message, Omission,
+    Omissions, SortedExport, User, UserMap, ids,
+};
+
+/// The latest time of a message, in milliseconds: the end of the year 9999.
+const TIME_MS_MAX: i64 = 253_402_300_799_999;
+
+/// Builds a [`SortedExport`] from the items of a file.
+pub struct ExportSorter<'a> {
+    omissions: &'a Omissions,
+    user_map: UserMap,
+    users: BTreeMap<String, User>,
+    conversations: BTreeMap<String, Collected>,
+    spool: Spool,
+    /// For each message: its conversation, the key of its id, its start and end in the spool, and
+    /// its time.
+    messages: Sorter<6>,
+    /// The same for each reply, with the key of the id to which it refers.
+    replies: Sorter<6>,
+    file_spool: Spool,
+    files: Sorter<4>,
+    /// The file whose last piece has not come yet, and its bytes in `file_spool`.
+    open_file: Option<(String, Range<u64>)>,
+}
+
+/// What is known of a conversation so far.
+#[derive(Default)]
+struct Collected {
+    number: u64,
+    description: Option<Conversation>,
+    /// The members and admins that the description does not list.
+    members: Vec<String>,
+    admins: Vec<String>,
+    /// The senders, with their positions in the order of their first message.
+    senders: HashMap<String, usize>,
+    has_annotations: bool,
+}
+
+impl<'a> ExportSorter<'a> {
+    /// Creates a sorter without items.
+    ///
+    /// # Errors
+    /// If the temporary files cannot be created.
+    pub fn new(user_map: UserMap, omissions: &'a Omissions) -> io::Result<Self> {
+        Ok(Self {
+            omissions,
+            user_map,
+            users: BTreeMap::new(),
+            conversations: BTreeMap::new(),
+            spool: Spool::new()?,
+            messages: Sorter::new()?,
+            replies: Sorter::new()?,
+            file_spool: Spool::new()?,
+            files: Sorter::new()?,
+            open_file: None,
+        })
+    }
+
+    /// Sorts the messages, and drops those with the id of an earlier one. Counts the replies to
+    /// messages that do not precede them.
+    ///
+    /// # Errors
+    /// The errors of the disk.
+    pub fn finish(self) -> io::Result<SortedExport> {
+        let omissions = self.omissions;
+        self.user_map.count_unused(omissions);
+        let spool = self.spool.finish()?;
+        let (mut by_id, mut by_time) = (RecordWriter::new()?, Sorter::new()?);
+        let mut counts = vec![0_u64; self.conversations.len()];
+        let mut previous = None;
+        self.messages
+            .merge(|[number, high, low, start, end, time]| {
+                if previous.replace([number, high, low]) == Some([number, high, low]) {
+                    let location = stored_message(&spool, start..end)?.location();
+                    omissions.add(Omission::Duplicate, &location);
+                    return Ok(());
+                }
+                counts[number as usize] += 1;
+                by_id.push([number, high, low, start, time])?;
+                by_time.push([number, time, start, end])
+            })?;
+        let by_id = by_id.finish()?;
+        self.replies
+            .merge(|[number, high, low, start, end, time]| {
+                let target = by_id.find(&[number, high, low])?;
+                if target.is_none_or(|(_, [.., at, at_time])| (at_time, at) >= (time, start)) {
+                    let location = stored_message(&spool, start..end)?.location();
+                    omissions.add(Omission::ReplyTarget, &location);
+                }
+                Ok(())
+            })?;
+        let firsts = counts.iter().scan(0, |sum, count| {
+            *sum += count;
+            Some(*sum - count)
+        });
+        let firsts: Vec<u64> = firsts.collect();
+        let mut conversations = Vec::new();
+        for (id, collected) in self.conversations {
+            let (number, has_annotations) = (collected.number, collected.has_annotations);
+            let (messages, first) = (counts[number as usize], firsts[number as usize]);
+            let conversation = collected.describe(id, omissions);
+            // A direct conversation exists only with a message.
+            let is_direct = conversation.kind == Kind::Direct;
+            if conversation.members.is_empty() || (is_direct && messages == 0) {
+                omissions.add(Omission::EmptyConversation, &conversation.id);
+                continue;
+            }
+            conversations.push(ExportedConversation {
+                conversation,
+                messages,
+                has_annotations,
+                number,
+                first,
+            });
+        }
+        Ok(SortedExport {
+            users: self.users,
+            conversations,
+            spool,
+            by_id,
+            by_time: by_time.finish()?,
+            file_spool: Arc::new(self.file_spool.finish()?),
+            files: self.files.finish()?,
+        })
+    }
+
+    /// Returns the id of a conversation in the cluster, or `None` if it cannot be imported.
+    fn conversation_id(&mut self, id: &str) -> Option<String> {
+        if let Some(pair) = ids::direct_pair(id) {
+            let mut users = [pair.0, pair.1].map(str::to_owned);
+            users.iter_mut().for_each(|user| self.user_map.apply(user));
+            return Some(ids::direct(&users[0], &users[1]));
+        }
+        match ConversationId::copied(id) {
+            Ok(id) if !id.is_group() => None,
+            _ => Some(ids::group_id(id)),
+        }
+    }
+
+    fn collected(&mut self, id: String) -> &mut Collected {
+        let number = self.conversations.len() as u64;
+        self.conversations.entry(id).or_insert_with(|| Collected {
+            number,
+            ..Collected::default()
+        })
+    }
+
+    fn user(&mut self, mut user: User) {
+        self.user_map.apply(&mut user.id);
+        let known = self.users.get(&user.id);
+        if known.is_some_and(|known| !known.name.is_empty()) {
+            return;
+        }
+        if cut(&mut user.name, USER_NAME_BYTES_MAX) {
+            self.omit(Omission::LongName, &format!("user {}", user.id));
+        }
+        self.users.insert(user.id.clone(), user);
+    }
+
+    fn conversation(&mut self, mut conversation: Conversation) {
+        let id = self.conversation_id(&conversation.id);
+        let is_supported = !matches!(conversation.kind, Kind::Support | Kind::Broadcast);
+        let Some(id) = id.filter(|_| is_supported) else {
+            return self.omit(Omission::UnsupportedConversation, &conversation.id);
+        };
+        let listed = conversation.members.iter_mut();
+        for user in listed.chain(&mut conversation.admins) {
+            self.user_map.apply(user);
+        }
+        for (mut user, until_ms) in std::mem::take(&mut conversation.muted_until_ms) {
+            self.user_map.apply(&mut user);
+            conversation.muted_until_ms.insert(user, until_ms);
+        }
+        let collected = self.collected(id);
+        // The workspaces of an organization each list the channels that they share.
+        if collected.description.is_some() {
+            collected.members.append(&mut conversation.members);
+            collected.admins.append(&mut conversation.admins);
+        } else {
+            collected.description = Some(conversation);
+        }
+    }
+
+    fn message(&mut self, mut message: Message) -> io::Result<()> {
+        if content::fit(&mut message.content) {
+            self.omit(Omission::LongContent, &message.location());
+        }
+        let conversation = match self.conversation_id(&message.conversation) {
+            None => Err(Omission::UnsupportedMessage),
+            Some(_) if message.sender.is_empty() => Err(Omission::NoSender),
+            Some(_) if !(0..=TIME_MS_MAX).contains(&message.sent_at_ms) => Err(Omission::NoTime),
+            Some(_) if content::is_empty(&message.content) => Err(Omission::NoText),
+            Some(id) => Ok(id),
+        };
+        let conversation = match conversation {
+            Ok(id) => id,
+            Err(what) => {
+                self.omit(what, &message.location());
+                return Ok(());
+            }
+        };
+        // If two accounts are now one user, their conversations are merged, and may use the same
+        // ids for different messages.
+        let original = std::mem::replace(&mut message.conversation, conversation.clone());
+        let suffix = match original != conversation {
+            true => format!("-{:08x}", xxh3_64(original.as_bytes()) as u32),
+            false => String::new(),
+        };
+        for id in std::iter::once(&mut message.id).chain(&mut message.reply_to) {
+            *id = ids::message_id(&format!("{id}{suffix}"));
+        }
+        // A position in another cluster would refer to the wrong message.
+        if std::mem::take(&mut message.content.reply_to_seq) != 0 && message.reply_to.is_none() {
+            self.omit(Omission::ReplyTarget, &message.location());
+        }
+        let mut map = |user: &mut String| self.user_map.apply(user);
+        map(&mut message.sender);
+        content::visit_users(&mut message.content, &mut map);
+        let reactions = message.reactions.iter_mut();
+        reactions.flat_map(|one| &mut one.user_ids).for_each(map);
+        let collected = self.collected(conversation);
+        collected.has_annotations |= message.is_pinned || !message.reactions.is_empty();
+        let (number, position) = (collected.number, collected.senders.len());
+        let sender = collected.senders.entry(message.sender.clone());
+        sender.or_insert(position);
+        let Range { start, end } = self.spool.append(&message.encode_to_vec())?;
+        let time = message.sent_at_ms as u64 * 1_000 + u64::from(message.fraction_us);
+        if let Some([high, low]) = message.reply_to.as_deref().map(key) {
+            self.replies.push([number, high, low, start, end, time])?;
+        }
+        let [high, low] = key(&message.id);
+        self.messages.push([number, high, low, start, end, time])
+    }
+
+    /// Stores a piece. A file with a missing piece is not stored; the import counts the messages
+    /// that refer to it.
+    fn file(&mut self, piece: FilePiece) -> io::Result<()> {
+        let before = self.open_file.take();
+        let before = before
+            .filter(|(url, bytes)| *url == piece.url && bytes.end - bytes.start == piece.offset);
+        if before.is_none() && piece.offset > 0 {
+            self.omit(Omission::UnreadablePart, &format!("file {}", piece.url));
+            return Ok(());
+        }
+        let Range { start, end } = self.file_spool.append(&piece.data)?;
+        let start = before.map_or(start, |(_, bytes)| bytes.start);
+        if !piece.is_last {
+            self.open_file = Some((piece.url, start..end));
+            return Ok(());
+        }
+        let [high, low] = key(&piece.url);
+        self.files.push([high, low, start, end])
+    }
+}
+
+impl ItemSink for ExportSorter<'_> {
+    fn push(&mut self, item: Item) -> io::Result<()> {
+        match item {
+            Item::User(user) => self.user(user),
+            Item::Conversation(conversation) => self.conversation(conversation),
+            Item::Member {
+                conversation,
+                mut user,
+                is_admin,
+            } => {
+                self.user_map.apply(&mut user);
+                let collected = self.collected(ids::group_id(&conversation));
+                collected.admins.extend(is_admin.then(|| user.clone()));
+                collected.members.push(user);
+            }
+            Item::Message(message) => self.message(*message)?,
+            Item::File(piece) => self.file(piece)?,
+        }
+        Ok(())
+    }
+
+    fn omit(&mut self, what: Omission, location: &str) {
+        self.omissions.add(what, location);
+    }
+}
+
+impl Collected {
+    /// Returns the whole description of the conversation.
+    fn describe(mut self, id: String, omissions: &Omissions) -> Conversation {
+        if let Some((first, second)) = ids::direct_pair(&id) {
+            let mut members = vec![first.to_owned(), second.to_owned()];
+            members.dedup();
+            return Conversation {
+                id,
+                kind: Kind::Direct,
+                members,
+                ..Conversation::default()
+            };
+        }
+        let mut group = self.description.unwrap_or_else(|| Conversation {
+            name: id.clone(),
+            ..Conversation::default()
+        });
+        if group.kind == Kind::Direct {
+            group.kind = Kind::Group;
+        }
+        group.admins.append(&mut self.admins);
+        let mut senders: Vec<(String, usize)> = self.senders.into_iter().collect();
+        senders.sort_by_key(|(_, position)| *position);
+        // If the file names no owner, the first admin or the first sender becomes the owner.
+        let mut members = std::mem::take(&mut group.members);
+        members.extend(group.admins.iter().cloned());
+        if group.senders_are_members || (members.is_empty() && self.members.is_empty()) {
+            members.extend(senders.into_iter().map(|(sender, _)| sender));
+        }
+        members.append(&mut self.members);
+        let mut seen = HashSet::new();
+        members.retain(|member| seen.insert(member.clone()));
+        for member in members.drain(members.len().min(MEMBERS_MAX as usize)..) {
+            omissions.add(Omission::ExcessMember, &format!("{id}, user {member}"));
+        }
+        group.admins.retain(|admin| Some(admin) != members.first());
+        if cut(&mut group.name, NAME_BYTES_MAX) {
+            omissions.add(Omission::LongName, &id);
+        }
+        if let Some(settings) = &mut group.settings {
+            fit_settings(settings, &id, omissions);
+        }
+        Conversation {
+            id,
+            members,
+            ..group
+        }
+    }
+}
+
+/// Drops the settings for which the cluster would reject the whole group.
+fn fit_settings(settings: &mut v1::ConversationUpdate, id: &str, omissions: &Omissions) {
+    if let Some(announcement) = &mut settings.announcement
+        && cut(announcement, ANNOUNCEMENT_BYTES_MAX)
+    {
+        omissions.add(Omission::LongName, &format!("{id}: announcement"));
+    }
+    let is_long = |url: &mut String| url.len() > AVATAR_URL_BYTES_MAX;
+    if settings.avatar_url.take_if(is_long).is_some() {
+        omissions.add(Omission::Setting, &format!("{id}: avatar_url"));
+    }
+    let attributes = &mut settings.attributes;
+    let sizes = attributes
+        .iter()
+        .map(|(name, value)| name.len() + value.len());
+    let is_name = |name: &String| (1..=ATTRIBUTE_NAME_BYTES_MAX).contains(&name.len());
+    if sizes.sum::<usize>() > ATTRIBUTES_BYTES_MAX || !attributes.keys().all(is_name) {
+        attributes.clear();
+        omissions.add(Omission::Setting, &format!("{id}: attributes"));
+    }
+}

@@ -1,0 +1,188 @@
+//! The contents of Telegram's messages.
+
+use carillon_proto::v1;
+use carillon_proto::v1::text_style::Style;
+use serde_json::Value;
+
+use super::user_id;
+use crate::Omission;
+use crate::content::{file, style_length};
+use crate::entries::{Entry, first_text, integer, joined, text};
+
+/// First character of the text that replaces a file that was not exported.
+const NOT_EXPORTED: char = '(';
+/// The fields with parts of a message that have no form in Carillon.
+const UNSUPPORTED_FIELDS: [&str; 7] = [
+    "inline_bot_buttons",
+    "invoice_information",
+    "giveaway_information",
+    "giveaway_results",
+    "paid_stars_amount",
+    "contact_vcard",
+    "rich_message",
+];
+
+/// Converts the content of a message. Polls, lists, contacts and games become text.
+pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
+    let mut words = StyledText::default();
+    let has_text = !post["text"].is_null();
+    words.append(
+        &post[if has_text { "text" } else { "text_entities" }],
+        entry,
+    );
+    for (list, title) in [("poll", "question"), ("todo_list", "title")] {
+        let list = &post[list];
+        if !list.is_null() {
+            words.start_line("");
+            words.append(&list[title], entry);
+        }
+        for answer in entry.list(list, "answers") {
+            words.start_line("- ");
+            words.append(answer.get("text").unwrap_or(answer), entry);
+        }
+    }
+    let contact = ["first_name", "last_name", "phone_number"];
+    let contact = joined(&post["contact_information"], &contact, " ");
+    let game = joined(post, &["game_title", "game_description", "game_link"], "\n");
+    for line in [contact, game].iter().filter(|line| !line.is_empty()) {
+        words.start_line(line);
+    }
+    let mut content = words.content;
+    for field in ["forwarded_from", "author"] {
+        let value = text(&post[field]).map(|value| (field.to_owned(), value));
+        content.attributes.extend(value);
+    }
+    content.attachments.extend(attached_file(post, entry));
+    content.attachments.extend(location(post, entry));
+    if crate::content::is_empty(&content) {
+        content.text = text(&post["sticker_emoji"]).unwrap_or_default();
+    }
+    for field in UNSUPPORTED_FIELDS {
+        if !post[field].is_null() {
+            entry.omit_part(Omission::UnsupportedPart, field);
+        }
+    }
+    for reaction in entry.list(post, "reactions") {
+        let emoji = reaction["emoji"].as_str().unwrap_or_default();
+        entry.omit_part(Omission::Reaction, emoji);
+    }
+    // Old exports give this date to messages that were never edited.
+    if text(&post["edited"]).is_some_and(|date| !date.starts_with("1970-")) {
+        entry.omit(Omission::Edit);
+    }
+    content
+}
+
+fn attached_file(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {
+    let path = first_text([&post["photo"], &post["file"]])?;
+    if path.starts_with(NOT_EXPORTED) {
+        entry.omit(Omission::FileNotExported);
+        return None;
+    }
+    let number = |field: &str| integer(&post[field]).unwrap_or(0_u32);
+    let name = path.rsplit('/').next().unwrap_or_default().to_owned();
+    let size_bytes = integer(&post["file_size"]).or_else(|| integer(&post["photo_file_size"]));
+    let media = v1::Media {
+        url: path,
+        name: text(&post["file_name"]).unwrap_or(name),
+        mime_type: match text(&post["photo"]) {
+            Some(_) => "image/jpeg".to_owned(),
+            None => text(&post["mime_type"]).unwrap_or_default(),
+        },
+        size_bytes: size_bytes.unwrap_or_default(),
+        ..Default::default()
+    };
+    let size = (number("width"), number("height"));
+    let duration_ms = number("duration_seconds").saturating_mul(1_000);
+    Some(file(media, size, duration_ms))
+}
+
+fn location(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {
+    let point = post.get("location_information")?;
+    let degrees = |field: &str| text(&point[field])?.parse::<f64>().ok();
+    let (Some(latitude), Some(longitude)) = (degrees("latitude"), degrees("longitude")) else {
+        entry.omit_part(Omission::UnreadablePart, "location_information");
+        return None;
+    };
+    let location = v1::Location {
+        latitude,
+        longitude,
+        name: entry.text(post, "place_name"),
+        address: entry.text(post, "address"),
+    };
+    Some(v1::Attachment {
+        fallback: format!("Location: {latitude}, {longitude}"),
+        kind: Some(v1::attachment::Kind::Location(Box::new(location))),
+    })
+}
+
+/// A text with its styles and mentions.
+#[derive(Default)]
+struct StyledText {
+    content: v1::Content,
+    /// The length of the text, in the unit of styles.
+    length: u32,
+}
+
+impl StyledText {
+    fn push(&mut self, words: &str) {
+        self.content.text.push_str(words);
+        self.length = self.length.saturating_add(style_length(words));
+    }
+
+    fn start_line(&mut self, words: &str) {
+        if self.length > 0 {
+            self.push("\n");
+        }
+        self.push(words);
+    }
+
+    /// Appends a string, a part with a style, or a list of both. Telegram may write any text in
+    /// each of these forms. The JSON parser limits their depth.
+    fn append(&mut self, words: &Value, entry: &mut Entry<'_>) {
+        match words {
+            Value::Null => {}
+            Value::String(words) => self.push(words),
+            Value::Number(number) => self.push(&number.to_string()),
+            Value::Array(parts) => parts.iter().for_each(|part| self.append(part, entry)),
+            Value::Object(part) if part.contains_key("text") => {
+                let start = self.length;
+                self.append(&words["text"], entry);
+                let length = self.length - start;
+                let Some(style) = style(words).filter(|_| length > 0) else {
+                    return;
+                };
+                if let Style::UserId(user) = &style {
+                    self.content.mentioned_user_ids.push(user.clone());
+                }
+                self.content.styles.push(v1::TextStyle {
+                    start,
+                    length,
+                    style: Some(style),
+                });
+            }
+            Value::Object(_) | Value::Bool(_) => entry.omit_part(Omission::UnreadablePart, "text"),
+        }
+    }
+}
+
+/// Returns the style of a part of a text, or `None` if Carillon has none like it.
+fn style(part: &Value) -> Option<Style> {
+    let emphasis = match part["type"].as_str()? {
+        "bold" => v1::Emphasis::Bold,
+        "italic" => v1::Emphasis::Italic,
+        "underline" => v1::Emphasis::Underline,
+        "strikethrough" => v1::Emphasis::Strikethrough,
+        "code" => v1::Emphasis::Code,
+        "spoiler" => v1::Emphasis::Spoiler,
+        "blockquote" => v1::Emphasis::Quote,
+        "pre" => {
+            return Some(Style::CodeLanguage(
+                text(&part["language"]).unwrap_or_default(),
+            ));
+        }
+        "text_link" => return text(&part["href"]).map(Style::LinkUrl),
+        _ => return Some(Style::UserId(user_id(&text(&part["user_id"])?))),
+    };
+    Some(Style::Emphasis(emphasis.into()))
+}

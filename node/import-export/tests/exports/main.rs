@@ -1,0 +1,7 @@
+//! Tests of imports and exports. Only `cluster` starts nodes.
+
+mod cluster;
+mod formats;
+mod mutations;
+mod odd_entries;
+mod support;
