@@ -1,5 +1,5 @@
 //! One run of `make soak`: random operations and faults at the same time, on a random cluster under
-//! load. The cluster must recover from each round by itself, and keep all its guarantees.
+//! load. The cluster must recover from each round automatically, and keep all its guarantees.
 //!
 //! The run prints `injected: NAME` for each fault and operation that took effect. `scripts/soak.sh`
 //! counts these lines.

@@ -1,5 +1,5 @@
-//! The keys of `[clients]` that protect users from strangers: the defaults of consent, the budget of
-//! new contacts, and the ids and kinds that only application backends create.
+//! The keys of `[clients]` that protect users from strangers: the defaults of consent, the budget
+//! of new contacts, and the ids and kinds that only application backends create.
 
 use carillon_auth::caller::Caller;
 use carillon_core::ConversationId;

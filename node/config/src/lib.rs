@@ -308,12 +308,12 @@ pub struct ClientConfig {
     /// call. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub hello_timeout: Duration,
-    /// Maximum time for the headers of an HTTP/1.1 request, and the longest pause in the body of any
-    /// unary request. Default: 10s.
+    /// Maximum time for the headers of an HTTP/1.1 request, and the longest pause in the body of
+    /// any unary request. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub request_timeout: Duration,
-    /// Time for which a connection to `listen.web` stays open between two requests. It must be longer
-    /// than the idle timeout of a load balancer in front of the port. Default: 120s.
+    /// Time for which a connection to `listen.web` stays open between two requests. It must be
+    /// longer than the idle timeout of a load balancer in front of the port. Default: 120s.
     #[serde(with = "humantime_serde")]
     pub web_idle_timeout: Duration,
     /// Maximum number of connections. A further one evicts an unused one, or is closed at once.

@@ -1,9 +1,9 @@
 //! The sends of one stream to direct conversations.
 //!
 //! The shard rejects a first message until the node has checked it
-//! ([`carillon_routing::first_message`]). Later sends must not overtake it meanwhile. So a stream has
-//! one send in flight to a conversation until it knows that the conversation has a message. That
-//! send is submitted at once, like all others.
+//! ([`carillon_routing::first_message`]). Later sends must not overtake it meanwhile. So a stream
+//! has one send in flight to a conversation until it knows that the conversation has a message.
+//! That send is submitted at once, like all others.
 //!
 //! Owner of the state: the mutex of [`DirectSends`], which is never held during a submission.
 //! Invariants: the sends to one conversation reach its shard in their order; each is answered once;

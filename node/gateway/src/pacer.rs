@@ -1,8 +1,8 @@
 //! Limits the speed at which a node reads the streams of a user.
 //!
 //! Rate limits reject messages, but a rejection costs time, too, and so do heartbeats and unknown
-//! frames. So each frame counts, and large ones count several times. The rate is well above what the
-//! user's other limits accept.
+//! frames. So each frame counts, and large ones count several times. The rate is well above what
+//! the user's other limits accept.
 //!
 //! Owner of the state: the rate limiter. A stream reports its frames in batches.
 

@@ -1,9 +1,9 @@
 //! Prices the calls of a user by the work that they cause, and limits how many run at a time.
 //!
-//! A rate of calls cannot tell a search in 6,000 conversations from a read position. So each call has
-//! a [`Meter`], which adds up estimated processor time: for the fields of its request, and for each
-//! query and each byte of its answers. A new call is priced without further code. The prices are
-//! fixed, so a slow cluster makes nothing more expensive, except a search in the index.
+//! A rate of calls cannot tell a search in 6,000 conversations from a read position. So each call
+//! has a [`Meter`], which adds up estimated processor time: for the fields of its request, and for
+//! each query and each byte of its answers. A new call is priced without further code. The prices
+//! are fixed, so a slow cluster makes nothing more expensive, except a search in the index.
 //!
 //! A user who is in debt cannot search. Other reads continue until the debt is as large as the
 //! burst. Small writes never depend on it.

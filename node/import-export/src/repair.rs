@@ -67,7 +67,8 @@ fn escaped_controls(text: &str) -> String {
     out
 }
 
-/// Makes a string of the value in a line `"key": value`. Returns `None` if the line needs no repair.
+/// Makes a string of the value in a line `"key": value`. Returns `None` if the line needs no
+/// repair.
 fn quoted_value(line: &str) -> Option<String> {
     let (key, value) = line.split_once("\": ")?;
     let value = value.trim();

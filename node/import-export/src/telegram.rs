@@ -1,8 +1,8 @@
 //! The export of Telegram Desktop: a JSON object with all chats, or with a single chat.
 //! <https://core.telegram.org/import-export>
 //!
-//! The file can have several gigabytes, and its fields may have any order. So a first pass finds the
-//! chats and the exporter, and a second one converts the messages while it reads them.
+//! The file can have several gigabytes, and its fields may have any order. So a first pass finds
+//! the chats and the exporter, and a second one converts the messages while it reads them.
 
 mod posts;
 

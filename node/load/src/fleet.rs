@@ -139,8 +139,8 @@ impl Fleet {
         listener: Arc<dyn Listener>,
     ) -> Result<Arc<Self>, WireError> {
         let channels = channels.clamp(1, users.len().max(1));
-        // A node closes a connection that begins no call in time. So each one opens its first stream
-        // at once.
+        // A node closes a connection that begins no call in time. So each one opens its first
+        // stream at once.
         let dialed: Vec<_> = futures_util::stream::iter(0..channels)
             .map(|channel| async move {
                 let connection = Connection::dial(&addresses[channel % addresses.len()]).await?;

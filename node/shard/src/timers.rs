@@ -34,8 +34,8 @@ const DUE_MAX: usize = 1_024;
 const CONCURRENT_MAX: usize = 64;
 /// Minimum interval between two scans, which is also the maximum delay of a timer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval at which a waiting worker reads the time. A longer sleep would miss the time that passes
-/// while the machine sleeps.
+/// Interval at which a waiting worker reads the time. A longer sleep would miss the time that
+/// passes while the machine sleeps.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);

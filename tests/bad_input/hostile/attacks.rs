@@ -23,7 +23,8 @@ const SEND_MESSAGE: &str = "/carillon.v1.Chat/SendMessage";
 /// One way to take a node's memory, processor or places.
 pub struct Attack {
     pub name: &'static str,
-    /// The user of its token; `None` without a credential. A user of its own has unused rate limits.
+    /// The user of its token; `None` without a credential. A user of its own has unused rate
+    /// limits.
     pub user: Option<&'static str>,
     /// The reaction that shows that the node has stopped the attack; `None` if the node only slows
     /// it down.

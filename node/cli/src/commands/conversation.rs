@@ -222,7 +222,8 @@ struct ListFilter {
     all: bool,
     /// List only groups to which you are invited
     ///
-    /// `carillon group join` accepts an invitation, `carillon group remove` with your own ID declines it.
+    /// `carillon group join` accepts an invitation, `carillon group remove` with your own ID
+    /// declines it.
     #[arg(long)]
     invitations: bool,
     /// List only changes since an earlier list

@@ -12,8 +12,8 @@ use crate::records::{
 };
 use crate::view::{ReadView, intact, load};
 
-/// The answer of `user` when `actor` wants to add them to a group. `default` applies if the user has
-/// not chosen `can_add`.
+/// The answer of `user` when `actor` wants to add them to a group. `default` applies if the user
+/// has not chosen `can_add`.
 pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: Who) -> Admission {
     let can_add = user_settings(view, user).can_add.unwrap_or(default);
     let record = contact(view, user, actor);

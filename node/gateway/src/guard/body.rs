@@ -111,7 +111,8 @@ impl http_body::Body for LimitedBody {
 struct MessageCounter {
     /// The bytes of the current prefix that have arrived.
     prefix_bytes: u8,
-    /// The length in the prefix so far; after the prefix, the bytes of the message that are missing.
+    /// The length in the prefix so far; after the prefix, the bytes of the message that are
+    /// missing.
     length: u32,
 }
 

@@ -58,7 +58,8 @@ const BUFFER_BYTES: usize = 4 << 10;
 const FRAMES_AHEAD: usize = 4;
 /// Number of values in JSON that count as one more frame for the [`Pacer`].
 const JSON_VALUES_PER_FRAME: usize = 32;
-/// Maximum size of a message on a rejected stream, in bytes. The node only waits for its close frame.
+/// Maximum size of a message on a rejected stream, in bytes. The node only waits for its close
+/// frame.
 const REJECTED_MESSAGE_BYTES_MAX: usize = 1 << 10;
 /// Time limit for a client to read the remaining frames and to answer the close frame.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);

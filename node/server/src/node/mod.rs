@@ -88,8 +88,8 @@ use crate::socket::Socket;
 
 /// Delay between attempts of work that must succeed eventually.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Maximum time that clients of a starting node wait for the first comparison of clocks. Their tokens
-/// and their commands depend on the time.
+/// Maximum time that clients of a starting node wait for the first comparison of clocks. Their
+/// tokens and their commands depend on the time.
 const FIRST_COMPARISON_WAIT_MAX: Duration = Duration::from_secs(2);
 /// With a warm disk, the store rewrites all state at this interval: 4 MB/s for each terabyte.
 const WARM_REWRITTEN_AFTER: Duration = Duration::from_secs(3 * 24 * 60 * 60);
