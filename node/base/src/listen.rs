@@ -170,6 +170,7 @@ impl GuardedListener {
                 timer: Box::pin(tokio::time::sleep_until(due)),
                 headers: Some((due, 0)),
                 stalled_since: None,
+                is_flushing: false,
             })),
             port: self.port.clone(),
             owner,
@@ -211,6 +212,8 @@ struct Deadlines {
     headers: Option<(Instant, u32)>,
     /// Since when a write waits for the client.
     stalled_since: Option<Instant>,
+    /// Whether TLS has buffered bytes that wait for the client.
+    is_flushing: bool,
 }
 
 impl Deadlines {
@@ -431,10 +434,15 @@ impl AsyncWrite for GuardedStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match Pin::new(&mut self.stream).poll_flush(cx) {
-            Poll::Pending => self.written(cx, Poll::Pending),
-            // A plain socket is always flushed, so this says nothing about the client.
-            flushed => self.guarded(cx, flushed),
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        let deadlines = self.deadlines.as_mut();
+        let was_flushing = deadlines.is_some_and(|deadlines| {
+            std::mem::replace(&mut deadlines.is_flushing, flushed.is_pending())
+        });
+        // A flush without waiting says nothing about the client: a plain socket never waits.
+        match was_flushing || flushed.is_pending() {
+            true => self.written(cx, flushed),
+            false => self.guarded(cx, flushed),
         }
     }
 

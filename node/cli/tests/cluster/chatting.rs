@@ -85,6 +85,8 @@ pub fn settings_and_private_reads_apply(place: &Place) {
     );
     let settings = ask(place, "settings show --as sam");
     let expected = serde_json::json!({
+        "can_message": "WHO_EVERYONE",
+        "can_add": "WHO_EVERYONE",
         "read_receipts": true,
         "presence": false,
         "notifications": {"level": "NOTIFICATION_LEVEL_NONE"},

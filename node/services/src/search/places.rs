@@ -57,7 +57,10 @@ impl State {
         self.free += 1;
         if let Some(searcher) = self.searchers.get_mut(user) {
             searcher.has_place = false;
-            searcher.used += used;
+            // The queue of all backends may never empty, so their time would grow without limit.
+            if !user.is_empty() {
+                searcher.used += used;
+            }
             if searcher.waiting.is_empty() {
                 self.searchers.remove(user);
             }
