@@ -117,11 +117,12 @@ impl Place {
     fn new() -> Self {
         let random: u64 = rand::random();
         let dir = std::env::temp_dir().join(format!("carillon-cluster-{random:x}"));
-        let base = (20_000 + (random % 100) as u16 * 310..60_000)
+        // Outgoing connections get the ports from 32,768 on, and could take one of a stopped node.
+        let base = (10_000 + (random % 50) as u16 * 310..32_000)
             .step_by(310)
             .find(|base| {
-                (1..=3u16)
-                    .flat_map(|id| [base + id, base + 100 + id, base + 200 + id])
+                (1..=4u16)
+                    .flat_map(|id| [0, 100, 200, 400].map(|kind| base + kind + id))
                     .all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
             })
             .expect("free ports");
