@@ -211,6 +211,24 @@ async fn old_leader_reports_no_leadership_after_transfer() {
     assert!(transfers >= 100, "only {transfers} transfers succeeded");
 }
 
+/// The runtime has one thread, so the target is isolated before it receives the request.
+#[tokio::test]
+async fn transfer_ends_when_another_replica_wins_the_election() {
+    let cluster = Cluster::voting(fast()).await;
+    cluster.propose(payload(0)).await;
+    cluster.converged(1).await;
+    let leader = cluster.leader().await;
+    let to = (leader + 1) % 3;
+    let group = cluster.nodes[leader].group();
+    let mut transfer = std::pin::pin!(group.transfer_leader(cluster.nodes[to].me.node, PATIENCE));
+    // A busy machine may have caused an election.
+    if futures_util::poll!(transfer.as_mut()).is_pending() {
+        cluster.isolate(to);
+        let error = transfer.await.unwrap_err();
+        assert!(!matches!(error, TransferError::Timeout { .. }), "{error}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_transfers_to_requested_node() {
     let mut cluster = Cluster::voting(fast()).await;
