@@ -146,7 +146,8 @@ impl AdminService {
     }
 
     /// Makes node `to` the shard's leader. Returns `UNAVAILABLE` if the shard has no leader, if the
-    /// leader does not answer, or if `to` does not report that it leads yet.
+    /// leader does not answer, if another node wins the election, or if `to` does not report that
+    /// it leads yet.
     async fn transfer_once(&self, shard: ShardId, to: NodeId) -> Result<(), Status> {
         let leader = self.leader(shard).await?;
         if leader != to {

@@ -309,7 +309,9 @@ impl Peer for PeerService {
             .transfer_leader(NodeId(target_node_id), TRANSFER_TIMEOUT)
             .await
             .map_err(|error| match error {
-                TransferError::NotLeader { .. } => Status::unavailable(error.to_string()),
+                TransferError::NotLeader { .. } | TransferError::ElectionLost { .. } => {
+                    Status::unavailable(error.to_string())
+                }
                 _ => Status::failed_precondition(error.to_string()),
             })?;
         Ok(Response::new(TransferLeaderResponse {}))

@@ -9,7 +9,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use tokio::time::Instant;
 
-use super::{Group, GroupError, Role, redirect, stopped};
+use super::{Group, GroupError, Leadership, Role, redirect, stopped};
 use crate::types::{RaftReplica, ReplicaNode, TypeConfig, log_id_of, position_of};
 
 /// Maximum number of entries that the target of a leadership transfer may lag behind. The target
@@ -61,6 +61,21 @@ pub enum TransferError {
         to: NodeId,
         /// The number of entries that the target lacks.
         lag_entries: u64,
+    },
+    /// Another replica than the target won the election, or this one won it again.
+    #[error(
+        "node {leader} became leader of shard {shard} instead of node {to}; try again",
+        leader = leader.0,
+        to = to.0,
+        shard = shard.0
+    )]
+    ElectionLost {
+        /// The shard.
+        shard: ShardId,
+        /// The target node.
+        to: NodeId,
+        /// The new leader's node.
+        leader: NodeId,
     },
     /// The target did not become leader in time. This leader accepts no more proposals. The group
     /// automatically elects a new leader within an election timeout.
@@ -143,7 +158,7 @@ impl Group {
     /// [`Group::status`] no longer shows this one as the leader.
     ///
     /// # Errors
-    /// [`TransferError`]. Only `Timeout` changes the state of the group.
+    /// [`TransferError`]. Only `ElectionLost` and `Timeout` change the state of the group.
     pub async fn transfer_leader(
         &self,
         to: NodeId,
@@ -154,7 +169,9 @@ impl Group {
         let one_at_a_time = inner.transferring.lock().await;
         let deadline = Instant::now() + timeout;
         let target = self.transfer_target(to, deadline).await?;
-        let Some(target) = target else { return Ok(()) };
+        let Some((target, old_term)) = target else {
+            return Ok(());
+        };
         tracing::info!(shard = shard.0, %target, "transferring leadership");
         let fatal = |fatal| stopped(shard, &fatal);
         inner
@@ -164,16 +181,21 @@ impl Group {
             .await
             .map_err(fatal)?;
         let mut leadership = self.leadership();
-        let leads = async {
-            let known = leadership.wait_for(|now| now.leader == Some(target));
-            let term = known.await.ok()?.term;
+        let new_leader = async {
+            let elected = leadership.wait_for(|now| now.term > old_term && now.leader.is_some());
+            let Leadership { leader, term, .. } = *elected.await.ok()?;
             // openraft publishes the metrics of `status` after those of `leadership`.
             let published = inner.raft.wait(None);
             let published = published.metrics(|now| now.current_term >= term, "transfer");
-            published.await.ok()
+            published.await.ok().and(leader)
         };
-        let result = match tokio::time::timeout_at(deadline, leads).await {
-            Ok(Some(_)) => Ok(()),
+        let result = match tokio::time::timeout_at(deadline, new_leader).await {
+            Ok(Some(leader)) if leader == target => Ok(()),
+            Ok(Some(leader)) => Err(TransferError::ElectionLost {
+                shard,
+                to,
+                leader: leader.node,
+            }),
             Ok(None) => Err(GroupError::Stopped {
                 shard,
                 reason: "the Raft core has stopped".to_owned(),
@@ -185,13 +207,13 @@ impl Group {
         result
     }
 
-    /// Returns the target replica once it can become leader. Returns `None` if it is this replica,
-    /// which is already the leader.
+    /// Returns the target replica and this leader's term, once the target can become leader.
+    /// Returns `None` if the target is this replica, which is already the leader.
     async fn transfer_target(
         &self,
         to: NodeId,
         deadline: Instant,
-    ) -> Result<Option<RaftReplica>, TransferError> {
+    ) -> Result<Option<(RaftReplica, u64)>, TransferError> {
         let inner = &self.inner;
         let shard = inner.shard;
         let mut metrics = inner.raft.metrics();
@@ -223,7 +245,7 @@ impl Group {
             let answers = answered.is_some_and(|ago| ago <= inner.options.election_timeout_max);
             let lag_entries = follower.map_or(u64::MAX, |follower| follower.lag_entries);
             if answers && lag_entries <= TRANSFER_LAG_ENTRIES_MAX {
-                return Ok(Some(target));
+                return Ok(Some((target, status.term)));
             }
             if tokio::time::timeout_at(deadline, metrics.changed())
                 .await

@@ -161,7 +161,10 @@ impl Node {
             }
             Err(error) => {
                 tracing::info!(shard = misplaced.shard.0, %error, "cannot transfer leadership to preferred leader");
-                matches!(error, TransferError::Timeout { .. })
+                matches!(
+                    error,
+                    TransferError::ElectionLost { .. } | TransferError::Timeout { .. }
+                )
             }
         }
     }
