@@ -31,7 +31,7 @@ done
 
 [ $runs -gt 0 ] || exit 1
 echo "== $runs runs, ${#failed[@]} failed"
-awk '/^injected: / {count[$2]++} / finished in .* acknowledged/ {count["(acknowledged messages)"] += $5}
+awk '/^count: / {count[$2] += $3} / finished in .* acknowledged/ {count["(acknowledged messages)"] += $5}
     END {for (name in count) printf "%10d  %s\n", count[name], name}' "$logs"/*.log | sort -k 2
 for seed in "${failed[@]}"; do
     print_failures "$logs/$seed.log"

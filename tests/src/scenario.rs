@@ -6,8 +6,9 @@ use anyhow::{Context as _, Result, anyhow};
 use tokio::time::{Instant, timeout};
 
 use crate::harness::{Cluster, ClusterOptions};
+use crate::history::History;
 use crate::load::{Load, LoadOptions};
-use crate::verify::verify;
+use crate::verify::verify_and_keep;
 
 /// Number of acknowledgements before the first fault.
 const WARM_UP_MESSAGES: u64 = 200;
@@ -48,6 +49,14 @@ impl Scenario {
     /// # Panics
     /// If anything fails, with the error, after it has printed the logs of the nodes.
     pub async fn run(self, body: impl AsyncFnOnce(&mut Cluster, &Load) -> Result<()>) {
+        self.run_and_keep(body).await;
+    }
+
+    /// Like [`Scenario::run`], and returns the running cluster and the history of the load.
+    pub async fn run_and_keep(
+        self,
+        body: impl AsyncFnOnce(&mut Cluster, &Load) -> Result<()>,
+    ) -> (Cluster, History) {
         let started = Instant::now();
         let mut cluster = match Cluster::start(self.cluster).await {
             Ok(cluster) => cluster,
@@ -66,7 +75,7 @@ impl Scenario {
                 started.elapsed()
             );
             cluster.wait_all_leaders(HEAL_LIMIT).await?;
-            verify(&cluster, load)
+            verify_and_keep(&cluster, load)
                 .await
                 .context("the final check failed")
         };
@@ -74,11 +83,14 @@ impl Scenario {
         let outcome =
             outcome.unwrap_or_else(|_| Err(anyhow!("not finished after {:?}", self.limit)));
         match outcome {
-            Ok(report) => println!(
-                "{}: finished in {:?}, {report}",
-                self.name,
-                started.elapsed()
-            ),
+            Ok((report, history)) => {
+                println!(
+                    "{}: finished in {:?}, {report}",
+                    self.name,
+                    started.elapsed()
+                );
+                (cluster, history)
+            }
             // The cluster prints its logs when it is dropped by a panic.
             Err(error) => panic!("{}: {error:?}", self.name),
         }

@@ -21,10 +21,12 @@ const DELAY_MS: RangeInclusive<u64> = 0..=800;
 const DURATION_MS: RangeInclusive<u64> = 200..=8_000;
 /// One of this many rounds kills all nodes.
 const KILL_ALL_ONE_OF: u32 = 12;
+/// Free space of a full disk: none, less than half of the node's reserve, and less than all of it.
+const FREE_BYTES: [u64; 3] = [0, 16 << 20, 36 << 20];
 const DAY_MS: i64 = 24 * 3_600_000;
 
-/// Failpoints that traffic, flushes, splits, merges and moves reach.
-const CRASH_POINTS: [&str; 20] = [
+/// Failpoints that traffic, flushes, splits, merges, moves, offloading and backups reach.
+const CRASH_POINTS: [&str; 26] = [
     "log.before_write",
     "log.after_partial_write",
     "log.before_sync",
@@ -45,6 +47,12 @@ const CRASH_POINTS: [&str; 20] = [
     "controller.started",
     "controller.voters_changed",
     "controller.transferred",
+    "cold.uploaded",
+    "cold.verified",
+    "cold.offloaded",
+    "cold.rehydrated",
+    "archive.copied",
+    "backup.chunk",
 ];
 
 /// A fault of one node.
@@ -60,6 +68,10 @@ pub enum Fault {
     Crash(&'static str),
     /// The node restarts, and each sync of its log takes long.
     SlowDisk,
+    /// Another program fills the disk, except for this many bytes.
+    FullDisk(u64),
+    /// The node never returns. A new one replaces it.
+    Loss,
     /// All links to other nodes are cut.
     Isolation,
     /// The other nodes receive nothing from the node.
@@ -79,6 +91,7 @@ pub enum Operation {
     Merge { shard: usize },
     Drain { node: u64 },
     Decommission { node: u64 },
+    Backup,
 }
 
 /// Operations, and the faults that hit them.
@@ -88,6 +101,8 @@ pub struct Round {
     pub delay: Duration,
     /// At most one for each node.
     pub faults: Vec<(u64, Fault)>,
+    /// The seed of the object store's errors, if it fails in this round.
+    pub store_errors: Option<u64>,
     pub duration: Duration,
 }
 
@@ -98,6 +113,12 @@ pub struct Plan {
     pub shards: u32,
     /// A node that was away needs snapshots.
     pub has_short_logs: bool,
+    /// The disks are in memory, and can be full.
+    pub has_small_disks: bool,
+    /// A standby cluster replays the log archive, and is promoted at the end.
+    pub has_standby: bool,
+    /// The devices send four times as often.
+    pub has_heavy_load: bool,
     pub rounds: Vec<Round>,
 }
 
@@ -105,16 +126,27 @@ impl Plan {
     pub fn new(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = rng.random_range(3..=5);
+        let has_small_disks = rng.random_bool(0.5);
+        let mut rounds: Vec<Round> = (0..ROUNDS)
+            .map(|_| round(&mut rng, nodes, has_small_disks))
+            .collect();
+        // Only in the last round, because the others choose among the first nodes.
+        if let Some(last) = rounds.last_mut().filter(|_| rng.random_bool(0.3)) {
+            last.faults[0].1 = Fault::Loss;
+        }
         Self {
             nodes,
             shards: 1 << rng.random_range(0..=4),
             has_short_logs: rng.random_bool(0.5),
-            rounds: (0..ROUNDS).map(|_| round(&mut rng, nodes)).collect(),
+            has_small_disks,
+            has_standby: rng.random_bool(0.3),
+            has_heavy_load: rng.random_bool(0.25),
+            rounds,
         }
     }
 }
 
-fn round(rng: &mut StdRng, nodes: u64) -> Round {
+fn round(rng: &mut StdRng, nodes: u64, has_small_disks: bool) -> Round {
     let mut victims: Vec<u64> = (1..=nodes).collect();
     victims.shuffle(rng);
     let faults = if rng.random_ratio(1, KILL_ALL_ONE_OF) {
@@ -124,7 +156,7 @@ fn round(rng: &mut StdRng, nodes: u64) -> Round {
         // Nothing protects a cluster from a majority of wrong clocks.
         let victims = victims.enumerate();
         victims
-            .map(|(at, node)| (*node, fault(rng, at == 0)))
+            .map(|(at, node)| (*node, fault(rng, at == 0, has_small_disks)))
             .collect()
     };
     let operations = 0..rng.random_range(0..=OPERATIONS_MAX);
@@ -132,11 +164,15 @@ fn round(rng: &mut StdRng, nodes: u64) -> Round {
         operations: operations.map(|_| operation(rng, nodes)).collect(),
         delay: Duration::from_millis(rng.random_range(DELAY_MS)),
         faults,
+        store_errors: rng.random_bool(0.25).then(|| rng.random()),
         duration: Duration::from_millis(rng.random_range(DURATION_MS)),
     }
 }
 
-fn fault(rng: &mut StdRng, may_be_clock: bool) -> Fault {
+fn fault(rng: &mut StdRng, may_be_clock: bool, has_small_disks: bool) -> Fault {
+    if has_small_disks && rng.random_bool(0.2) {
+        return Fault::FullDisk(*FREE_BYTES.choose(rng).expect("there are sizes"));
+    }
     match rng.random_range(0..if may_be_clock { 12 } else { 10 }) {
         0 => Fault::Kill,
         1 => Fault::Stop,
@@ -154,12 +190,13 @@ fn fault(rng: &mut StdRng, may_be_clock: bool) -> Fault {
 fn operation(rng: &mut StdRng, nodes: u64) -> Operation {
     let shard = usize::from(rng.random::<u8>());
     let node = rng.random_range(1..=nodes);
-    match rng.random_range(0..6) {
+    match rng.random_range(0..7) {
         0 => Operation::Transfer { shard, to: node },
         1 => Operation::Flush { shard, node },
         2 => Operation::Split { shard },
         3 => Operation::Merge { shard },
         4 => Operation::Drain { node },
-        _ => Operation::Decommission { node },
+        5 => Operation::Decommission { node },
+        _ => Operation::Backup,
     }
 }

@@ -16,9 +16,9 @@ const PORTS: std::ops::Range<u16> = 12_000..32_000;
 /// Ports that nodes have already. No port is used twice, because its node may just be down.
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 /// The loopback address of this process's nodes. Other test processes use other addresses, so they
-/// cannot take the port of a node that is down.
+/// cannot take the port of a node that is down. It is outside of the range of a [`Network`].
 pub static LOOPBACK: LazyLock<Ipv4Addr> =
-    LazyLock::new(|| Ipv4Addr::new(127, rand::rng().random_range(1..255), rand::random(), 1));
+    LazyLock::new(|| Ipv4Addr::new(127, rand::rng().random_range(78..255), rand::random(), 1));
 /// Maximum number of attempts to find a free port.
 const PORT_TRIES_MAX: u32 = 1_000;
 

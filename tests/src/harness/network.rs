@@ -30,6 +30,7 @@ use std::thread;
 
 use anyhow::{Context as _, Result, bail};
 
+use super::addresses::LOOPBACK;
 use super::os;
 
 /// Maximum number of nodes in a network. A node's id is part of its address.
@@ -93,6 +94,9 @@ struct Inner {
 }
 
 impl Network {
+    /// The address at which all nodes reach servers of the test.
+    pub const HUB: Ipv4Addr = HUB;
+
     /// Returns why this machine does not support such networks, or `None`. It tries in a temporary
     /// namespace.
     pub fn impossible() -> Option<String> {
@@ -127,6 +131,8 @@ impl Network {
         );
         carry_loopback()?;
         sysctl("ip_forward", "1")?;
+        // A second cluster, whose nodes have no namespaces, can then run in the hub.
+        ip(&format!("address add {}/32 dev lo", *LOOPBACK))?;
         let mut inner = Inner {
             hub: Namespace::current()?,
             nodes: Vec::new(),

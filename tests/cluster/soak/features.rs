@@ -1,0 +1,397 @@
+//! The second load of a soak run: edits, deletions, reactions, pins, imports, offloaded messages,
+//! searches and a large group, through the Rust SDK. A model says what each message must look like.
+//!
+//! The load repeats each call until it succeeds, and no call undoes another. So an attempt that
+//! arrives late changes nothing, and the model is exact after each call.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use carillon_client::{Api, BackendClient, Client, ClientError, Credentials, Event, Range, text};
+use carillon_proto::v1;
+use carillon_tests::harness::Cluster;
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::count;
+use crate::tiers::{all_pages, api};
+
+const AUTHOR: &str = "author";
+const READER: &str = "reader";
+const SMALL_GROUP: &str = "features";
+const LARGE_GROUP: &str = "crowd";
+/// Offline members, who make the group large.
+const OFFLINE_MEMBERS: u32 = 1_200;
+const REACTIONS: [&str; 3] = ["👍", "🎉", "❤️"];
+/// Number of pins of one run: less than a page, and than the limit of a conversation.
+const PINS_MAX: usize = 10;
+/// Messages of one import. The cluster offloads all but the newest ten.
+const IMPORTED_MESSAGES: u64 = 40;
+/// The date of the imported messages: September 2020.
+const IMPORTED_AT_MS: i64 = 1_600_000_000_000;
+/// Number of messages that the final check searches for.
+const SEARCHES: usize = 20;
+const STEP_INTERVAL: Duration = Duration::from_millis(100);
+/// Time limit for a call with its retries, and until a change is pushed or found.
+const CALL_LIMIT: Duration = Duration::from_secs(150);
+
+/// A conversation and a `seq`.
+type Position = (String, u64);
+
+/// What a member sees of a message. A deleted one has the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct MessageState {
+    /// One word that no other message has.
+    text: Option<String>,
+    /// The count of each reaction.
+    reactions: BTreeMap<String, u32>,
+}
+
+impl MessageState {
+    fn new(text: String) -> Self {
+        Self {
+            text: Some(text),
+            reactions: BTreeMap::new(),
+        }
+    }
+
+    fn of(message: &v1::Message) -> Self {
+        let reactions = message.reactions().iter();
+        Self {
+            text: message.content().map(|content| content.text.clone()),
+            reactions: reactions
+                .map(|one| (one.reaction.clone(), one.count))
+                .collect(),
+        }
+    }
+}
+
+/// Repeats a call until it succeeds, or fails with a permanent error.
+async fn retried<T>(what: &str, call: impl AsyncFn() -> Result<T, ClientError>) -> Result<T> {
+    let deadline = Instant::now() + CALL_LIMIT;
+    loop {
+        match call().await {
+            Err(error) if error.is_transient() && Instant::now() < deadline => {
+                sleep(STEP_INTERVAL).await
+            }
+            result => return result.with_context(|| format!("cannot {what}")),
+        }
+    }
+}
+
+/// The clients of the load, and its model.
+pub struct FeatureLoad {
+    author: Api,
+    reader: Api,
+    backend: BackendClient,
+    rng: StdRng,
+    steps: u32,
+    messages: BTreeMap<Position, MessageState>,
+    pins: Vec<Position>,
+    /// The `seq` of each text that the reader's session has received in the large group.
+    pushed: watch::Receiver<Vec<u64>>,
+}
+
+impl FeatureLoad {
+    /// Creates the groups, and connects the reader.
+    pub async fn start(cluster: &Cluster, seed: u64) -> Result<Self> {
+        let author = api(cluster, AUTHOR)?;
+        for group in [SMALL_GROUP, LARGE_GROUP] {
+            author
+                .create_group(Some(group.into()), group, &[READER])
+                .await?;
+        }
+        let offline = (0..OFFLINE_MEMBERS).map(|number| format!("offline{number}"));
+        author
+            .add_many_members(LARGE_GROUP, offline, |_| {})
+            .await?;
+        Ok(Self {
+            author,
+            reader: api(cluster, READER)?,
+            backend: BackendClient::new(&cluster.client_addresses(), Credentials::default())?,
+            rng: StdRng::seed_from_u64(seed),
+            steps: 0,
+            messages: BTreeMap::new(),
+            pins: Vec::new(),
+            pushed: receive_pushes(cluster).await?,
+        })
+    }
+
+    /// Makes random calls until the faults have ended.
+    pub async fn during(&mut self, faults: impl Future<Output = Result<()>>) -> Result<()> {
+        let is_over = Cell::new(false);
+        let faults = async { faults.await.inspect(|()| is_over.set(true)) };
+        let calls = async {
+            let before = self.steps;
+            while !is_over.get() {
+                self.step().await?;
+                sleep(STEP_INTERVAL).await;
+            }
+            count("FeatureCall", (self.steps - before) as usize);
+            Ok(())
+        };
+        tokio::try_join!(faults, calls).map(drop)
+    }
+
+    async fn step(&mut self) -> Result<()> {
+        self.steps += 1;
+        let word = format!("sent{}", self.steps);
+        let existing = self
+            .messages
+            .iter()
+            .filter(|(_, state)| state.text.is_some());
+        let existing = existing
+            .map(|(position, _)| position.clone())
+            .choose(&mut self.rng);
+        match (self.rng.random_range(0..20), existing) {
+            (0, _) => self.import().await,
+            (1..=10, Some(position)) => self.change(position).await,
+            (11..=14, _) => self.send(LARGE_GROUP, word).await,
+            _ => self.send(SMALL_GROUP, word).await,
+        }
+    }
+
+    async fn send(&mut self, group: &str, word: String) -> Result<()> {
+        let send = async || {
+            self.author
+                .send_with_id(group, word.clone(), text(word.clone()))
+                .await
+        };
+        let position = (group.to_owned(), retried("send", send).await?.seq);
+        let earlier = self
+            .messages
+            .insert(position.clone(), MessageState::new(word));
+        ensure!(earlier.is_none(), "{position:?} was acknowledged twice");
+        self.check_message(&position).await
+    }
+
+    /// Imports a new group with old messages.
+    async fn import(&mut self) -> Result<()> {
+        let group = format!("old{}", self.steps);
+        let create = async || match self
+            .author
+            .create_group(Some(group.as_str().into()), &group, &[READER])
+            .await
+        {
+            // An earlier attempt has created it.
+            Err(ClientError::ConversationExists(_)) => Ok(()),
+            result => result.map(drop),
+        };
+        retried("create a group", create).await?;
+        // The first entry is the group's system message.
+        let words = (2..2 + IMPORTED_MESSAGES).map(|seq| (seq, format!("{group}x{seq}")));
+        let messages = words.clone().map(|(_, word)| v1::ImportedMessage {
+            sender_id: AUTHOR.to_owned(),
+            client_message_id: word.clone(),
+            content: Some(text(word)),
+            sent_at_ms: IMPORTED_AT_MS,
+        });
+        let messages: Vec<_> = messages.collect();
+        let import = async || {
+            self.backend
+                .import_messages(group.as_str(), 2, messages.clone())
+                .await
+        };
+        retried("import", import).await?;
+        self.messages
+            .extend(words.map(|(seq, word)| ((group.clone(), seq), MessageState::new(word))));
+        Ok(())
+    }
+
+    async fn change(&mut self, position: Position) -> Result<()> {
+        let (author, group, seq) = (&self.author, position.0.as_str(), position.1);
+        let state = self
+            .messages
+            .get_mut(&position)
+            .context("the model has no such message")?;
+        let is_editable = state
+            .text
+            .as_ref()
+            .is_some_and(|word| word.starts_with("sent"));
+        match self.rng.random_range(0..8) {
+            0..=2 if is_editable => {
+                let word = format!("edited{}", self.steps);
+                retried("edit", async || {
+                    author.edit_message(group, seq, text(word.clone())).await
+                })
+                .await?;
+                state.text = Some(word);
+            }
+            // The unread count of the large group must stay the number of its messages.
+            3 | 4 if group != LARGE_GROUP && !self.pins.contains(&position) => {
+                retried("delete", async || author.delete_message(group, seq).await).await?;
+                *state = MessageState::default();
+            }
+            5 if self.pins.len() < PINS_MAX && group != LARGE_GROUP => {
+                retried("pin", async || author.pin_message(group, seq).await).await?;
+                self.pins.push(position.clone());
+            }
+            _ => {
+                let reaction = REACTIONS[self.rng.random_range(0..REACTIONS.len())];
+                retried("react", async || {
+                    self.reader.add_reaction(group, seq, reaction).await
+                })
+                .await?;
+                state.reactions.insert(reaction.to_owned(), 1);
+            }
+        }
+        self.check_message(&position).await
+    }
+
+    /// Checks that a read returns the last change of a message.
+    async fn check_message(&self, position: &Position) -> Result<()> {
+        let (group, seq) = position;
+        let read = async || {
+            self.reader
+                .list_messages(group.as_str(), Range::seqs([*seq]))
+                .await
+        };
+        let found = retried("read", read)
+            .await?
+            .messages
+            .first()
+            .map(MessageState::of);
+        let expected = self.messages.get(position);
+        ensure!(
+            found.as_ref() == expected,
+            "{position:?} is {found:?}, not {expected:?}"
+        );
+        Ok(())
+    }
+
+    fn large_group_seqs(&self) -> Vec<u64> {
+        let positions = self
+            .messages
+            .keys()
+            .filter(|(group, _)| group == LARGE_GROUP);
+        positions.map(|(_, seq)| *seq).collect()
+    }
+
+    /// Checks that the reader's session has received each message of the large group once, in order.
+    pub async fn check_pushes(&mut self) -> Result<()> {
+        let sent = self.large_group_seqs();
+        let has_last = self.pushed.wait_for(|pushed| pushed.last() == sent.last());
+        // The comparison below reports a timeout.
+        let _ = timeout(CALL_LIMIT, has_last).await;
+        let pushed = self.pushed.borrow();
+        ensure!(
+            *pushed == sent,
+            "the reader received {:?}, not {sent:?}",
+            *pushed
+        );
+        Ok(())
+    }
+
+    /// Compares a cluster with the model: messages, pins, unread counts and search results.
+    pub async fn check(&self, cluster: &Cluster) -> Result<()> {
+        let reader = api(cluster, READER)?;
+        let mut groups: Vec<&str> = self
+            .messages
+            .keys()
+            .map(|(group, _)| group.as_str())
+            .collect();
+        groups.dedup();
+        let (mut messages, mut pins) = (BTreeMap::new(), Vec::new());
+        for group in groups {
+            for message in all_pages(&reader, group, Range::after(0).limit(200)).await? {
+                if message.system().is_none() {
+                    messages.insert((group.to_owned(), message.seq), MessageState::of(&message));
+                }
+            }
+            let pinned = reader
+                .list_pins(group, "")
+                .await?
+                .pins
+                .into_iter()
+                .filter_map(|pin| pin.message);
+            pins.extend(pinned.map(|message| (group.to_owned(), message.seq)));
+        }
+        for position in messages.keys().chain(self.messages.keys()) {
+            let (found, expected) = (messages.get(position), self.messages.get(position));
+            ensure!(
+                found == expected,
+                "{position:?} is {found:?}, not {expected:?}"
+            );
+        }
+        let mut expected = self.pins.clone();
+        expected.sort();
+        expected.dedup();
+        pins.sort();
+        ensure!(pins == expected, "the pins are {pins:?}, not {expected:?}");
+
+        let list = api(cluster, "offline7")?.list_conversations(1, "").await?;
+        let unread = list
+            .conversations
+            .first()
+            .and_then(|row| Some(row.state.as_ref()?.unread as usize));
+        let expected = self.large_group_seqs().len();
+        ensure!(
+            unread == Some(expected),
+            "an offline member has {unread:?} unread, not {expected}"
+        );
+
+        let words = self
+            .messages
+            .iter()
+            .filter_map(|(position, state)| Some((position, state.text.as_ref()?)));
+        for (position, word) in words.choose_multiple(&mut self.rng.clone(), SEARCHES) {
+            wait_found(&reader, word, position).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Waits until a search for the word finds exactly this message.
+async fn wait_found(reader: &Api, word: &str, position: &Position) -> Result<()> {
+    let request = v1::SearchRequest {
+        query: word.to_owned(),
+        ..v1::SearchRequest::default()
+    };
+    let deadline = Instant::now() + CALL_LIMIT;
+    loop {
+        let hits = retried("search", async || reader.search(request.clone()).await)
+            .await?
+            .hits;
+        let found = hits.into_iter().filter_map(|hit| hit.message);
+        let found: Vec<Position> = found.map(|one| (one.conversation_id, one.seq)).collect();
+        if found == std::slice::from_ref(position) {
+            return Ok(());
+        }
+        ensure!(
+            Instant::now() < deadline,
+            "a search for {word} finds {found:?}, not {position:?}"
+        );
+        sleep(STEP_INTERVAL).await;
+    }
+}
+
+/// Connects the reader, and records the texts of the large group that its session receives.
+async fn receive_pushes(cluster: &Cluster) -> Result<watch::Receiver<Vec<u64>>> {
+    let client = Client::builder(cluster.client_addresses())
+        .user(READER)
+        .connect()
+        .await?;
+    let mut events = client.events().context("the events were taken before")?;
+    // Messages before the head are not pushed.
+    while !matches!(
+        events.next().await.context("the session ended")?,
+        Event::TimelineHead(_)
+    ) {}
+    let (pushed, receiver) = watch::channel(Vec::new());
+    tokio::spawn(async move {
+        while let Some(event) = events.next().await {
+            if let Event::TimelineMessage(message) = event
+                && message.content().is_some()
+            {
+                pushed.send_modify(|seqs| seqs.push(message.seq));
+            }
+        }
+        drop(client);
+    });
+    Ok(receiver)
+}
