@@ -1,7 +1,7 @@
 # The image of the operator. Build it in the root of the repository:
 #   docker build --file operator/Dockerfile --tag carillon.dev/carillon-operator:0.3.0 .
 # Without Docker, from existing binaries: scripts/build-image.sh operator.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1 AS build
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends clang libclang-dev \
  && rm -rf /var/lib/apt/lists/*
@@ -13,7 +13,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
  && install -D --target-directory /root-of-image/usr/local/bin /target/release/carillon-operator
 
 # Has glibc and CA certificates, but no shell.
-FROM gcr.io/distroless/cc-debian12:nonroot
+FROM gcr.io/distroless/cc-debian12:nonroot@sha256:9dac0a79194e45a7da0158a9c6da57b217585af0786db3845d1f0ec1a0dd182f
 LABEL org.opencontainers.image.title="carillon-operator" \
       org.opencontainers.image.description="The Kubernetes operator of Carillon chat clusters" \
       org.opencontainers.image.version="0.3.0" \

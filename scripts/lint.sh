@@ -12,6 +12,7 @@ scripts/check-layers.py --check
 scripts/check-words.py
 scripts/check-contract.sh
 scripts/check-wall-clock.sh
+scripts/check-base-images.sh
 scripts/unify-features.py --check
 scripts/rocksdb.sh --check
 run_cargo clippy --workspace --all-targets --locked --quiet -- -D warnings

@@ -20,7 +20,7 @@ jobs:
           - { runner: ubuntu-24.04-arm, architecture: aarch64 }
     runs-on: ${{ matrix.runner }}
     # The programs need the glibc version of this image, or a newer one.
-    container: rust:1.95-bookworm
+    container: rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1
     timeout-minutes: 120
     env:
       CARGO_TARGET_DIR: /tmp/target
