@@ -37,8 +37,8 @@ use carillon_config::MediaConfig;
 
 /// Maximum size of a MIME type, in bytes, as in messages.
 const MIME_TYPE_BYTES_MAX: usize = 256;
-/// Time limit for moving the files of one message. The store completes moves that have started, so
-/// the client can send the message again.
+/// Time limit for moving the files of one message. Moves that have started continue, so the client
+/// can send the message again.
 const RETAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of files of one message that are moved at the same time.
 const RETAIN_CONCURRENT_MAX: usize = 8;
@@ -216,7 +216,7 @@ impl Media {
     ///
     /// # Errors
     /// If a file is missing or invalid. Other files may have been moved by then.
-    pub async fn retain(&self, named: Vec<ReferencedFile>) -> Result<(), MediaError> {
+    pub async fn retain(self: &Arc<Self>, named: Vec<ReferencedFile>) -> Result<(), MediaError> {
         let retained = named.into_iter().map(|one| self.retain_one(one));
         let retained = stream::iter(retained).buffer_unordered(RETAIN_CONCURRENT_MAX);
         match timeout(RETAIN_TIMEOUT, retained.try_collect::<()>()).await {
@@ -252,12 +252,18 @@ impl Media {
     }
 
     async fn retain_one(
-        &self,
+        self: &Arc<Self>,
         ReferencedFile { id, size_bytes }: ReferencedFile,
     ) -> Result<(), MediaError> {
         let actual = match self.size(FileState::Referenced, id).await? {
             Some(actual) => actual,
-            None => self.move_new(id).await?,
+            None => {
+                // A task outlives the call. Otherwise each retry would begin a slow copy again, and
+                // leave it behind.
+                let media = self.clone();
+                let moved = tokio::spawn(async move { media.move_new(id).await });
+                moved.await.map_err(|error| self.failed(&error))??
+            }
         };
         if size_bytes != 0 && size_bytes != actual {
             return Err(MediaError::SizeDiffers {

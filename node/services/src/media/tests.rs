@@ -6,6 +6,8 @@ use std::time::SystemTime;
 use axum::body::{Body, to_bytes};
 use http::{Request, StatusCode};
 use object_store::PutPayload;
+use object_store::memory::InMemory;
+use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use tempfile::TempDir;
 use tower_service::Service as _;
 
@@ -139,6 +141,27 @@ async fn concurrent_messages_all_get_their_file() {
     let all = futures_util::future::try_join_all(all).await;
     all.expect("kept");
     assert_eq!(store.read(id).await.1, "hello");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_gets_its_file_when_each_copy_exceeds_the_timeout() {
+    let mut store = Store::new("");
+    let slow = ThrottleConfig {
+        wait_put_per_call: RETAIN_TIMEOUT + Duration::from_secs(1),
+        ..ThrottleConfig::default()
+    };
+    let media = Arc::get_mut(&mut store.media).expect("not shared");
+    media.files = Arc::new(ThrottledStore::new(InMemory::new(), slow));
+    let id = MediaId(1);
+    let new = media.path(FileState::New, id);
+    let uploaded = media.files.put(&new, PutPayload::from("hello")).await;
+    uploaded.expect("uploaded");
+    let mut timeouts = 0;
+    while let Err(error) = store.retain(id, 5).await {
+        timeouts += 1;
+        assert!(timeouts < 10, "{error}");
+    }
+    assert!(timeouts > 0, "the store is too fast for this test");
 }
 
 #[tokio::test]
