@@ -546,19 +546,26 @@ impl Config {
     /// Reads the file, applies the environment variables, and validates the result.
     pub fn load(path: &Path, mode: Mode) -> Result<Self, ConfigError> {
         let environment = config::Environment::with_prefix(ENVIRONMENT_PREFIX);
-        Self::load_with(path, environment, mode)
+        let mut config = Self::read(path, environment)?;
+        config.placement.look_up_zone()?;
+        config.validate(mode)?;
+        Ok(config)
     }
 
-    fn load_with(
-        path: &Path,
-        environment: config::Environment,
-        mode: Mode,
-    ) -> Result<Self, ConfigError> {
+    /// Like [`Config::load`], but does not read `placement.zones_file`. That file may change while
+    /// the node runs, and must not make its liveness probe fail.
+    pub fn load_without_zone(path: &Path, mode: Mode) -> Result<Self, ConfigError> {
+        let config = Self::read(path, config::Environment::with_prefix(ENVIRONMENT_PREFIX))?;
+        config.validate(mode)?;
+        Ok(config)
+    }
+
+    fn read(path: &Path, environment: config::Environment) -> Result<Self, ConfigError> {
         let read = |source| ConfigError::Read {
             path: path.to_owned(),
             source,
         };
-        let mut config: Self = config::Config::builder()
+        config::Config::builder()
             .add_source(config::File::from(path).format(config::FileFormat::Toml))
             .add_source(
                 environment
@@ -568,10 +575,7 @@ impl Config {
             )
             .build()
             .and_then(config::Config::try_deserialize)
-            .map_err(read)?;
-        config.placement.look_up_zone()?;
-        config.validate(mode)?;
-        Ok(config)
+            .map_err(read)
     }
 
     /// The number of shards of a new cluster with this number of nodes. The default assumes that

@@ -103,11 +103,8 @@ fn environment_overrides_configuration_fields() {
         let pairs = pairs.iter();
         let pairs = pairs.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let environment = config::Environment::with_prefix(ENVIRONMENT_PREFIX);
-        Config::load_with(
-            &path,
-            environment.source(Some(pairs.collect())),
-            Mode::Development,
-        )
+        let config = Config::read(&path, environment.source(Some(pairs.collect())))?;
+        config.validate(Mode::Development).map(|()| config)
     };
     let config = load(&[
         ("CARILLON_NODE__LISTEN__CLIENT", "127.0.0.1:7"),
@@ -216,6 +213,15 @@ fn reads_zone_of_host_from_zones_file() {
         let error = with(&lines).expect_err("rejected").to_string();
         assert!(error.contains(says), "{error}");
     }
+}
+
+#[test]
+fn probes_need_no_zones_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("node.toml");
+    let placement = "[placement]\nzones_file = \"/nowhere\"\nhost = \"h1\"";
+    std::fs::write(&path, format!("{MINIMAL}\n{placement}")).expect("written");
+    Config::load_without_zone(&path, Mode::Development).expect("valid");
 }
 
 #[test]

@@ -66,7 +66,10 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         Mode::Production
     };
-    let config = Config::load(&arguments.config, mode)?;
+    let config = match arguments.command.is_some() && !arguments.check {
+        true => Config::load_without_zone(&arguments.config, mode)?,
+        false => Config::load(&arguments.config, mode)?,
+    };
     if arguments.check {
         println!("{} is valid", arguments.config.display());
         return Ok(ExitCode::SUCCESS);
