@@ -221,6 +221,15 @@ fn jump_of_all_clocks_of_one_machine_is_not_trusted() {
 }
 
 #[test]
+fn jump_of_the_monotonic_clock_does_not_end_the_wait_for_others() {
+    let mut world = World::running(3);
+    world.machines[0].wall_error_ms = 40 * DAY_MS;
+    assert_eq!(world.errors_ms()[0], None);
+    world.machines[0].monotonic_error_ms = 40 * DAY_MS;
+    world.keeps_true_time(5_000);
+}
+
+#[test]
 fn starting_node_trusts_no_time_before_others_answer() {
     let mut world = World::starting(&[40 * DAY_MS, 0, 0]);
     (world.machines[1].node, world.machines[2].node) = (None, None);

@@ -100,7 +100,11 @@ impl Estimate {
     /// Whether the clocks have run evenly since the update. Otherwise another update is needed.
     pub fn holds_at(&self, now: Reading) -> bool {
         (now.wall_offset_ms() - self.at.wall_offset_ms()).abs() <= JUMP_MS_MIN
-            && (now.monotonic_ms - self.at.monotonic_ms).abs() <= GAP_MS_MIN
+            && !self.has_gap_until(now)
+    }
+
+    fn has_gap_until(&self, now: Reading) -> bool {
+        (now.monotonic_ms - self.at.monotonic_ms).abs() > GAP_MS_MIN
     }
 
     /// The cluster time, since 1970.
@@ -285,7 +289,10 @@ impl Agreement {
     fn interrupt(&mut self, now: Reading) {
         self.samples.clear();
         self.asked_from_ms = now.monotonic_ms;
-        if self.basis == Basis::Confirmed {
+        // A gap may be a jump of the monotonic clock, so it does not count as waiting.
+        let waits_again =
+            matches!(self.basis, Basis::Interrupted { .. }) && self.estimate.has_gap_until(now);
+        if self.basis == Basis::Confirmed || waits_again {
             let since_ms = now.monotonic_ms;
             self.basis = Basis::Interrupted { since_ms };
         }
