@@ -20,6 +20,7 @@ use carillon_core::{NodeId, TimestampMs};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
+use self::agreement::millis;
 pub use self::agreement::{Agreement, ClockAnswer, ClockState, Estimate, Reading};
 use self::machine::MachineClocks;
 
@@ -99,6 +100,16 @@ pub fn now() -> TimestampMs {
         Some(clock) => clock.read().1,
         None => TimestampMs(machine::wall_ms()),
     }
+}
+
+/// The cluster time this long ago.
+pub fn ago(age: Duration) -> TimestampMs {
+    TimestampMs(now().0.saturating_sub(millis(age)))
+}
+
+/// The cluster time after this delay.
+pub fn after(delay: Duration) -> TimestampMs {
+    TimestampMs(now().0.saturating_add(millis(delay)))
 }
 
 /// [`now`], for libraries.

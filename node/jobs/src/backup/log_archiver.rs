@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use carillon_backup::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
-use carillon_base::clock::{now, until_trusted};
+use carillon_base::clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
 use carillon_control::map::META_SHARD;
 use carillon_log::failpoint;
@@ -208,7 +208,7 @@ impl LogArchiver {
             return Ok(());
         }
         let backup_store = self.backup_store()?;
-        let young_ms = now().0 - self.config.backup_interval.as_millis() as i64;
+        let young_ms = ago(self.config.backup_interval).0;
         let done = backup_store.done(&self.cluster).await?;
         let from_ms = last.complete_since_ms.max(young_ms);
         let is_archive_base = done
@@ -302,11 +302,7 @@ async fn create_base_backup(
         backup_store.abandon(cluster, &request.name).await?;
         return Err(error);
     }
-    let retention_ms = config.retention.as_millis() as i64;
-    let old = old(
-        backup_store.done(cluster).await?,
-        now().0.saturating_sub(retention_ms),
-    );
+    let old = old(backup_store.done(cluster).await?, ago(config.retention).0);
     let deleted = backup_store.delete(cluster, &old).await?;
     tracing::info!(
         backups = old.len(),

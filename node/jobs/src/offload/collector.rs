@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock::now;
+use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_core::offloading::SegmentId;
 use carillon_core::{Slot, SlotRange};
@@ -67,9 +67,8 @@ impl SegmentCollector {
 
     async fn collect_old(&self) -> anyhow::Result<usize> {
         let orphan_ttl = self.cold.config().orphan_ttl;
-        let age_ms = i64::try_from(orphan_ttl.as_millis()).unwrap_or(i64::MAX);
         // List the segments first, then read the references.
-        let old = self.cold.segments_before(now().0.saturating_sub(age_ms));
+        let old = self.cold.segments_before(clock::ago(orphan_ttl).0);
         let old = old.await?;
         let needed = match old.is_empty() {
             true => BTreeSet::new(),

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock::now;
+use carillon_base::clock;
 use carillon_core::offloading::{OffloadedRange, SegmentId};
 use carillon_core::read;
 use carillon_log::failpoint;
@@ -59,9 +59,7 @@ impl Offloader {
         linger_starts: &mut LingerStarts,
         is_requested: bool,
     ) -> anyhow::Result<u32> {
-        let age_ms =
-            i64::try_from(self.cold.config().compact_after.as_millis()).unwrap_or(i64::MAX);
-        let before_ms = now().0.saturating_sub(age_ms);
+        let before_ms = clock::ago(self.cold.config().compact_after).0;
         let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
         for (segment, needed) in self.segments(replica).await? {
             if !replica.is_leader() {

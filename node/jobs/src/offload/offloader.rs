@@ -9,13 +9,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use carillon_base::clock;
 use carillon_config::OffloadAfter;
 use carillon_control::map::META_SHARD;
 use carillon_core::read::{self, OffloadCriteria};
 use carillon_core::{ConversationId, Seq, ShardId};
 use carillon_routing::router::Router;
 use carillon_services::cold::ColdTier;
-use carillon_services::cold::upload::{GatheredRanges, SEGMENT_BYTES, before, bytes_of};
+use carillon_services::cold::upload::{GatheredRanges, SEGMENT_BYTES, bytes_of};
 use carillon_shard::Replica;
 use carillon_shard::flush::{Flusher, state_bytes};
 use carillon_shard::replicas::Replicas;
@@ -146,7 +147,7 @@ impl Offloader {
                         after
                     };
                     Some(OffloadCriteria {
-                        before: before(after),
+                        before: clock::ago(after),
                         hot_entries_min: config.hot_entries_min,
                         webhooks_enabled,
                     })

@@ -13,12 +13,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use bytes::{Bytes, BytesMut};
-use carillon_base::clock::now;
+use carillon_base::clock;
 use carillon_config::ColdConfig;
 use carillon_core::command::Offload;
 use carillon_core::offloading::{MessageRange, SegmentId, SegmentLocation};
 use carillon_core::read::{self, OffloadCriteria};
-use carillon_core::{ConversationId, Seq, TimestampMs};
+use carillon_core::{ConversationId, Seq};
 use carillon_log::failpoint;
 use carillon_routing::router::Router;
 use carillon_segment::{Index, Part, Writer};
@@ -64,7 +64,7 @@ impl ColdTier {
     ) -> anyhow::Result<u64> {
         let which = OffloadCriteria {
             // Duplicates of a retried send must be detected, so recent messages stay.
-            before: before(ColdConfig::offload_after_min(Duration::ZERO)),
+            before: clock::ago(ColdConfig::offload_after_min(Duration::ZERO)),
             hot_entries_min: self.config.hot_entries_min,
             webhooks_enabled,
         };
@@ -107,7 +107,7 @@ impl ColdTier {
     ) -> anyhow::Result<u64> {
         let (began, wall) = (Instant::now(), SystemTime::now());
         let random = rand::random::<u128>() >> (u128::BITS - TIME_SHIFT);
-        let segment = SegmentId((now().0 as u128) << TIME_SHIFT | random);
+        let segment = SegmentId((clock::now().0 as u128) << TIME_SHIFT | random);
         let written = tokio::task::spawn_blocking(move || write(segment, gathered)).await?;
         let (bytes, index, uploaded) = written?;
         let path = self.path(segment)?;
@@ -169,12 +169,6 @@ impl ColdTier {
         sleep(Duration::from_secs_f64(pace).saturating_sub(began.elapsed())).await;
         Ok(offloaded)
     }
-}
-
-/// Messages from before this time have at least this age.
-pub fn before(age: Duration) -> TimestampMs {
-    let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-    TimestampMs(now().0.saturating_sub(age_ms))
 }
 
 /// The size of a range's values, in bytes.

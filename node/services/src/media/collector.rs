@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::Error;
 
-use crate::media::{FileState, Media, millis};
-use carillon_base::clock::now;
+use crate::media::{FileState, Media};
+use carillon_base::clock;
 
 impl Media {
     /// Deletes all expired files. A failed deletion is retried in the next run.
@@ -24,7 +24,7 @@ impl Media {
     /// Deletes the files of a state that are older than `age`. The store lists and deletes a page
     /// at a time, so memory use does not grow with the number of files.
     async fn delete_older(&self, state: FileState, age: Duration) {
-        let before_ms = now().0.saturating_sub(millis(age));
+        let before_ms = clock::ago(age).0;
         let old =
             self.files
                 .list(Some(&self.folder(state)))

@@ -30,8 +30,7 @@ use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, WriteMultipart};
 
-use crate::media::millis;
-use carillon_base::clock::now;
+use carillon_base::clock;
 
 const KEY_FILE: &str = "key";
 const KEY_BYTES: usize = 32;
@@ -84,7 +83,7 @@ impl LocalFiles {
         let signature = URL_SAFE_NO_PAD.decode(signature).unwrap_or_default();
         let why = if hmac::verify(&self.key, text.as_bytes(), &signature).is_err() {
             "the URL is not signed for this request"
-        } else if expires_at_ms < now().0 {
+        } else if expires_at_ms < clock::now().0 {
             "the URL has expired"
         } else {
             return Path::parse(path).map_err(|error| (StatusCode::BAD_REQUEST, to_text(error)));
@@ -113,7 +112,7 @@ impl Signer for LocalFiles {
         expires_in: Duration,
         options: &SignedUrlOptions,
     ) -> object_store::Result<Url> {
-        let expires_at_ms = now().0 + millis(expires_in);
+        let expires_at_ms = clock::after(expires_in).0;
         let content_type = content_type(&options.signed_headers);
         let text = signed_text(&method, path.as_ref(), expires_at_ms, content_type);
         let signature = URL_SAFE_NO_PAD.encode(hmac::sign(&self.key, text.as_bytes()));

@@ -31,7 +31,7 @@ use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
 use crate::media::local::LocalFiles;
-use carillon_base::clock::now;
+use carillon_base::clock;
 use carillon_base::uploads::MediaId;
 use carillon_config::MediaConfig;
 
@@ -327,7 +327,7 @@ impl Media {
 
     /// The expiry time of a URL that is signed now.
     fn expires_at_ms(&self) -> i64 {
-        now().0 + millis(self.config.url_ttl)
+        clock::after(self.config.url_ttl).0
     }
 
     /// Logs a store error. Clients only learn that the store failed.
@@ -336,10 +336,6 @@ impl Media {
         tracing::warn!(%error, "request to the media store failed");
         MediaError::Store
     }
-}
-
-fn millis(length: Duration) -> i64 {
-    i64::try_from(length.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
