@@ -354,6 +354,27 @@ fn large_jump_of_a_majority_counts_only_when_it_lasts() {
 }
 
 #[test]
+fn restart_of_a_wrong_majority_does_not_skip_the_delay() {
+    let mut world = World::running(3);
+    // The running node needs a second to connect again.
+    let running = world.machines[0].node.take();
+    for index in [1, 2] {
+        world.machines[index].wall_error_ms = 40 * DAY_MS;
+        world.restart(index);
+    }
+    world.run(1_000);
+    world.machines[0].node = running;
+    world.keeps_true_time(4 * MINUTE_MS);
+}
+
+#[test]
+fn majority_starts_without_a_node_that_stays_down() {
+    let mut world = World::starting(&[0; 3]);
+    world.machines[0].node = None;
+    world.keeps_true_time(3_000);
+}
+
+#[test]
 fn cluster_time_follows_when_all_clocks_are_corrected() {
     for (nodes, error_ms) in [(1, HOUR_MS), (2, -HOUR_MS), (3, HOUR_MS), (5, -2_000)] {
         let mut world = World::starting(&vec![error_ms; nodes]);
