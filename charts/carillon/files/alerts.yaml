@@ -178,6 +178,15 @@ groups:
           summary: 'the disk of {{ $labels.pod }} in {{ $labels.namespace }} is nearly full'
           description: The node rejects messages until it has free space, and transfers its leaders to other nodes.
           runbook_url: docs/runbooks/CarillonDiskPressure.md
+      - alert: CarillonClockJump
+        expr: avg by (namespace, job) (carillon_clock_skewed) > 0.5
+        for: 15s
+        labels:
+          severity: critical
+        annotations:
+          summary: 'most clocks of {{ $labels.job }} in {{ $labels.namespace }} have jumped'
+          description: The cluster follows them within minutes, and then deletes expiring messages. If the new time is wrong, correct the clocks at once.
+          runbook_url: docs/runbooks/CarillonClockJump.md
       - alert: CarillonClockSkew
         expr: carillon_clock_skewed > 0
         for: 30s

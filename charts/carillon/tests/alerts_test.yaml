@@ -306,6 +306,26 @@ tests:
               description: Users notice nothing yet. Check the time synchronization of the machines.
               runbook_url: docs/runbooks/CarillonClockDrift.md
 
+  - name: one clock jumps, and later a second one
+    interval: 30s
+    input_series:
+      - series: carillon_clock_skewed{namespace="n", job="a", pod="a-1"}
+        values: 1x20
+      - series: carillon_clock_skewed{namespace="n", job="a", pod="a-2"}
+        values: 0x9 1x10
+      - series: carillon_clock_skewed{namespace="n", job="a", pod="a-3"}
+        values: 0x20
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CarillonClockJump}
+      - eval_time: 7m
+        alertname: CarillonClockJump
+        exp_alerts:
+          - exp_labels: {namespace: n, job: a, severity: critical}
+            exp_annotations:
+              summary: most clocks of a in n have jumped
+              description: The cluster follows them within minutes, and then deletes expiring messages. If the new time is wrong, correct the clocks at once.
+              runbook_url: docs/runbooks/CarillonClockJump.md
+
   - name: writes stall on one node; on another only briefly
     interval: 30s
     input_series:

@@ -24,6 +24,9 @@ const GAP_MS_MIN: i64 = 2_000;
 const INTERRUPTION_MS_MAX: i64 = 2_000;
 /// Maximum time that a starting node waits for more clocks when a majority answers but disagrees.
 const DISPUTE_MS_MAX: i64 = 5_000;
+/// Maximum time that a starting majority waits for the other nodes. One of them may be running,
+/// and know that the clocks of the majority have jumped. It connects again within a second.
+const SILENCE_MS_MAX: i64 = 2_000;
 /// A node is skewed when its offset has been too large for this long. When all clocks jump, a
 /// comparison takes less.
 const SKEWED_AFTER_MS: i64 = 1_000;
@@ -150,13 +153,15 @@ struct Majority {
     supports_wall: bool,
     /// A majority supports this node's wall clock, or another time.
     agrees: bool,
+    /// All reference nodes have answered.
+    is_complete: bool,
 }
 
 /// What the offset rests on. All times are of the monotonic clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Basis {
     /// Only the node's own wall clock.
-    Unknown { disputed_since_ms: Option<i64> },
+    Unknown { waiting_since_ms: Option<i64> },
     /// The earliest clock of a majority that disagrees. With it, no timer runs early.
     Assumed,
     /// A majority has agreed, now or earlier.
@@ -192,7 +197,7 @@ impl Agreement {
             samples: BTreeMap::new(),
             asked_from_ms: now.monotonic_ms,
             basis: Basis::Unknown {
-                disputed_since_ms: None,
+                waiting_since_ms: None,
             },
             estimate: Estimate {
                 state: ClockState::Unknown,
@@ -324,6 +329,7 @@ impl Agreement {
             possible,
             supports_wall,
             agrees: supports_wall || possible.high_ms - possible.low_ms <= max_ms,
+            is_complete: clocks.len() == self.references.len(),
         })
     }
 
@@ -337,11 +343,17 @@ impl Agreement {
                 || possible.distance_ms(offset_ms) > 0);
         let target_ms = possible.nearest(if prefers_wall { wall_ms } else { offset_ms });
         match &mut self.basis {
-            Basis::Unknown { disputed_since_ms } if !majority.agrees => {
-                if lasted_ms(disputed_since_ms, true, now) >= Some(DISPUTE_MS_MAX) {
+            Basis::Unknown { waiting_since_ms } if !majority.agrees => {
+                if lasted_ms(waiting_since_ms, true, now) >= Some(DISPUTE_MS_MAX) {
                     self.estimate.offset_ms = possible.low_ms;
                     self.basis = Basis::Assumed;
                 }
+            }
+            Basis::Unknown { waiting_since_ms } if !majority.is_complete => {
+                if lasted_ms(waiting_since_ms, true, now) < Some(SILENCE_MS_MAX) {
+                    return;
+                }
+                self.estimate.offset_ms = target_ms;
             }
             Basis::Unknown { .. } | Basis::Assumed => self.estimate.offset_ms = target_ms,
             Basis::Confirmed | Basis::Interrupted { .. } => {

@@ -44,6 +44,7 @@ pub(super) fn warnings(seen: &ClusterResponses) -> Vec<Warning> {
             todo: "restart nodes until a majority of its voters is reachable".to_owned(),
         });
     }
+    all.extend(clock_jump(seen));
     leaderless(seen, &mut all);
     for node in &seen.nodes {
         away(seen, node, &mut all);
@@ -234,6 +235,22 @@ fn full(node: &proto::NodeStatus, all: &mut Vec<Warning>) {
     }
 }
 
+fn clock_jump(seen: &ClusterResponses) -> Option<Warning> {
+    let up = seen.nodes.iter().filter(|node| node.up);
+    let skewed = up.clone().filter(|node| node.clock_state() == ClockState::Skewed);
+    (2 * skewed.count() > up.count()).then(|| Warning {
+        urgent: true,
+        ..plain(
+            "most clocks have jumped: the cluster follows them after clock.jump_delay (by default \
+             5m), and then deletes the messages that expire before the new time"
+                .to_owned(),
+            "if the new time is wrong, correct the clocks at once, or stop all nodes until the \
+             clocks are right"
+                .to_owned(),
+        )
+    })
+}
+
 fn clock(node: &proto::NodeStatus) -> Option<Warning> {
     let (id, state) = (node.node_id, node.clock_state());
     let offset = match node.clock_offset_ms.unsigned_abs() {
@@ -362,6 +379,8 @@ mod tests {
         assert!(warned[0].what.starts_with(skewed), "{warned:?}");
         let drifting = "the clock of node 1 is 700ms behind the cluster time";
         assert_eq!(warned[1].what, drifting);
+        seen.nodes[0].clock_state = ClockState::Skewed.into();
+        assert!(warnings(&seen)[0].what.starts_with("most clocks have jumped"));
     }
 
     #[test]
