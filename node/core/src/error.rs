@@ -113,7 +113,9 @@ pub enum CommandError {
     #[codec(tag = 20)]
     RecipientBlocked,
     /// The recipient's setting does not allow a first message from the caller.
-    #[error("the recipient accepts no first message from the caller; send a contact request first")]
+    #[error(
+        "the recipient accepts no first message from the caller; send a contact request, or wait for a message"
+    )]
     #[codec(tag = 21)]
     NotAContact,
     /// Notes can only be stored about contacts.

@@ -117,7 +117,7 @@ reasons! {
             "the application backend [rejected the message](webhooks.md#review-messages); the text \
              has its reason";
         NotAContact = "NOT_A_CONTACT": PermissionDenied,
-            Once("the recipient has accepted a request, or written"),
+            Once("the recipient has written, or has accepted a request and allows contacts"),
             "the recipient's `can_message` does not allow a [first message](#consent) from the caller";
         Muted = "MUTED": PermissionDenied, Once("`until_ms` has passed"),
             "the caller is muted in the group (`until_ms`)";
@@ -188,7 +188,7 @@ reasons! {
 
         QuotaReached = "QUOTA_REACHED": ResourceExhausted, No,
             "something is full: with this request, a message, a conversation or a user would \
-             exceed a [limit](#limits) (`limit`, `max`)";
+             exceed a [limit](#limits) (`limit`, `max`); a daily budget is whole again at `until_ms`";
         RateLimited = "RATE_LIMITED": ResourceExhausted, After(100),
             "too much at once: a [limit](#limits) of messages or calls in a second, or of open \
              streams or waiting requests; or a node's disk is almost full (`limit`, `max`)";

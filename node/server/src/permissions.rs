@@ -47,8 +47,15 @@ pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
             is_shared |= name != LOST_AND_FOUND;
         }
     }
+    let metadata = fs::metadata(directory)?;
     if !is_shared {
-        restrict(directory, &fs::metadata(directory)?)?;
+        restrict(directory, &metadata)?;
+    } else if metadata.mode() & OTHERS != 0 {
+        tracing::warn!(
+            directory = %directory.display(),
+            "other accounts have access to a directory that also has files of other programs; \
+             run chmod 700 on it, or give the node its own"
+        );
     }
     let mut files = 0_u64;
     while let Some(path) = pending.pop() {

@@ -46,7 +46,10 @@ pub fn ask(config: &Config, kind: ProbeKind) -> anyhow::Result<String> {
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         get(stream, path)
     };
-    let answer = response().with_context(|| format!("the node at {address} does not answer"))?;
+    let answer = response().with_context(|| {
+        let directory = config.data_dir.display();
+        format!("the node at {address}, with the data directory {directory}, does not answer")
+    })?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.split(' ').nth(1).unwrap_or_default();
     if status != "200" {

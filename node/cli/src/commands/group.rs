@@ -3,6 +3,7 @@
 mod joining;
 mod settings;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -190,9 +191,17 @@ async fn create(
         _ => api.create_group(id, name, &members).await,
     };
     let group = group.context("cannot create the group")?;
+    let named: BTreeSet<&str> = members
+        .into_iter()
+        .chain([&*arguments.actor.user])
+        .collect();
+    let invited = match named.len() > group.member_count as usize {
+        true => "; the others are invited",
+        false => "",
+    };
     match output {
         Output::Table => output::line(&format!(
-            "{} {} with {} members",
+            "{} {} with {} members{invited}",
             format::kind(group.kind()),
             format::printable(&group.conversation_id),
             group.member_count
@@ -320,8 +329,11 @@ fn changed(verb: &str, ids: &[String], group: Option<&v1::Conversation>) -> Stri
         [] => "no users".to_owned(),
         ids => format::printable(&ids.join(", ")),
     };
-    let count = group.map_or(0, |group| group.member_count);
-    format!("{verb} {who}; the group has {count} members")
+    // A user who is no longer in the group does not get the count.
+    match group.map_or(0, |group| group.member_count) {
+        0 => format!("{verb} {who}"),
+        count => format!("{verb} {who}; the group has {count} members"),
+    }
 }
 
 async fn members(

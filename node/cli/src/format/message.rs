@@ -144,6 +144,9 @@ fn change(system_message: &v1::SystemMessage) -> String {
                 printable(&created.name)
             )
         }
+        Some(Change::MembersAdded(added)) if added.member_ids == [added.actor_id.clone()] => {
+            format!("{} joined", printable(&added.actor_id))
+        }
         Some(Change::MembersAdded(added)) => format!(
             "{} added {}",
             printable(&added.actor_id),

@@ -24,7 +24,7 @@ pub(super) struct ClusterResponses {
 pub(super) enum Health {
     /// All nodes and replicas are available.
     Healthy,
-    /// All shards are available, but nodes or replicas are missing.
+    /// All shards are available, but nodes or replicas are missing, or a clock is skewed.
     Degraded,
     /// A shard or the meta group has no leader.
     Unavailable,
@@ -113,11 +113,19 @@ impl ClusterResponses {
         let away = self.nodes.iter().any(|node| !node.up);
         if !shards.leaderless.is_empty() || self.cluster.meta_leader_node_id == 0 {
             Health::Unavailable
-        } else if away || !shards.few.is_empty() {
+        } else if away || !shards.few.is_empty() || self.skewed_clocks() > 0 {
             Health::Degraded
         } else {
             Health::Healthy
         }
+    }
+
+    /// The number of nodes whose clock is skewed.
+    pub(super) fn skewed_clocks(&self) -> usize {
+        let states = self.nodes.iter().map(proto::NodeStatus::clock_state);
+        states
+            .filter(|state| *state == proto::ClockState::Skewed)
+            .count()
     }
 
     /// Explains the health in some words.
@@ -138,6 +146,9 @@ impl ClusterResponses {
         if !shards.few.is_empty() {
             let count = shards.few.len();
             parts.push(format!("{} under-replicated", counted(count, "shard")));
+        }
+        if self.skewed_clocks() > 0 {
+            parts.push(format!("{} skewed", counted(self.skewed_clocks(), "clock")));
         }
         match parts.is_empty() {
             true => format!(
@@ -224,5 +235,9 @@ pub(super) mod tests {
         seen.shards[0].leader_node_id = 0;
         assert_eq!(seen.health(), Health::Unavailable);
         assert_eq!(seen.why(), "1 shard without a leader, 1 node unreachable");
+        let mut seen = cluster();
+        seen.nodes[0].clock_state = proto::ClockState::Skewed.into();
+        assert_eq!(seen.health(), Health::Degraded);
+        assert_eq!(seen.why(), "1 clock skewed");
     }
 }

@@ -236,9 +236,8 @@ fn full(node: &proto::NodeStatus, all: &mut Vec<Warning>) {
 }
 
 fn clock_jump(seen: &ClusterResponses) -> Option<Warning> {
-    let up = seen.nodes.iter().filter(|node| node.up);
-    let skewed = up.clone().filter(|node| node.clock_state() == ClockState::Skewed);
-    (2 * skewed.count() > up.count()).then(|| Warning {
+    let up = seen.nodes.iter().filter(|node| node.up).count();
+    (2 * seen.skewed_clocks() > up).then(|| Warning {
         urgent: true,
         ..plain(
             "most clocks have jumped: the cluster follows them after clock.jump_delay (by default \
@@ -380,7 +379,11 @@ mod tests {
         let drifting = "the clock of node 1 is 700ms behind the cluster time";
         assert_eq!(warned[1].what, drifting);
         seen.nodes[0].clock_state = ClockState::Skewed.into();
-        assert!(warnings(&seen)[0].what.starts_with("most clocks have jumped"));
+        assert!(
+            warnings(&seen)[0]
+                .what
+                .starts_with("most clocks have jumped")
+        );
     }
 
     #[test]
