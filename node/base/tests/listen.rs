@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_auth::tls::{CertificateFiles, ClientCertPolicy, Tls, TlsFiles};
 use carillon_base::connections::{
     CONNECTIONS_PER_USER_MAX, Client, ConnectionLimits, Connections, OpenConnection,
 };
 use carillon_base::listen::{GuardedListener, GuardedStream, Protocol};
 use carillon_base::metrics::{ConnectionMetrics, MetricValues, MetricsPage, registry};
 use carillon_base::overload::OverloadMonitor;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use futures_util::FutureExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::server::Connected as _;
@@ -130,7 +132,7 @@ impl Port {
 /// The seconds until the node closes the connection; `None` if it is open after an hour. With
 /// `trickles`, the client sends a byte each second.
 async fn closed_after_s(
-    client: &mut TcpStream,
+    client: &mut (impl AsyncWrite + Unpin),
     stream: &mut GuardedStream,
     trickles: bool,
 ) -> Option<u64> {
@@ -191,6 +193,50 @@ async fn long_call_keeps_its_connection_open_until_client_stops_reading() {
     let mut endless = tokio::io::repeat(0);
     let stalled = tokio::io::copy(&mut endless, &mut stream).await;
     assert_eq!(stalled.expect_err("closed").kind(), ErrorKind::TimedOut);
+}
+
+/// TLS for both ends of a connection, with a certificate that is its own CA.
+fn tls() -> Arc<Tls> {
+    let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
+    let uri = "carillon://demo/node/n1".try_into().expect("a URI");
+    params.subject_alt_names.push(rcgen::SanType::URI(uri));
+    let key_pair = rcgen::KeyPair::generate().expect("a key");
+    let signed = params.self_signed(&key_pair).expect("signed");
+    let folder = tempfile::tempdir().expect("a folder");
+    let [certificate, key] = ["own.pem", "own.key"].map(|name| folder.path().join(name));
+    std::fs::write(&certificate, signed.pem()).expect("written");
+    std::fs::write(&key, key_pair.serialize_pem()).expect("written");
+    let files = TlsFiles {
+        ca: certificate.clone(),
+        own: CertificateFiles { certificate, key },
+        clients: None,
+    };
+    Arc::new(Tls::load("demo", files).expect("usable"))
+}
+
+/// Only a flush with TLS can wait for the client.
+#[tokio::test]
+async fn connection_stays_open_when_client_reads_after_flush_has_waited() {
+    const PART: [u8; 8 << 10] = [0; _];
+    let (tls, port) = (tls(), Port::new(HTTP1).await);
+    let listener = port.listener.encrypted(Some(&tls), ClientCertPolicy::Nodes);
+    let address = port.address.to_string();
+    let (client, (mut stream, _call)) = tokio::join!(tls.dial(&address), async {
+        let mut stream = listener.next().await;
+        let info = stream.connect_info();
+        let call = info.connection().begin_call(Client::User("ann"));
+        stream.flush().await.expect("a handshake");
+        (stream, call)
+    });
+    let mut client = client.expect("connected");
+    let mut unread = Vec::new();
+    while let Some(flushed) = stream.flush().now_or_never() {
+        flushed.expect("flushed");
+        stream.write_all(&PART).await.expect("buffered");
+        unread.extend(PART);
+    }
+    tokio::try_join!(stream.flush(), client.read_exact(&mut unread)).expect("read");
+    assert_eq!(closed_after_s(&mut client, &mut stream, false).await, None);
 }
 
 #[tokio::test]

@@ -166,6 +166,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn earlier_searches_of_backends_do_not_delay_their_next_one() {
+        let places = Places::new(1);
+        let slow = places.acquire("").await;
+        let [mut backend, mut ann] = ["", "ann"].map(|user| Box::pin(places.acquire(user)));
+        for search in [&mut backend, &mut ann] {
+            assert!(search.now_or_never().is_none());
+        }
+        tokio::time::advance(Duration::from_secs(1)).await;
+        drop(slow);
+        assert!(backend.now_or_never().is_some_and(|place| place.is_ok()));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn quick_searches_overtake_slow_ones() {
         let places = Places::new(1);
         let slow = places.acquire("eve").await;
