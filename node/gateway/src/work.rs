@@ -2,8 +2,9 @@
 //!
 //! A rate of calls cannot tell a search in 6,000 conversations from a read position. So each call
 //! has a [`Meter`], which adds up estimated processor time: for the fields of its request, and for
-//! each query and each byte of its answers. A new call is priced without further code. The prices
-//! are fixed, so a slow cluster makes nothing more expensive, except a search in the index.
+//! each query and each byte of its answers. Only a call that scans more than it returns must add a
+//! price itself. The prices are fixed, so a slow cluster makes nothing more expensive, except a
+//! search in the index.
 //!
 //! A user who is in debt cannot search. Other reads continue until the debt is as large as the
 //! burst. Small writes never depend on it.
@@ -41,6 +42,8 @@ pub(super) const JSON_VALUE_PRICE: Duration = Duration::from_micros(1);
 pub(super) const JSON_KIB_PRICE: Duration = Duration::from_micros(20);
 /// The price of a conversation that a search must look at.
 pub(super) const CONVERSATION_PRICE: Duration = Duration::from_micros(10);
+/// The price of a row of a conversation list. Each page scans all rows of its user.
+pub(super) const ROW_PRICE: Duration = Duration::from_nanos(500);
 /// The price of opening a stream.
 pub(super) const STREAM_PRICE: Duration = Duration::from_millis(2);
 /// The highest price of the time that one search takes, which may include an election.

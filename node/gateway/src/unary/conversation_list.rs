@@ -12,6 +12,7 @@ use carillon_proto::v1::list_conversations_request::Which;
 use super::page_token::{ChangeToken, ConversationsPageToken};
 use super::{Call, page_entries};
 use crate::now_ms;
+use crate::work::{self, ROW_PRICE};
 
 impl Call {
     pub(super) async fn list_conversations(
@@ -67,7 +68,7 @@ impl Call {
         mut query: internal::ConversationListQuery,
         earlier: Option<&ChangeToken>,
     ) -> Result<(internal::ConversationListAnswer, ChangeToken), Failure> {
-        let first = self.query(self.user.slot(), query.clone()).await?;
+        let first = self.scan_rows(query.clone()).await?;
         let mut summaries = self.summaries(first.large_groups.iter()).await?;
         for summary in &mut summaries {
             summary.has_news = earlier.is_some_and(|earlier| {
@@ -83,7 +84,17 @@ impl Call {
             return Ok((first, token));
         }
         query.large_group_summaries = summaries;
-        Ok((self.query(self.user.slot(), query).await?, token))
+        Ok((self.scan_rows(query).await?, token))
+    }
+
+    /// Runs the query, and adds the price of its scan to the call.
+    async fn scan_rows(
+        &self,
+        query: internal::ConversationListQuery,
+    ) -> Result<internal::ConversationListAnswer, Failure> {
+        let answer = self.query(self.user.slot(), query).await?;
+        work::add(work::price(ROW_PRICE, answer.rows_scanned as usize));
+        Ok(answer)
     }
 
     /// Adds names, previews and profiles to as many rows as fit into a page.

@@ -459,8 +459,8 @@ fn conversation_list(
         now: TimestampMs(query.now_ms),
         large_group_summaries: &summaries,
     };
-    let page = lists.with_rows(reader, &user, |rows| {
-        read::page_of(reader, &user, rows, &rows_query)
+    let (page, rows_scanned) = lists.with_rows(reader, &user, |rows| {
+        (read::page_of(reader, &user, rows, &rows_query), rows.len())
     });
     let rows = page
         .rows
@@ -481,6 +481,7 @@ fn conversation_list(
             true => large::of_user(reader, &user),
             false => Vec::new(),
         },
+        rows_scanned: rows_scanned as u64,
     })
 }
 

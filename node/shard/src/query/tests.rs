@@ -240,6 +240,21 @@ fn inbox_and_conversation_list_show_unread_messages() {
 }
 
 #[test]
+fn conversation_list_reports_scanned_rows_also_for_empty_page() {
+    let list = internal::ConversationListQuery {
+        user_id: "bob".into(),
+        page_size: 10,
+        filter: v1::ConversationFilter::Archived.into(),
+        ..Default::default()
+    };
+    let Some(answer::Kind::ConversationList(list)) = ask(query::Kind::ConversationList(list))
+    else {
+        panic!("no list")
+    };
+    assert_eq!((list.rows.len(), list.rows_scanned), (0, 1));
+}
+
+#[test]
 fn members_are_returned_in_pages() {
     let query = |after: &str| {
         query::Kind::Members(internal::MembersQuery {
