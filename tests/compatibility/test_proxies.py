@@ -21,6 +21,7 @@ from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import chat_pb2_grpc
 from client import WAIT_SECONDS_MAX, rejected, text, unique
 from cluster import Cluster, free_ports
+from grpc_health.v1 import health_pb2, health_pb2_grpc
 from test_javascript import NODE_JS
 from test_secured import LIFETIME_SECONDS, CertificateAuthority, Signers, bearer, ca, signers
 from web import wait_until
@@ -163,17 +164,29 @@ def test_grpc_has_errors_and_long_streams(proxy: Proxy, account):
         frames.put(None)
 
 
-def test_web_port_is_healthy_unless_node_is_drained(cluster: Cluster, ca: CertificateAuthority):
+def test_client_ports_are_healthy_unless_drained(cluster: Cluster, ca: CertificateAuthority):
     node = cluster.nodes[2]
     port = Proxy(f"https://{node.web}", ca.certificate)
     certificate, key = ca.issue("carillon://compatibility/admin/olga")
     files = (ca.certificate, key, certificate)
     credentials = grpc.ssl_channel_credentials(*(file.read_bytes() for file in files))
-    with grpc.secure_channel(cluster.nodes[0].client, credentials) as channel:
+    with (
+        grpc.secure_channel(cluster.nodes[0].client, credentials) as channel,
+        grpc.secure_channel(node.client, credentials) as checked,
+    ):
+
+        def grpc_status(service: str) -> int:
+            request = health_pb2.HealthCheckRequest(service=service)
+            answer = health_pb2_grpc.HealthStub(checked).Check(request, timeout=WAIT_SECONDS_MAX)
+            return 200 if answer.status == answer.SERVING else 503
+
         for state, status in [(admin.NODE_STATE_DRAINING, 503), (admin.NODE_STATE_ACTIVE, 200)]:
             request = admin.SetNodeStateRequest(node_id=node.node_id, state=state, force=True)
             admin_pb2_grpc.AdminStub(channel).SetNodeState(request, timeout=WAIT_SECONDS_MAX)
             wait_until(lambda: {port.get(path) for path in ["/", "/healthz", "/readyz"]} == {status})
+            wait_until(lambda: {grpc_status(""), grpc_status("carillon.v1.Chat")} == {status})
+            assert grpc_status("carillon.admin.v1.Admin") == 200
+            assert node.probe("/readyz")[0] == 200
 
 
 @pytest.mark.skipif(PROGRAM is None, reason="Chromium is not installed")

@@ -450,8 +450,17 @@ impl Gateway {
         });
     }
 
-    fn is_draining(&self) -> bool {
+    /// Whether the gateway rejects new streams, because the node is drained or stops.
+    pub fn is_draining(&self) -> bool {
         *self.admission.borrow() != Admission::Open
+    }
+
+    /// Waits until [`Gateway::is_draining`] returns this value. Cancel-safe.
+    pub async fn wait_for_draining(&self, is_draining: bool) {
+        let mut admission = self.admission.subscribe();
+        let reached = admission.wait_for(|now| (*now != Admission::Open) == is_draining);
+        // This fails only without a sender, and `self` has it.
+        let _ = reached.await;
     }
 
     /// Waits until a waiting call must end: at once on shutdown, after a random part of `spread`

@@ -22,7 +22,6 @@ use carillon_routing::dial::{
 };
 use futures_util::StreamExt as _;
 use tokio::net::{TcpListener, UnixListener};
-use tokio::sync::watch;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
@@ -254,11 +253,7 @@ fn add_common(
     services: &[&'static str],
 ) -> anyhow::Result<()> {
     let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(
-        reporter,
-        services.to_vec(),
-        node.ready.subscribe(),
-    ));
+    tokio::spawn(report_health(node.clone(), reporter, services.to_vec()));
     let reflection = || {
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(carillon_proto::FILE_DESCRIPTOR_SET)
@@ -286,23 +281,32 @@ fn add_common(
     Ok(())
 }
 
+/// Reports the health of a port's services. A drained node sends load balancers away from the
+/// services for clients, as at the web port. Operators still need its admin API.
 async fn report_health(
+    node: Arc<Node>,
     reporter: tonic_health::server::HealthReporter,
     services: Vec<&'static str>,
-    mut ready: watch::Receiver<bool>,
 ) {
     use tonic_health::ServingStatus;
+    let mut ready = node.ready.subscribe();
     loop {
-        let status = if *ready.borrow_and_update() {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
-        for service in std::iter::once("").chain(services.iter().copied()) {
+        let (is_ready, is_draining) = (*ready.borrow_and_update(), node.gateway.is_draining());
+        let serves = |service: &str| is_ready && (service == ADMIN || !is_draining);
+        // The empty name stands for the whole port.
+        let port = ("", services.iter().copied().all(serves));
+        let each = services.iter().map(|service| (*service, serves(service)));
+        let all: Vec<_> = each.chain([port]).collect();
+        for (service, is_serving) in all {
+            let status = match is_serving {
+                true => ServingStatus::Serving,
+                false => ServingStatus::NotServing,
+            };
             reporter.set_service_status(service, status).await;
         }
-        if ready.changed().await.is_err() {
-            return;
+        tokio::select! {
+            changed = ready.changed() => if changed.is_err() { return },
+            () = node.gateway.wait_for_draining(!is_draining) => {}
         }
     }
 }
