@@ -2,7 +2,6 @@
 //! the request as JSON or protobuf. <https://connectrpc.com/docs/protocol#unary-request>
 
 use axum::Extension;
-use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
@@ -99,7 +98,7 @@ async fn answered(
     }
     // The body is read only for authenticated callers. The guard limits its size and time.
     let caller = caller?;
-    let body = to_bytes(body, usize::MAX).await.map_err(unreadable)?;
+    let body = read_body(body).await.map_err(unreadable)?;
     let (gateway, kind) = (web.chat.gateway(), call.request_type.clone());
     let meter = gateway.meter(&caller, &parts.headers);
     let is_chat = path.split('/').nth(1) == Some(chat_server::SERVICE_NAME);
@@ -140,6 +139,18 @@ async fn answered(
         Charge::new(admitted.permit.clone()).try_resize(response.len())?;
     }
     Ok(response)
+}
+
+/// Reads a whole body. It copies each part at once: a part of one byte holds a whole read buffer of
+/// the connection, which the caller's budget does not count.
+async fn read_body(mut body: axum::body::Body) -> Result<Bytes, axum::Error> {
+    let mut all = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        if let Some(data) = frame?.data_ref() {
+            all.extend_from_slice(data);
+        }
+    }
+    Ok(all.freeze())
 }
 
 /// The error for a body that did not arrive.
@@ -197,4 +208,20 @@ async fn message_of(answer: http::Response<Body>) -> Result<Bytes, Status> {
     let mut received = BytesMut::from(&body.to_bytes()[..]);
     let message = frames::next(&mut received);
     message.ok_or_else(|| Failure::internal("the response has no message").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{FutureExt as _, StreamExt as _};
+
+    use super::*;
+
+    #[test]
+    fn unfinished_body_holds_no_read_buffer() {
+        let buffer = Bytes::from(vec![0; 8 << 10]);
+        let parts = stream::iter([Ok::<_, Status>(buffer.slice(..1))]).chain(stream::pending());
+        let mut reading = Box::pin(read_body(axum::body::Body::from_stream(parts)));
+        assert!(reading.as_mut().now_or_never().is_none());
+        assert!(buffer.is_unique());
+    }
 }
