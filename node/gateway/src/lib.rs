@@ -185,7 +185,7 @@ pub struct Gateway {
     watches: Arc<Watches>,
     pushes: Arc<Pushes>,
     ephemeral_events: EphemeralEvents,
-    rate_limiter: RateLimiter,
+    rate_limiter: Arc<RateLimiter>,
     budgets: Arc<Budgets>,
     turns: Turns,
     accounts: Arc<Accounts>,
@@ -276,7 +276,7 @@ impl Gateway {
         );
         Arc::new_cyclic(|myself| Self {
             node: node_id,
-            rate_limiter: RateLimiter::new(limits.rate_limits.clone()),
+            rate_limiter: Arc::new(RateLimiter::new(limits.rate_limits.clone())),
             budgets: Budgets::new(&limits),
             turns: Turns::default(),
             limits,

@@ -12,6 +12,7 @@ use carillon_auth::caller::Caller;
 use tokio::time::Instant;
 
 use crate::Gateway;
+use crate::rate_limiter::RateLimiter;
 use carillon_config::rate_limits::{Rate, RateLimitKey};
 
 /// Number of bytes that count as one more frame.
@@ -21,7 +22,7 @@ const BATCH_FRAMES: u32 = 32;
 
 /// Counts the frames of one stream.
 pub(super) struct Pacer {
-    gateway: Arc<Gateway>,
+    limiter: Arc<RateLimiter>,
     user: Box<[u8]>,
     rate: Rate,
     /// The frames that are not reported yet, as bytes.
@@ -30,21 +31,32 @@ pub(super) struct Pacer {
 
 impl Gateway {
     /// The pacer for a stream of this caller; `None` if the caller has no limit.
-    pub(super) fn pacer(self: &Arc<Self>, caller: &Caller) -> Option<Pacer> {
+    pub(super) fn pacer(&self, caller: &Caller) -> Option<Pacer> {
         let Caller::User(token) = caller else {
             return None;
         };
         let (limits, user) = (&self.limits.rate_limits, token.user_id.as_bytes());
-        Some(Pacer {
-            rate: limits.rate(RateLimitKey::Frame, caller, user)?,
-            gateway: self.clone(),
-            user: user.into(),
-            unreported_bytes: 0,
-        })
+        let rate = limits.rate(RateLimitKey::Frame, caller, user)?;
+        Some(Pacer::new(self.rate_limiter.clone(), user, rate))
     }
 }
 
 impl Pacer {
+    pub fn new(limiter: Arc<RateLimiter>, user: &[u8], rate: Rate) -> Self {
+        Self {
+            limiter,
+            user: user.into(),
+            rate,
+            unreported_bytes: 0,
+        }
+    }
+
+    /// Charges the last batch, which a stream never reports, in advance. Returns until when the
+    /// stream must not be read, if at all: otherwise a user could escape each pause on a new stream.
+    pub fn begin(&mut self) -> Option<Instant> {
+        self.charge(BATCH_FRAMES as usize, 0)
+    }
+
     /// Charges frames and their bytes. Returns until when the stream must not be read, if at all.
     pub fn charge(&mut self, frames: usize, bytes: usize) -> Option<Instant> {
         self.unreported_bytes += frames as u64 * u64::from(BYTES_PER_FRAME) + bytes as u64;
@@ -52,7 +64,7 @@ impl Pacer {
             return None;
         }
         let frames = std::mem::take(&mut self.unreported_bytes) / u64::from(BYTES_PER_FRAME);
-        let (limiter, now) = (&self.gateway.rate_limiter, Instant::now());
+        let (limiter, now) = (&self.limiter, Instant::now());
         let debt = limiter.charge(RateLimitKey::Frame, self.rate, &self.user, frames, now);
         (!debt.is_zero()).then(|| now + debt)
     }

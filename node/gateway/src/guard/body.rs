@@ -146,6 +146,8 @@ pub(super) struct PacedBody {
     inner: Body,
     pacer: Pacer,
     counter: MessageCounter,
+    /// False until the first read, so that a rejected stream adds no debt.
+    has_begun: bool,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
@@ -155,6 +157,7 @@ impl PacedBody {
             inner,
             pacer,
             counter: MessageCounter::default(),
+            has_begun: false,
             pause: None,
         }
     }
@@ -165,6 +168,9 @@ impl http_body::Body for PacedBody {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.pause = self.pacer.begin().map(|until| Box::pin(sleep_until(until)));
+        }
         if let Some(pause) = &mut self.pause {
             ready!(pause.as_mut().poll(cx));
             self.pause = None;
@@ -252,11 +258,13 @@ impl http_body::Body for ResponseBody {
 #[cfg(test)]
 mod tests {
     use futures_util::StreamExt as _;
-    use http_body_util::{BodyExt as _, StreamBody};
+    use http_body_util::{BodyExt as _, Full, StreamBody};
 
     use super::*;
     use crate::budget::Budgets;
     use crate::limits::Limits;
+    use crate::rate_limiter::RateLimiter;
+    use carillon_config::rate_limits::{Rate, RateLimits};
 
     /// Sends `parts` parts of `bytes`, one each second. Returns the reason of the error, if any.
     async fn upload(parts: usize, bytes: usize) -> Option<String> {
@@ -281,6 +289,26 @@ mod tests {
         assert_eq!(upload(128, 8 << 10).await, None);
         assert_eq!(upload(129, 8 << 10).await.as_deref(), Some("TOO_LARGE"));
         assert_eq!(upload(128, 1).await.as_deref(), Some("TIMEOUT"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_stream_waits_for_debt_of_cancelled_one() {
+        let limiter = Arc::new(RateLimiter::new(RateLimits::default()));
+        let rate = Rate {
+            per_second: 100,
+            burst: 1_000,
+        };
+        let first_part_takes = async |user: &[u8]| {
+            let began = Instant::now();
+            let messages = Full::new(Bytes::from(vec![0; 3_000 * PREFIX_BYTES]));
+            let pacer = Pacer::new(limiter.clone(), user, rate);
+            let part = PacedBody::new(Body::new(messages), pacer).frame().await;
+            assert!(part.is_some_and(|part| part.is_ok()));
+            began.elapsed().as_secs()
+        };
+        assert_eq!(first_part_takes(b"eve").await, 0);
+        assert_eq!(first_part_takes(b"ann").await, 0);
+        assert_eq!(first_part_takes(b"eve").await, 20);
     }
 
     #[test]
