@@ -317,3 +317,29 @@ async fn flooding_streams_are_slowed_and_block_no_shared_connection() -> Result<
     assert_eq!(Vec::from_iter(ann.reactions()), Vec::<String>::new());
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reflection_is_slowed_by_size_of_its_responses() -> Result<()> {
+    let _alone = ONE_AT_A_TIME.lock().await;
+    // 1,050 frames each second, after a burst of 10,500.
+    let (cluster, secured, _) = start("\n[clients]\nsends_per_s = 1\n").await?;
+    let eve = Hostile::new(cluster.node(1).addresses(), &secured, Some(EVE))?;
+    let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    let file_containing_symbol = crate::raw::field(4, b"carillon.v1.Chat");
+    let request = [prefix(file_containing_symbol.len()), file_containing_symbol].concat();
+    let connection = eve.connect().await?;
+    let began = Instant::now();
+    // Each 4 KiB count as a frame, so this is the burst and at least 3 s.
+    let mut missing_bytes: usize = 56 << 20;
+    let (response, mut requests) = eve.begin(&connection, path).await?;
+    requests.send_data(request.repeat(5_000).into(), true)?;
+    let mut responses = response.await?.into_body();
+    while missing_bytes > 0 {
+        let data = timeout(LIMIT, responses.data()).await?;
+        let bytes = data.context("the responses ended early")??.len();
+        responses.flow_control().release_capacity(bytes)?;
+        missing_bytes = missing_bytes.saturating_sub(bytes);
+    }
+    assert!(began.elapsed() >= Duration::from_secs(3));
+    Ok(())
+}

@@ -185,6 +185,10 @@ impl http_body::Body for PacedBody {
         }
         Poll::Ready(frame)
     }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
 }
 
 /// A part of a response, charged until the transport drops it.

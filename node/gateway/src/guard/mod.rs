@@ -27,6 +27,7 @@ use crate::Gateway;
 use crate::budget::{Class, Holder, Permit};
 use crate::guard::body::{BodyLimit, LimitedBody, PacedBody, ResponseBody};
 pub use crate::guard::http1::serve_http1;
+use crate::pacer::Pacer;
 use carillon_base::connections::Client;
 use carillon_base::error::Failure;
 use carillon_base::limits::REQUEST_BYTES_MAX;
@@ -169,6 +170,15 @@ fn admit(
     Ok(permit)
 }
 
+/// The pacer for the response to a user's request, if it needs one. Only server reflection does: a
+/// frame of a few bytes asks it for a whole file of the contract.
+fn response_pacer(gateway: &Gateway, request: &Request<Body>) -> Option<Pacer> {
+    if !request.uri().path().starts_with(REFLECTION) {
+        return None;
+    }
+    gateway.pacer(&caller(&gateway.security, request).ok()?)
+}
+
 impl<S, B, R> Service<Request<B>> for Guard<S>
 where
     S: Service<Request<Body>, Response = Response<R>, Error = Infallible>,
@@ -195,10 +205,15 @@ where
         };
         // A read has changed nothing, so an error may replace its response.
         let may_reject = self.port == PortKind::Grpc && method.is_some_and(Method::is_read);
+        let pacer = response_pacer(&self.gateway, &request);
         let call = self.inner.call(request);
         Box::pin(async move {
-            let charged = |body| ResponseBody::new(Body::new(body), permit, may_reject);
-            Ok(call.await?.map(charged).map(Body::new))
+            let paced = |body| match pacer {
+                Some(pacer) => Body::new(PacedBody::new(Body::new(body), pacer)),
+                None => Body::new(body),
+            };
+            let charged = |body| Body::new(ResponseBody::new(body, permit, may_reject));
+            Ok(call.await?.map(paced).map(charged))
         })
     }
 }
