@@ -18,7 +18,7 @@ const RECEIVE_BUFFER_BYTES: usize = 64;
 /// Only the encoder of tonic's codec uses this value.
 const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 /// The gRPC message prefix: a flag and a length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 /// Protobuf keys of length-delimited and varint fields with numbers below 16.
 const FRAME_INBOX_ENTRY: u8 = 3 << 3 | 2;
 const FRAME_EPHEMERAL_EVENT: u8 = 8 << 3 | 2;

@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::content;
-use crate::guard::PREFIX_BYTES;
+use crate::frames::PREFIX_BYTES;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CONTENT_BYTES_MAX, REQUEST_BYTES_MAX};
 

@@ -22,6 +22,7 @@ use tonic::{Code, Status};
 use tower_service::Service;
 
 use crate::connect::connect;
+use crate::frames::PREFIX_BYTES;
 use crate::metrics::GatewayMetrics;
 use crate::unary::{UnaryService, parse_timeout};
 use crate::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
@@ -259,7 +260,7 @@ async fn run_unary(
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     let body = request_size::read_body(body).await?;
-    let message = body.get(guard::PREFIX_BYTES..).unwrap_or_default();
+    let message = body.get(PREFIX_BYTES..).unwrap_or_default();
     pay_request(meter.as_ref(), method, message)?;
     let call = server.call(Request::from_parts(parts, Body::new(Full::new(body))));
     let Ok(response) = match meter {

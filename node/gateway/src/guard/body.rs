@@ -11,8 +11,8 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::PREFIX_BYTES;
 use crate::budget::{Charge, Permit};
+use crate::frames::PREFIX_BYTES;
 use crate::pacer::Pacer;
 use carillon_base::error::{Failure, Reason};
 

@@ -25,6 +25,7 @@ use tower_service::Service;
 
 use crate::Gateway;
 use crate::budget::{Class, Holder, Permit};
+use crate::frames::PREFIX_BYTES;
 use crate::guard::body::{BodyLimit, LimitedBody, PacedBody, ResponseBody};
 pub use crate::guard::http1::serve_http1;
 use crate::pacer::Pacer;
@@ -36,8 +37,6 @@ use carillon_base::security::Security;
 
 /// Maximum size of a message to the health service or to server reflection, in bytes.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
-/// The gRPC message prefix: a flag and a length.
-pub(super) const PREFIX_BYTES: usize = 5;
 /// JSON is longer than protobuf: bytes are base64, and each value has a name.
 const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 /// The paths of the health service, which is open to all callers.
