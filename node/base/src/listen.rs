@@ -389,7 +389,23 @@ impl GuardedStream {
             let since = || deadlines.stalled_since.unwrap_or_else(Instant::now);
             deadlines.stalled_since = polled.is_pending().then(since);
         }
+        // A write also waits when the task has used up its budget in the runtime.
+        let is_full = polled.is_pending() && tokio::task::coop::has_budget_remaining();
+        if is_full && self.must_read_at_once() && self.closed_because.is_none() {
+            self.port.metrics.idle_closed();
+            self.closed_because = Some(CloseReason::TimedOut);
+        }
         self.guarded(cx, polled)
+    }
+
+    /// Whether the connection closes as soon as its socket is full. HTTP/2 would keep the response
+    /// of each stream in memory, and no budget counts those of anonymous calls. They are so small
+    /// that they do not fill the socket of a client that reads.
+    fn must_read_at_once(&self) -> bool {
+        // Before the first call, a write also waits for the TLS handshake.
+        matches!(self.port.protocol, Protocol::Http2 { .. })
+            && self.connection.is_anonymous()
+            && self.connection.calls_begun() > 0
     }
 }
 

@@ -195,6 +195,27 @@ async fn long_call_keeps_its_connection_open_until_client_stops_reading() {
     assert_eq!(stalled.expect_err("closed").kind(), ErrorKind::TimedOut);
 }
 
+#[tokio::test]
+async fn full_socket_closes_only_anonymous_connection() {
+    for (caller, is_closed) in [(Client::Anonymous, true), (Client::User("ann"), false)] {
+        let port = Port::new(HTTP2).await;
+        let (mut client, mut stream) = port.connect().await;
+        client.write_all(b"x").await.expect("written");
+        stream.read_u8().await.expect("read");
+        let _call = stream.connect_info().connection().begin_call(caller);
+        // More writes than the runtime allows a task without a pause.
+        for _ in 0..200 {
+            stream.write_all(b"x").await.expect("not full");
+        }
+        tokio::time::pause();
+        let mut endless = tokio::io::repeat(0);
+        let written = timeout(SECOND, tokio::io::copy(&mut endless, &mut stream)).await;
+        tokio::time::resume();
+        assert_eq!(written.is_ok(), is_closed, "{caller:?}");
+        port.assert_counted("connections_idle_closed", is_closed.into());
+    }
+}
+
 /// TLS for both ends of a connection, with a certificate that is its own CA.
 fn tls() -> Arc<Tls> {
     let mut params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
