@@ -98,7 +98,7 @@ impl ConnectionMetrics {
         );
         registry.register(
             "connections_idle_closed",
-            "Connections closed by the idle timeout or the time limit for headers",
+            "Connections closed because the client was idle, or too slow to send or read",
             metrics.idle_closed.clone(),
         );
         registry.register(
