@@ -1,5 +1,5 @@
-//! First messages, the limit of invitations, and the records of blocks. The model test has the
-//! other rules of consent.
+//! First messages, repeated requests and invitations, and the records of blocks. The model test has
+//! the other rules of consent.
 
 use carillon_core::command::{
     AddMembers, ChangeRelation, JoinGroup, SendMessage, SpendContactBudget, UpdateBlocker,
@@ -13,6 +13,7 @@ use carillon_core::{CommandError, MessageId, Reply, UserId, read};
 use crate::chat::{Chat, conversation, hello, rejected, user, users};
 
 const BOTH: &str = "direct:al,bo";
+const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 fn send(chat: &mut Chat, sender: &str, id: &str, can_message: Option<Who>) -> Reply {
     let message = SendMessage {
@@ -32,9 +33,13 @@ fn relate(chat: &mut Chat, actor: &str, change: RelationChange) {
 
 /// Lets `al` add users to `team` who allow only an invitation.
 fn invite(chat: &mut Chat, members: Vec<UserId>) -> Reply {
+    invite_as(chat, "team", "al", members)
+}
+
+pub fn invite_as(chat: &mut Chat, group: &str, actor: &str, members: Vec<UserId>) -> Reply {
     let command = AddMembers {
-        conversation: conversation("team"),
-        actor: user("al"),
+        conversation: conversation(group),
+        actor: user(actor),
         consent: Some(Consent {
             invite: members.clone(),
             withhold: Vec::new(),
@@ -42,6 +47,17 @@ fn invite(chat: &mut Chat, members: Vec<UserId>) -> Reply {
         members,
     };
     chat.apply(command).reply
+}
+
+/// The number of entries of a conversation that `bo` has got.
+fn reached(chat: &mut Chat, of: &str) -> usize {
+    chat.deliver_all(of);
+    chat.delivered(of, "bo").len()
+}
+
+/// The inviter whom `bo` sees for `team`.
+fn inviter(chat: &Chat) -> Option<UserId> {
+    read::offer(&chat.view, &conversation("team"), &user("bo")).map(|offer| offer.inviter)
 }
 
 #[test]
@@ -169,4 +185,60 @@ fn late_record_of_a_block_does_not_replace_a_newer_one() {
         Some(users(&["cy"]))
     );
     assert_eq!(read::blockers(&chat.view, &user("al"), 0), None);
+}
+
+#[test]
+fn unaccepted_contact_request_reaches_user_once_a_week() {
+    for deleter in ["al", "bo"] {
+        let mut chat = Chat::new();
+        for (wait_ms, expected) in [(0, 1), (0, 1), (WEEK_MS - 1, 1), (1, 2), (0, 2)] {
+            chat.now.0 += wait_ms;
+            relate(&mut chat, "al", RelationChange::Request(Default::default()));
+            assert_eq!(reached(&mut chat, BOTH), expected, "{deleter} deletes");
+            relate(&mut chat, deleter, RelationChange::Delete);
+        }
+    }
+}
+
+#[test]
+fn declined_or_withdrawn_invitation_reaches_user_once_a_week() {
+    for ender in ["al", "bo"] {
+        let mut chat = Chat::new();
+        chat.create("team", "al", &[]);
+        // Each invitation has two entries: its beginning and its end.
+        for (wait_ms, expected) in [(0, 2), (0, 2), (WEEK_MS - 1, 2), (1, 4), (0, 4)] {
+            chat.now.0 += wait_ms;
+            invite(&mut chat, users(&["bo"]));
+            chat.deliver_all("team");
+            chat.remove("team", ender, &["bo"]);
+            assert_eq!(reached(&mut chat, "team"), expected, "{ender} ends it");
+        }
+    }
+}
+
+#[test]
+fn members_who_take_turns_reach_invited_user_once() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["cy"]);
+    for actor in ["al", "cy", "al", "cy"] {
+        invite_as(&mut chat, "team", actor, users(&["bo"]));
+        assert_eq!(reached(&mut chat, "team"), 1);
+        assert_eq!(inviter(&chat), Some(user("al")));
+    }
+}
+
+#[test]
+fn second_inviter_cannot_withdraw_invitation() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["cy", "di"]);
+    for actor in ["cy", "di"] {
+        invite_as(&mut chat, "team", actor, users(&["bo"]));
+    }
+    assert_eq!(
+        chat.remove("team", "di", &["bo"]),
+        rejected(CommandError::InsufficientRole)
+    );
+    assert_eq!(inviter(&chat), Some(user("cy")));
+    chat.remove("team", "al", &["bo"]);
+    assert_eq!(inviter(&chat), None, "the owner withdraws it");
 }

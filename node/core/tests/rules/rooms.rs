@@ -9,6 +9,7 @@ use carillon_core::text::Text;
 use carillon_core::*;
 
 use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::consent::invite_as;
 
 const ROOM: &str = "stream";
 
@@ -244,6 +245,16 @@ fn room_bans_and_mutes_cannot_be_bypassed() {
     });
     assert_eq!(joined.reply, rejected(CommandError::NotAMember));
     assert_eq!(chat.finds("cy"), None);
+}
+
+#[test]
+fn removed_visitor_is_banned_also_when_invited() {
+    let mut chat = room(SettingsChange::default());
+    invite_as(&mut chat, ROOM, "al", users(&["cy"]));
+    assert_eq!(changed(&chat.remove(ROOM, "al", &["cy"])), 1);
+    assert_eq!(chat.finds("cy"), None);
+    let offer = read::offer(&chat.view, &conversation(ROOM), &user("cy"));
+    assert_eq!(offer, None);
 }
 
 #[test]
