@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use carillon_auth::keys::Scope;
 use carillon_client::{Client, ClientError, ConversationId, proto as v1, text};
+use carillon_core::consent::RECENT_GROUPS_MAX;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
 
 const CONFIG: &str = r#"
@@ -81,6 +82,13 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         .api()?
         .update_settings(closed)
         .await?;
+    for _group in 0..RECENT_GROUPS_MAX {
+        bob.create_group(None, "", &["ed"]).await?;
+    }
+    assert_eq!(
+        rejected(bob.create_group(None, "", &["ed"]).await)?,
+        "QUOTA_REACHED invitations_per_week"
+    );
     backend.send(to("ed"), text("hello")).await?;
     assert_eq!(
         backend.add_members("club", &["ed", "flo"]).await?.added_ids,

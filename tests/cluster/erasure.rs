@@ -229,6 +229,18 @@ async fn erase_user_deletes_their_reactions() -> Result<()> {
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn erase_user_ends_their_invitations() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions::default()).await?;
+    let (al, bo) = (api(&cluster, "al")?, api(&cluster, "bo")?);
+    bo.create_group(Some("left".into()), "", &["al"]).await?;
+    al.remove_members("left", &["al"]).await?;
+    assert_eq!(bo.add_members("left", &["al"]).await?.invited_ids, ["al"]);
+    erase(&admin(&cluster)?, "al", false).await?;
+    assert_eq!(bo.list_invitations("left", "").await?.invitations, []);
+    cluster.check_checksums(OFFLOAD_LIMIT).await
+}
+
 /// The erased message shares a segment with messages of other users, which must stay.
 #[tokio::test(flavor = "multi_thread")]
 async fn erased_messages_leave_cold_tier_and_later_backups() -> Result<()> {

@@ -103,14 +103,15 @@ async fn user_is_invited_when_setting_does_not_allow_adding() -> Result<()> {
 }
 
 #[tokio::test]
-async fn user_who_left_is_only_invited_and_can_decline() -> Result<()> {
+async fn user_who_left_is_only_invited_and_once_by_each_member() -> Result<()> {
     let cast = Cast::new().await?;
-    let (alice, bob, _) = cast.pair();
-    let (as_alice, as_bob) = (api(&cast, &alice)?, api(&cast, &bob)?);
-    let group = cast.group("club", &alice, &[&bob]).await?;
+    let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
+    let as_bob = api(&cast, &bob)?;
+    let group = cast.group("club", &alice, &[&bob, &carol]).await?;
     cast.remove(&bob, &group, &bob).await?;
-    for decider in [&bob, &alice] {
-        let answer = as_alice.add_members(&group, &[&bob]).await?;
+    for (inviter, decider) in [(&alice, &bob), (&carol, &carol)] {
+        let as_inviter = api(&cast, inviter)?;
+        let answer = as_inviter.add_members(&group, &[&bob]).await?;
         assert_eq!(
             (answer.added_ids, answer.invited_ids),
             (vec![], vec![bob.clone()])
@@ -125,6 +126,59 @@ async fn user_who_left_is_only_invited_and_can_decline() -> Result<()> {
             reason(as_bob.join_conversation(&group, "").await),
             "CONVERSATION_NOT_FOUND"
         );
+        assert_eq!(
+            reason(as_inviter.add_members(&group, &[&bob]).await),
+            "QUOTA_REACHED"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn block_declines_earlier_invitations_of_blocked_user() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
+    let as_bob = api(&cast, &bob)?;
+    choose(&as_bob, Who::Unspecified, Who::Nobody).await?;
+    let unwanted = cast.group("spam", &alice, &[&bob]).await?;
+    let wanted = cast.group("club", &carol, &[&bob]).await?;
+    for group in [&unwanted, &wanted] {
+        cast.delivered(&bob, group, 2).await?;
+    }
+    cast.shadow_block(&bob, &alice).await?;
+    cast.delivered(&bob, &unwanted, 3).await?;
+    let left = invitations(&as_bob).await?;
+    let left: Vec<_> = left.iter().map(|row| &row.conversation_id).collect();
+    assert_eq!(left, [&wanted]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn invited_users_do_not_see_each_other() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
+    for user in [&bob, &carol] {
+        choose(&api(&cast, user)?, Who::Unspecified, Who::Nobody).await?;
+    }
+    let named = |message: &v1::Message| match change(message) {
+        Some(Change::MembersInvited(invited)) => invited.user_ids.clone(),
+        Some(Change::InvitationsEnded(ended)) => ended.user_ids.clone(),
+        _ => Vec::new(),
+    };
+    let (mut phone, _) = cast.open(3, &bob, "phone").await?;
+    let group = cast.group("club", &alice, &[&bob, &carol]).await?;
+    let both = [bob.as_str(), carol.as_str()];
+    for seq in [2, 3] {
+        if seq == 3 {
+            api(&cast, &alice)?.remove_members(&group, &both).await?;
+        }
+        let pushed = phone.delivery().await?.message.context("no message")?;
+        assert_eq!(named(&pushed), [bob.as_str()]);
+        assert_eq!(
+            named(&cast.delivered(&bob, &group, seq).await?),
+            [bob.as_str()]
+        );
+        assert_eq!(named(&cast.delivered(&alice, &group, seq).await?), both);
     }
     Ok(())
 }

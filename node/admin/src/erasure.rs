@@ -1,4 +1,5 @@
-//! Erases a user: their messages and files, profile, settings and scheduled messages.
+//! Erases a user: their messages and files, profile, settings and scheduled messages, and the
+//! consent records that name them.
 //!
 //! There is no index of messages by sender, so each pass scans all messages of the cluster. Passes
 //! repeat until one finds no message of the user, which proves that none is left. Then the nodes
@@ -12,12 +13,13 @@ use std::time::Duration;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::PAGE_ENTRIES_MAX;
 use carillon_base::uploads::{MediaId, uploads};
-use carillon_core::command::EraseMessage;
+use carillon_core::command::{EraseConsentRecords, EraseMessage};
+use carillon_core::consent::RecordOwner;
 use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
 use carillon_proto::internal::{
-    MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery, ScheduledQuery,
+    self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery, ScheduledQuery,
 };
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
@@ -192,7 +194,7 @@ impl Erasure {
         Ok(files)
     }
 
-    /// Erases the user's messages in all conversations of a slot.
+    /// Erases the user's messages in all conversations of a slot, and the slot's consent records.
     async fn slot(&self, slot: Slot) -> Result<SlotResult, Failure> {
         let gateway = &self.gateway;
         let mut result = SlotResult::default();
@@ -217,6 +219,14 @@ impl Erasure {
                 let erased = stream::iter(messages.map(|message| self.message(message, deadline)));
                 let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                 erased.try_collect::<()>().await?;
+                if !page.record_owners.is_empty() {
+                    let owners = page.record_owners.into_iter();
+                    let erased = stream::iter(owners.map(|owner| self.records(owner, deadline)));
+                    let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
+                    erased.try_collect::<()>().await?;
+                    // The same page names the owners that did not fit.
+                    continue;
+                }
             }
             if page.next_conversation_id.is_empty() {
                 return Ok(result);
@@ -224,6 +234,25 @@ impl Erasure {
             request.from_conversation_id = page.next_conversation_id;
             request.from_seq = page.next_seq;
         }
+    }
+
+    async fn records(
+        &self,
+        owner: internal::RecordOwner,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let user = UserId::parse(owner.user_id)?;
+        let command = EraseConsentRecords {
+            owner: match owner.group_id.is_empty() {
+                true => RecordOwner::User(user),
+                false => RecordOwner::Group {
+                    group: ConversationId::parse(owner.group_id)?,
+                    outsider: user,
+                },
+            },
+            user: self.user.clone(),
+        };
+        self.gateway.execute(&command, deadline).await
     }
 
     async fn message(&self, message: MessageRef, deadline: Instant) -> Result<(), Failure> {

@@ -14,6 +14,7 @@ mod conversation_state;
 mod dead_letters;
 mod deliveries;
 mod devices;
+mod erasure;
 mod expiry;
 mod groups;
 mod importing;
@@ -245,6 +246,8 @@ pub enum SideEffect {
         seq: Seq,
         /// The group's size class from this entry on; none: unchanged.
         size: Option<GroupSize>,
+        /// The entry begins or ends invitations.
+        changes_invitations: bool,
         /// The new inbox entries. Users who already had the entry are omitted.
         deliveries: Vec<Delivery>,
     },

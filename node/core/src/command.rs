@@ -23,8 +23,8 @@ pub use self::batch::{
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
 pub use self::groups::{
-    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, JoinGroup, RejectJoinRequests,
-    RemoveMembers, SetInviteCode,
+    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, JoinGroup,
+    RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
@@ -36,8 +36,8 @@ pub use self::shards::{
 };
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
-    DeleteDevice, MarkRead, NotifyHidden, SpendContactBudget, UpdateBlocker, UpdateContact,
-    UpdateConversationState, UpdateDevice,
+    CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden,
+    SpendContactBudget, UpdateBlocker, UpdateContact, UpdateConversationState, UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::ids::{Slot, SlotRange};
@@ -217,6 +217,9 @@ commands! {
         50 SetInviteCode(conversation) -> ();
         51 SpendContactBudget(user) -> ();
         52 UpdateBlocker(user) -> ();
+        53 CountInvitations(user) -> ();
+        54 DeclineInvitation(conversation) -> ();
+        55 EraseConsentRecords(owner) -> ();
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

@@ -8,7 +8,7 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::UserId;
+use crate::ids::{ConversationId, Slot, TimestampMs, UserId};
 use crate::text::Text;
 
 /// The maximum number of pending invitations of a group.
@@ -17,6 +17,23 @@ pub const INVITATIONS_MAX: u32 = 1_000;
 pub const INVITE_CODE_BYTES_MAX: usize = 64;
 /// The time for which a budget of new contacts lasts from its first use, in milliseconds: one day.
 pub const BUDGET_PERIOD_MS: i64 = 24 * 60 * 60 * 1000;
+/// The time for which a contact request or an invitation limits further ones to the same user, in
+/// milliseconds: one week.
+pub const REPEAT_PERIOD_MS: i64 = 7 * BUDGET_PERIOD_MS;
+/// The maximum number of members who invite one user to one group within [`REPEAT_PERIOD_MS`].
+pub const RECENT_INVITERS_MAX: u32 = 10;
+/// The maximum number of groups to which one user invites another within [`REPEAT_PERIOD_MS`].
+pub const RECENT_GROUPS_MAX: u32 = 5;
+
+/// Whether a contact request or an invitation of the time `at` still limits further ones.
+pub(crate) fn is_recent(at: TimestampMs, now: TimestampMs) -> bool {
+    now < repeat_period_end(at)
+}
+
+/// When a contact request or an invitation of the time `at` stops limiting further ones.
+pub(crate) fn repeat_period_end(at: TimestampMs) -> TimestampMs {
+    TimestampMs(at.0.saturating_add(REPEAT_PERIOD_MS))
+}
 
 /// The secret with which users join a group by link; empty: none.
 pub type InviteCode = Text<INVITE_CODE_BYTES_MAX>;
@@ -84,4 +101,30 @@ pub enum InvitationChange {
     Begin = 1,
     /// The invitations were declined or withdrawn, or the group has ended.
     End = 2,
+}
+
+/// The owner of consent records that may name a user.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum RecordOwner {
+    /// Another user, who has contacted the user or is blocked by them.
+    #[codec(tag = 1)]
+    User(UserId),
+    /// A group, with the records of one user who is no member.
+    #[codec(tag = 2)]
+    Group {
+        /// The group.
+        group: ConversationId,
+        /// The user who was invited, has left or has asked to join.
+        outsider: UserId,
+    },
+}
+
+impl RecordOwner {
+    /// The slot of the records.
+    pub fn slot(&self) -> Slot {
+        match self {
+            RecordOwner::User(user) => user.slot(),
+            RecordOwner::Group { group, .. } => group.slot(),
+        }
+    }
 }

@@ -244,6 +244,17 @@ pub enum CommandError {
         /// When the budget is whole again.
         until: TimestampMs,
     },
+    /// The user was invited too often within a week.
+    #[error("{user} was invited too often this week; give them an invite link, or try again later")]
+    #[codec(tag = 53)]
+    InvitedTooOften {
+        /// The user.
+        user: UserId,
+        /// The limit that applies.
+        max: u32,
+        /// When another invitation is possible.
+        until: TimestampMs,
+    },
 }
 
 /// The suffix of the error text with the reason, if there is one.

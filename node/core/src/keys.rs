@@ -15,13 +15,14 @@ use std::ops::Deref;
 
 pub use self::conversations::{ConversationKeys, EntryClass};
 pub use self::dead_letters::{dead_letter, dead_letters_of_slot, parse_dead_letter};
-pub(crate) use self::parsers::conversation;
+pub(crate) use self::parsers::{conversation, parse_consent_record};
 pub use self::parsers::{
     parse_awaiting_reader, parse_block, parse_blocker, parse_contact, parse_device, parse_draft,
     parse_head, parse_inbox, parse_invitation, parse_join_request, parse_large, parse_member,
     parse_message, parse_message_position, parse_outbox, parse_pin, parse_queued, parse_revision,
     parse_row, parse_scheduled, parse_timeline_only, parse_timer, parse_user, parse_webhook,
 };
+pub(crate) use self::slots::consent_records_of_slot;
 pub use self::slots::{
     heads_of_slot, offloaded_of_slot, outbox_of_slot, timers_of_slot, users_of_slot,
     webhooks_of_slot,
@@ -138,7 +139,7 @@ pub const DEPARTURE: u8 = 44;
 pub const INVITE_CODE: u8 = 45;
 /// A user's budget of new contacts: [`crate::records::BudgetRecord`].
 pub const BUDGET: u8 = 46;
-/// `user ‖ 0 ‖ other user`, without a value: the user has spent budget on the other one.
+/// `user ‖ 0 ‖ other user`: [`crate::records::ContactedRecord`].
 pub const CONTACTED: u8 = 47;
 /// `user ‖ 0 ‖ other user`: [`crate::records::BlockerRecord`].
 pub const BLOCKER: u8 = 48;

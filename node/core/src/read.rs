@@ -29,7 +29,9 @@ use std::ops::ControlFlow;
 pub use self::annotations::{
     HiddenMessages, annotations, own_reactions, pins, reactions_page, receipt,
 };
-pub use self::consent::{admission, blockers, invitations, invite_code, needs_consent, offer};
+pub use self::consent::{
+    admission, blockers, invitations, invite_code, needs_consent, offer, record_owners,
+};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
     RowCursor, RowFilter, RowsPage, RowsQuery, delivered_through, next_mention, page_of, row_ids,

@@ -22,7 +22,8 @@ use carillon_codec::{Decode, Encode};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
 pub use self::consent::{
-    BlockedUsers, BlockerRecord, BudgetRecord, DepartureRecord, InvitationRecord, Offer,
+    BlockedUsers, BlockerRecord, BudgetRecord, ContactedRecord, DepartureRecord, InvitationRecord,
+    Offer, RecentGroup, RecentInviter,
 };
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
@@ -58,6 +59,7 @@ records! {
     BlockerRecord: "blocker",
     BudgetRecord: "budget of new contacts",
     ContactRecord: "contact",
+    ContactedRecord: "contacted user",
     ConversationHead: "conversation head",
     ConversationInfo: "conversation info",
     ConversationRow: "conversation row",

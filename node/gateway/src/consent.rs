@@ -7,8 +7,8 @@ use carillon_auth::caller::Caller;
 use carillon_base::convert::who;
 use carillon_base::error::Failure;
 use carillon_config::consent::ConsentRules;
-use carillon_core::command::SpendContactBudget;
-use carillon_core::consent::{Consent, Who};
+use carillon_core::command::{CountInvitations, SpendContactBudget};
+use carillon_core::consent::{Admission, Consent, Who};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal;
 use carillon_routing::first_message::FirstMessageRules;
@@ -64,12 +64,12 @@ impl Gateway {
         self.execute(&command, deadline).await
     }
 
-    /// Asks users whether `actor` may add them to a group, and spends the actor's budget. `group`
-    /// is `None` for a new one. Returns `None` if the caller needs no consent.
+    /// Asks users whether `actor` may add them to a group, and spends the actor's budget. Returns
+    /// `None` if the caller needs no consent.
     pub(super) async fn ask_for_consent(
         &self,
         (caller, actor): (&Caller, &UserId),
-        group: Option<&ConversationId>,
+        (group, is_new): (&ConversationId, bool),
         users: &[UserId],
         deadline: Instant,
     ) -> Result<Option<Consent>, Failure> {
@@ -85,9 +85,10 @@ impl Gateway {
             self.query(slot, query, deadline)
         };
         // Members and users who asked to join cost nothing, and neither does a forbidden call.
-        let candidates = match group.filter(|_| self.limits.consent.budget(caller).is_some()) {
-            None => users.to_vec(),
-            Some(group) => {
+        let has_budget = self.limits.consent.budget(caller).is_some();
+        let candidates = match has_budget && !is_new {
+            false => users.to_vec(),
+            true => {
                 let query = internal::CandidatesQuery {
                     actor_id: actor.as_str().to_owned(),
                     conversation_id: group.as_str().to_owned(),
@@ -103,6 +104,17 @@ impl Gateway {
         for (_, answer) in self.ask_shards(users, UserId::slot, deadline, ask).await? {
             consent.invite.extend(parsed(answer.invite_ids)?);
             consent.withhold.extend(parsed(answer.withhold_ids)?);
+        }
+        let mut invitees = candidates;
+        invitees.retain(|user| consent.admission(user) != Admission::Add);
+        // The budget counts each person once, so it does not limit invitations to ever new groups.
+        if has_budget && !invitees.is_empty() {
+            let command = CountInvitations {
+                user: actor.clone(),
+                group: group.clone(),
+                invitees,
+            };
+            self.execute(&command, deadline).await?;
         }
         Ok(Some(consent))
     }

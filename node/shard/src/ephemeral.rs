@@ -3,6 +3,7 @@
 use carillon_base::clock::now;
 use carillon_core::permissions::{Action, allows};
 use carillon_core::read::{self, Membership};
+use carillon_core::records::Side;
 use carillon_core::{ConversationId, NodeId, UserId};
 
 use crate::Replica;
@@ -28,10 +29,9 @@ impl Replica {
                 Membership::Member(_)
             )
         };
-        // If either user blocks the other, neither gets events of the other.
-        let relation = read::relation(reader, conversation);
-        let is_blocked =
-            relation.is_some_and(|relation| relation.blocks.iter().any(Option::is_some));
+        let is_unwanted = read::relation(reader, conversation)
+            .zip(Side::of(conversation, sender))
+            .is_some_and(|(relation, side)| !relation.passes_events_of(side));
         let is_allowed = match (read::membership(reader, conversation, sender), is_writing) {
             (Membership::Member(_), false) => true,
             (Membership::Member(member), true) => {
@@ -42,7 +42,7 @@ impl Replica {
             _ => false,
         };
         // Every user counts as a member of a broadcast.
-        if is_blocked || conversation.is_broadcast() || !is_allowed {
+        if is_unwanted || conversation.is_broadcast() || !is_allowed {
             return Vec::new();
         }
         nodes.retain_mut(|(_, users)| {

@@ -24,6 +24,7 @@ mod ephemeral;
 pub mod events;
 pub mod fanout;
 pub mod flush;
+mod invitees;
 mod load;
 pub mod machine;
 pub mod merge;

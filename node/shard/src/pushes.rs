@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use carillon_core::annotations::Revision;
-use carillon_core::apply::SideEffect;
+use carillon_core::apply::{Delivery, SideEffect};
 use carillon_core::ids::{ConversationId, NodeId, Seq, UserId};
 use carillon_core::records::MessageRecord;
 use carillon_core::settings::GroupSize;
@@ -13,6 +13,7 @@ use carillon_proto::{internal, v1};
 use prost::Message as _;
 
 use crate::Replica;
+use crate::invitees::InvitationDelivery;
 use crate::queue::Origin;
 use carillon_base::clock::now;
 use carillon_base::convert::{
@@ -32,7 +33,10 @@ impl Replica {
         match (event, origin) {
             (
                 SideEffect::Delivered {
-                    deliveries, size, ..
+                    deliveries,
+                    size,
+                    changes_invitations,
+                    ..
                 },
                 Origin::Deliver { message, .. },
             ) => {
@@ -40,17 +44,14 @@ impl Replica {
                     let mut users = deliveries.iter().map(|delivery| &delivery.user);
                     observer.delivered(self.shard, &mut users);
                 }
-                let targets = deliveries.iter().map(|delivery| Target {
-                    user: delivery.user.as_bytes(),
-                    inbox_seq: delivery.inbox_seq.0,
-                    unread: delivery.unread,
-                    mentions: delivery.mentions,
-                });
                 let kind = match size {
                     Some(GroupSize::Large) => EntryKind::Enlarging,
                     Some(GroupSize::Small) | None => EntryKind::Message,
                 };
-                self.push_entry(kind, message, targets);
+                match changes_invitations {
+                    true => self.push_invitations(kind, message, deliveries),
+                    false => self.push_entry(kind, message, deliveries.iter().map(target_of)),
+                }
             }
             (
                 SideEffect::ConversationStateChanged {
@@ -176,6 +177,22 @@ impl Replica {
     pub fn may_be_online(&self, user: &UserId) -> bool {
         let inboxes = self.subscribers.inboxes.lock();
         inboxes.may_have_subscribers(user.as_bytes())
+    }
+
+    /// Pushes a system message about invitations: whole to members, and to each invited user with
+    /// their own id only.
+    fn push_invitations(&self, kind: EntryKind, message: &Bytes, deliveries: &[Delivery]) {
+        // Sessions that miss an entry read it from the inbox.
+        let Some(entry) = InvitationDelivery::decode(message) else {
+            return;
+        };
+        let (invited, members): (Vec<_>, Vec<_>) =
+            deliveries.iter().partition(|one| entry.names(&one.user));
+        self.push_entry(kind, message, members.into_iter().map(target_of));
+        for delivery in invited {
+            let own = entry.encode_for(&delivery.user);
+            self.push_entry(kind, &own, [target_of(delivery)].into_iter());
+        }
     }
 
     /// Pushes an entry to the nodes with sessions of its recipients.
@@ -327,6 +344,15 @@ impl Replica {
         } else if let Some(link) = self.services.cluster.relay(node) {
             send_push(&link, self.shard, push);
         }
+    }
+}
+
+fn target_of(delivery: &Delivery) -> Target<'_> {
+    Target {
+        user: delivery.user.as_bytes(),
+        inbox_seq: delivery.inbox_seq.0,
+        unread: delivery.unread,
+        mentions: delivery.mentions,
     }
 }
 

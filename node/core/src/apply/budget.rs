@@ -1,17 +1,18 @@
 //! A user's budget of new contacts.
 //!
-//! Invariant: within one period, a user contacts at most as many strangers as the budget allows.
-//! Each of them counts once, ever.
+//! Invariants: within one period, a user contacts at most as many strangers as the budget allows.
+//! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
+//! groups in a week.
 
 use super::members::{count, distinct};
 use super::{Apply, ApplyContext};
-use crate::command::SpendContactBudget;
-use crate::consent::BUDGET_PERIOD_MS;
+use crate::command::{CountInvitations, SpendContactBudget};
+use crate::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs};
 use crate::keys::UserKeys;
-use crate::records::BudgetRecord;
-use crate::view::{View, load_plain};
+use crate::records::{BudgetRecord, ContactedRecord, RecentGroup};
+use crate::view::{View, load, load_plain};
 
 impl Apply for SpendContactBudget {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
@@ -44,7 +45,42 @@ impl Apply for SpendContactBudget {
         }
         cx.save(view, &keys.budget(), &budget);
         for other in &strangers {
-            view.put(&keys.contacted(other), b"");
+            cx.save(view, &keys.contacted(other), &ContactedRecord::default());
+        }
+        Ok(())
+    }
+}
+
+impl Apply for CountInvitations {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let keys = UserKeys::new(&self.user);
+        let mut changed = Vec::new();
+        for user in self.invitees {
+            let key = keys.contacted(&user);
+            let mut record = load::<ContactedRecord>(view, &key).unwrap_or_default();
+            record.groups.retain(|recent| is_recent(recent.at, cx.at));
+            if record
+                .groups
+                .iter()
+                .any(|recent| recent.group == self.group)
+            {
+                continue;
+            }
+            if count(record.groups.len()) >= RECENT_GROUPS_MAX {
+                return Err(CommandError::InvitedTooOften {
+                    user,
+                    max: RECENT_GROUPS_MAX,
+                    until: repeat_period_end(record.groups[0].at),
+                });
+            }
+            record.groups.push(RecentGroup {
+                group: self.group.clone(),
+                at: cx.at,
+            });
+            changed.push((key, record));
+        }
+        for (key, record) in changed {
+            cx.save(view, &key, &record);
         }
         Ok(())
     }

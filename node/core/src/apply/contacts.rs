@@ -3,7 +3,8 @@
 //!
 //! A contact request and its acceptance are system messages in the direct conversation, so both
 //! users get them in order with the messages. All other changes are sent only to the devices of the
-//! user who made them.
+//! user who made them. So is a request that repeats an unaccepted one within a week: an error would
+//! tell its sender that the first one was rejected.
 //!
 //! Invariants: a conversation is guarded exactly when [`Relation::guards`] returns true; withheld
 //! messages are in no inbox of the recipient, and the recipient cannot see them.
@@ -12,7 +13,7 @@ use super::inbox::append_state_entry;
 use super::timeline::{NewEntry, append, create_direct};
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
-use crate::consent::Who;
+use crate::consent::{Who, is_recent};
 use crate::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange, RequestMessage, TAGS_MAX,
 };
@@ -123,8 +124,9 @@ impl Apply for ChangeRelation {
         match change {
             RelationChange::Request(message) => {
                 let is_withheld = is_shadow_blocked(&relation, side)?;
-                relation.requested[side as usize] = true;
-                request_message = Some((message, is_withheld));
+                if request(&mut relation, side, cx.at) {
+                    request_message = Some((message, is_withheld));
+                }
             }
             RelationChange::Delete => relation.requested = [false; 2],
             RelationChange::Block(block_mode) => relation.blocks[side as usize] = block_mode,
@@ -168,6 +170,23 @@ impl Apply for ChangeRelation {
             system_message_seq,
         })
     }
+}
+
+/// Records a contact request or its acceptance. Returns whether it gets a system message.
+fn request(relation: &mut Relation, side: Side, now: TimestampMs) -> bool {
+    if std::mem::replace(&mut relation.requested[side as usize], true) {
+        return false;
+    }
+    if relation.requested[side.other() as usize] {
+        relation.announced_at = [None; 2];
+        return true;
+    }
+    let announced_at = &mut relation.announced_at[side as usize];
+    if announced_at.is_some_and(|at| is_recent(at, now)) {
+        return false;
+    }
+    *announced_at = Some(now);
+    true
 }
 
 /// A contact request, or its acceptance.

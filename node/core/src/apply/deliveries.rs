@@ -135,6 +135,7 @@ impl Apply for Deliver {
             conversation: record.conversation,
             seq: self.seq,
             size: self.delivery_info.size,
+            changes_invitations: self.delivery_info.invitation.is_some(),
             deliveries,
         });
         Ok(())

@@ -58,7 +58,7 @@ impl Apply for CreateGroup {
         let mut members = distinct(members);
         within_limit(count(members.len()), MEMBERS_CHANGED_MAX)?;
         let by = (&conversation, &creator);
-        let invitees = Invitees::take_from(&mut members, view, by, consent.as_ref())?;
+        let invitees = Invitees::take_from(&mut members, view, by, consent.as_ref(), cx.at)?;
         let mut head = ConversationHead {
             member_count: count(members.len()),
             is_room: kind == ConversationKind::Room,

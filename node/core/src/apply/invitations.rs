@@ -4,30 +4,95 @@
 //! too. If the user blocks the inviter, the members see the same, but the user gets nothing.
 //!
 //! Invariants: a group has at most [`INVITATIONS_MAX`] invitations, and none without members; no
-//! member has an invitation or a departure record.
+//! member has an invitation or a departure record; an invitation reaches its user once, and a
+//! member invites a user who does not join at most once a week.
 
+use super::members::count;
 use super::open_group::OpenGroup;
 use super::timeline::{NewEntry, append};
 use super::{Apply, ApplyContext};
-use crate::command::SetInviteCode;
-use crate::consent::{Admission, Consent, INVITATIONS_MAX, InvitationChange};
+use crate::command::{DeclineInvitation, SetInviteCode};
+use crate::consent::{
+    Admission, Consent, INVITATIONS_MAX, InvitationChange, RECENT_INVITERS_MAX, is_recent,
+    repeat_period_end,
+};
 use crate::error::CommandError;
-use crate::ids::{ConversationId, UserId};
+use crate::ids::{ConversationId, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
 use crate::read;
-use crate::records::{ConversationHead, DepartureRecord, InvitationRecord, Offer};
+use crate::records::{ConversationHead, DepartureRecord, InvitationRecord, Offer, RecentInviter};
 use crate::reply::ConversationSummary;
 use crate::system_message;
-use crate::view::{View, load, load_plain};
+use crate::view::{View, load};
 
 /// The users whom a member may only invite.
 #[derive(Default)]
 pub(super) struct Invitees {
     /// All of them, in byte order.
     all: Vec<UserId>,
-    /// Those whom this member has not invited yet, each with whether the user gets the invitation.
-    new: Vec<(UserId, bool)>,
+    /// Those whom this member has not invited yet.
+    new: Vec<NewInvitation>,
+}
+
+/// A member's invitation of one user, before it is stored.
+struct NewInvitation {
+    user: UserId,
+    /// The invitation that is pending already.
+    known: Option<InvitationRecord>,
+    /// Whether the user gets the system message.
+    is_offered: bool,
+    /// The user's record with this inviter in it.
+    departure: DepartureRecord,
+}
+
+impl NewInvitation {
+    /// Checks an invitation; none if it changes nothing. The errors are the same whether or not the
+    /// user blocks the inviter.
+    fn plan(
+        view: &impl View,
+        keys: &ConversationKeys<'_>,
+        (actor, user): (&UserId, &UserId),
+        is_withheld: bool,
+        now: TimestampMs,
+    ) -> Result<Option<NewInvitation>, CommandError> {
+        let too_often = |max, at| CommandError::InvitedTooOften {
+            user: user.clone(),
+            max,
+            until: repeat_period_end(at),
+        };
+        let known = load::<InvitationRecord>(view, &keys.invitation(user));
+        let mut departure = departure(view, keys, user);
+        let inviters = &mut departure.inviters;
+        inviters.retain(|inviter| is_recent(inviter.at, now));
+        let own = inviters.iter().position(|inviter| inviter.user == *actor);
+        let own = own.map(|index| inviters.remove(index));
+        // A user who has unblocked the inviter since gets the invitation now.
+        let is_offered = !is_withheld
+            && known.as_ref().is_none_or(|known| known.offer.is_none())
+            && own.as_ref().is_none_or(|own| own.was_withheld);
+        match (&known, own) {
+            (None, Some(own)) => return Err(too_often(1, own.at)),
+            (Some(known), own) if !is_offered && (own.is_some() || known.inviter == *actor) => {
+                return Ok(None);
+            }
+            _ => {}
+        }
+        if count(inviters.len()) >= RECENT_INVITERS_MAX {
+            return Err(too_often(RECENT_INVITERS_MAX, inviters[0].at));
+        }
+        inviters.push(RecentInviter {
+            user: actor.clone(),
+            at: now,
+            was_withheld: is_withheld,
+        });
+        Ok(Some(NewInvitation {
+            user: user.clone(),
+            known,
+            is_offered,
+            departure,
+        }))
+    }
 }
 
 impl Invitees {
@@ -37,13 +102,13 @@ impl Invitees {
         view: &impl View,
         (conversation, actor): (&ConversationId, &UserId),
         consent: Option<&Consent>,
+        now: TimestampMs,
     ) -> Result<Invitees, CommandError> {
         let mut invitees = Invitees::default();
         let Some(consent) = consent else {
             return Ok(invitees);
         };
         let keys = ConversationKeys::new(conversation);
-        let mut new_records = 0;
         users.sort_unstable();
         users.dedup();
         for user in std::mem::take(users) {
@@ -58,18 +123,16 @@ impl Invitees {
                 users.push(user);
                 continue;
             }
-            let is_offered = admission == Admission::Invite;
-            let known = load::<InvitationRecord>(view, &keys.invitation(&user));
-            new_records += usize::from(known.is_none());
-            // A user who has unblocked the inviter since gets the invitation now.
-            let is_repeated = known.is_some_and(|known| {
-                known.inviter == *actor && (known.offer.is_some() || !is_offered)
-            });
-            if !is_repeated {
-                invitees.new.push((user.clone(), is_offered));
-            }
+            let is_withheld = admission == Admission::Withhold;
+            let new = NewInvitation::plan(view, &keys, (actor, &user), is_withheld, now)?;
+            invitees.new.extend(new);
             invitees.all.push(user);
         }
+        let new_records = invitees
+            .new
+            .iter()
+            .filter(|new| new.known.is_none())
+            .count();
         if new_records > 0
             && pending(view, conversation).len() + new_records > INVITATIONS_MAX as usize
         {
@@ -93,7 +156,7 @@ impl Invitees {
         }
         let keys = ConversationKeys::new(&summary.conversation);
         let mut head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
-        let users: Vec<UserId> = self.new.iter().map(|(user, _)| user.clone()).collect();
+        let users: Vec<UserId> = self.new.iter().map(|new| new.user.clone()).collect();
         announce(
             view,
             cx,
@@ -102,20 +165,22 @@ impl Invitees {
             actor,
             (InvitationChange::Begin, &users),
         );
-        for (user, is_offered) in self.new {
-            let offer = match is_offered {
-                true => Some(Offer {
-                    seq: head.last_seq,
-                    inviter: actor.clone(),
-                }),
-                false => read::offer(view, &summary.conversation, &user),
-            };
+        for new in self.new {
+            let is_shared = |known: &InvitationRecord| known.is_shared || known.inviter != *actor;
             let record = InvitationRecord {
                 inviter: actor.clone(),
                 at: cx.at,
-                offer,
+                is_shared: new.known.as_ref().is_some_and(is_shared),
+                offer: match new.is_offered {
+                    true => Some(Offer {
+                        seq: head.last_seq,
+                        inviter: actor.clone(),
+                    }),
+                    false => new.known.and_then(|known| known.offer),
+                },
             };
-            cx.save(view, &keys.invitation(&user), &record);
+            cx.save(view, &keys.invitation(&new.user), &record);
+            cx.save(view, &keys.departure(&new.user), &new.departure);
         }
         summary.last_seq = head.last_seq;
         self.all
@@ -146,6 +211,41 @@ pub(super) fn end(
     announce(view, cx, keys, head, actor, (InvitationChange::End, users));
 }
 
+/// Declines an invitation. Afterwards members can only invite the user, as after leaving.
+pub(super) fn decline(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    user: &UserId,
+) -> Result<OpenGroup, CommandError> {
+    let keys = ConversationKeys::new(conversation);
+    let mut group = OpenGroup::find(view, conversation)?;
+    let departure = DepartureRecord {
+        has_left: true,
+        ..departure(view, &keys, user)
+    };
+    cx.save(view, &keys.departure(user), &departure);
+    end(
+        view,
+        cx,
+        &keys,
+        &mut group.head,
+        user,
+        std::slice::from_ref(user),
+    );
+    Ok(group)
+}
+
+impl Apply for DeclineInvitation {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let offer = read::offer(view, &self.conversation, &self.user);
+        if offer.is_some_and(|offer| offer.inviter == self.inviter) {
+            decline(view, cx, &self.conversation, &self.user)?;
+        }
+        Ok(())
+    }
+}
+
 /// Appends the system message about a change of invitations, and saves the head.
 fn announce(
     view: &mut impl View,
@@ -163,13 +263,13 @@ fn announce(
     cx.report_stored(keys.conversation(), head.last_seq, message);
 }
 
-/// Why a user is no longer in the group; the default for users who never were.
+/// The group's history with a user who is no member; the default if it has none.
 pub(super) fn departure(
     view: &impl View,
     keys: &ConversationKeys<'_>,
     user: &UserId,
 ) -> DepartureRecord {
-    load_plain(view, &keys.departure(user)).unwrap_or_default()
+    load(view, &keys.departure(user)).unwrap_or_default()
 }
 
 /// Deletes the invitation and the departure record of a user who is now a member.

@@ -88,7 +88,7 @@ impl Apply for AddMembers {
         let group = OpenGroup::open(view, &self.conversation, &self.actor)?;
         group.allows(Action::Add)?;
         let (mut members, by) = (self.members, (&self.conversation, &self.actor));
-        let invitees = Invitees::take_from(&mut members, view, by, self.consent.as_ref())?;
+        let invitees = Invitees::take_from(&mut members, view, by, self.consent.as_ref(), cx.at)?;
         let mut reply = add_users(
             view,
             cx,
@@ -169,7 +169,12 @@ impl Apply for RemoveMembers {
         if members == std::slice::from_ref(&actor)
             && read::offer(view, &conversation, &actor).is_some()
         {
-            return decline(view, cx, &conversation, actor);
+            let group = invitations::decline(view, cx, &conversation, &actor)?;
+            return Ok(GroupChanged {
+                changed: members,
+                invited: Vec::new(),
+                summary: ConversationSummary::for_outsider(&conversation, group.info),
+            });
         }
         let mut group = OpenGroup::open(view, &conversation, &actor)?;
         let Removal {
@@ -216,8 +221,8 @@ impl Apply for RemoveMembers {
         let message = append(view, cx, &keys, &mut group.head, entry);
         for (user, member) in removed {
             let rules = group.head.rules;
-            record_departure(view, cx, &keys, rules, (&user, &member), user != remover);
             let is_removed = user != remover;
+            record_departure(view, cx, &keys, rules, (&user, &member), is_removed);
             match member.muted_at(cx.at) {
                 // Without this record, the user would be a visitor, who may write.
                 _ if group.head.is_room && is_removed => visitors.push(user),
@@ -281,7 +286,9 @@ impl Removal {
                 && let Some(invitation) = load::<InvitationRecord>(view, &keys.invitation(&user))
             {
                 removal.uninvited.push(user.clone());
-                if invitation.inviter == *actor {
+                // A moderator also bans an invited visitor of a room, below.
+                let is_moderator = group.allows(Action::Remove(Role::Member)).is_ok();
+                if invitation.inviter == *actor && !invitation.is_shared && !is_moderator {
                     continue;
                 }
             }
@@ -299,29 +306,6 @@ impl Removal {
         }
         Ok(removal)
     }
-}
-
-/// Declines an invitation. Afterwards members can only invite the user, as after leaving.
-fn decline(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    conversation: &ConversationId,
-    user: UserId,
-) -> Result<GroupChanged, CommandError> {
-    let keys = ConversationKeys::new(conversation);
-    let mut group = OpenGroup::find(view, conversation)?;
-    let departure = DepartureRecord {
-        has_left: true,
-        ..invitations::departure(view, &keys, &user)
-    };
-    cx.save(view, &keys.departure(&user), &departure);
-    let changed = vec![user.clone()];
-    invitations::end(view, cx, &keys, &mut group.head, &user, &changed);
-    Ok(GroupChanged {
-        changed,
-        invited: Vec::new(),
-        summary: ConversationSummary::for_outsider(conversation, group.info),
-    })
 }
 
 /// The new owner when the old one leaves: the admin who joined first, otherwise the member who
@@ -355,6 +339,7 @@ fn record_departure(
     let departure = DepartureRecord {
         has_left: !is_removed,
         was_removed: is_removed,
+        inviters: Vec::new(),
     };
     cx.save(view, &keys.departure(user), &departure);
     let removed_until = TimestampMs(cx.at.0 + REJOIN_AFTER_MS);
@@ -370,8 +355,8 @@ fn record_departure(
     cx.save(view, &keys.join_request(user), &record);
 }
 
-/// Deletes the join request of a user who is now a member.
-fn remove_request(
+/// Deletes the join request of a user. The caller saves `head`.
+pub(super) fn remove_request(
     view: &mut impl View,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,

@@ -115,6 +115,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
     for range in [
         keys.contacts(None),
         keys.contacted_all(),
+        keys.blockers(),
         keys.devices(),
         keys.cursors(),
     ] {

@@ -54,6 +54,18 @@ pub struct RemoveMembers {
     pub members: Vec<UserId>,
 }
 
+/// Declines a user's invitation if it is from this inviter. Unlike [`RemoveMembers`], it never
+/// removes a user who has just accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct DeclineInvitation {
+    /// The group.
+    pub conversation: ConversationId,
+    /// The invited user.
+    pub user: UserId,
+    /// The inviter whom the user sees.
+    pub inviter: UserId,
+}
+
 /// Changes a group's profile, rules, roles or mutes, or deletes it.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ChangeGroup {

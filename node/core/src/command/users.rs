@@ -1,7 +1,9 @@
-//! The commands about users. The user's shard executes them, except [`ChangeRelation`].
+//! The commands about users. The user's shard executes them, except [`ChangeRelation`] and
+//! [`EraseConsentRecords`].
 
 use carillon_codec::{Decode, Encode};
 
+use crate::consent::RecordOwner;
 use crate::contacts::{ContactChange, RelationChange};
 use crate::conversation_state::{ConversationStateChange, ReadMarker};
 use crate::devices::DeviceEvent;
@@ -147,6 +149,28 @@ pub struct SpendContactBudget {
     pub others: Vec<UserId>,
     /// The budget.
     pub new_contacts_per_day: u32,
+}
+
+/// Counts a group among those to which a user invites each of some others. Each group counts once,
+/// so a retry changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct CountInvitations {
+    /// The inviter.
+    pub user: UserId,
+    /// The group.
+    pub group: ConversationId,
+    /// The users whom the inviter may not add.
+    pub invitees: Vec<UserId>,
+}
+
+/// Removes a user who is being erased from the consent records of one owner, whose shard executes
+/// it. Checks no permissions.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct EraseConsentRecords {
+    /// The owner of the records.
+    pub owner: RecordOwner,
+    /// The user to erase.
+    pub user: UserId,
 }
 
 /// Records in the slot of a user whether another user blocks them.

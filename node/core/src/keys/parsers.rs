@@ -5,11 +5,13 @@ use carillon_codec::DecodeError;
 
 use super::users::BlockKind;
 use super::{
-    AWAITING_READER, BLOCKER, CONTACT, CONVERSATION_HEAD, CONVERSATION_ROW, DEVICE, DRAFT,
-    EDIT_RECORD, ID_AT, INBOX, INVITATION, JOIN_REQUEST, LARGE, MEMBER, MESSAGE, OFFLOADED, OUTBOX,
-    PIN, QUEUED, REVISION, SCHEDULED, TIMELINE_ONLY, TIMER, USER, WEBHOOK, WEBHOOK_INBOX, kind_of,
+    AWAITING_READER, BLOCKER, CONTACT, CONTACTED, CONVERSATION_HEAD, CONVERSATION_ROW, DEVICE,
+    DRAFT, EDIT_RECORD, ID_AT, INBOX, INVITATION, JOIN_REQUEST, LARGE, MEMBER, MESSAGE, OFFLOADED,
+    OUTBOX, PIN, QUEUED, REVISION, SCHEDULED, TIMELINE_ONLY, TIMER, USER, WEBHOOK, WEBHOOK_INBOX,
+    kind_of,
 };
 use crate::annotations::Revision;
+use crate::consent::RecordOwner;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, TimestampMs, UserId};
 use crate::timers::Timer;
 use crate::webhooks::TimelineId;
@@ -163,6 +165,21 @@ pub fn parse_invitation(key: &[u8]) -> Result<UserId, DecodeError> {
 /// [`DecodeError`] for any other key.
 pub fn parse_blocker(key: &[u8]) -> Result<UserId, DecodeError> {
     user(tail(key, BLOCKER)?)
+}
+
+/// The owner of a key of [`super::consent_records_of_slot`], and the user at its end.
+pub(crate) fn parse_consent_record(key: &[u8]) -> Result<(RecordOwner, UserId), DecodeError> {
+    let kind = kind_of(key).ok_or_else(|| corrupt("wrong kind of key"))?;
+    let tail = tail(key, kind)?;
+    let (id, named) = (&key[ID_AT..key.len() - tail.len() - 1], user(tail)?);
+    let owner = match kind {
+        CONTACTED | BLOCKER => RecordOwner::User(user(id)?),
+        _ => RecordOwner::Group {
+            group: conversation(id)?,
+            outsider: named.clone(),
+        },
+    };
+    Ok((owner, named))
 }
 
 /// The user in a [`JOIN_REQUEST`] key.

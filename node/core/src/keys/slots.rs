@@ -3,7 +3,8 @@
 use super::conversations::ConversationKeys;
 use super::users::UserKeys;
 use super::{
-    CONVERSATION_HEAD, Key, KeyRange, OFFLOADED, OUTBOX, TIMER, USER, WEBHOOK, WEBHOOK_INBOX,
+    BLOCKER, CONTACTED, CONVERSATION_HEAD, DEPARTURE, INVITATION, JOIN_REQUEST, Key, KeyRange,
+    OFFLOADED, OUTBOX, TIMER, USER, WEBHOOK, WEBHOOK_INBOX,
 };
 use crate::ids::{ConversationId, Slot, TimestampMs, UserId};
 use crate::timers::Timer;
@@ -91,4 +92,12 @@ pub fn outbox_of_slot(slot: Slot, after: Option<&ConversationId>) -> KeyRange {
         },
         to: Key::bare(slot, OUTBOX).after_prefix(),
     }
+}
+
+/// The keys of one slot that end with a user who does not own them, and serve consent.
+pub(crate) fn consent_records_of_slot(slot: Slot) -> [KeyRange; 5] {
+    [JOIN_REQUEST, INVITATION, DEPARTURE, CONTACTED, BLOCKER].map(|kind| KeyRange {
+        from: Key::bare(slot, kind),
+        to: Key::bare(slot, kind).after_prefix(),
+    })
 }

@@ -3,12 +3,12 @@
 use std::ops::ControlFlow;
 
 use super::{contact, user_settings};
-use crate::consent::{Admission, InviteCode, Who};
+use crate::consent::{Admission, InviteCode, RecordOwner, Who};
 use crate::contacts::ContactState;
-use crate::ids::{ConversationId, UserId};
-use crate::keys::{ConversationKeys, UserKeys, parse_blocker, parse_invitation};
+use crate::ids::{ConversationId, Slot, UserId};
+use crate::keys::{self, ConversationKeys, UserKeys, parse_blocker, parse_invitation};
 use crate::records::{
-    BlockerRecord, InvitationRecord, JoinRecord, MemberRecord, Offer, Record as _,
+    BlockerRecord, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord, Offer, Record as _,
 };
 use crate::view::{ReadView, intact, load};
 
@@ -85,4 +85,38 @@ pub fn blockers(view: &impl ReadView, user: &UserId, limit: usize) -> Option<Vec
         }
     });
     (blockers.len() <= limit).then_some(blockers)
+}
+
+/// Finds the owners of at most `limit` consent records in a slot that name `user`. There is no
+/// index, so it reads all such records of the slot.
+pub fn record_owners(
+    view: &impl ReadView,
+    slot: Slot,
+    user: &UserId,
+    limit: usize,
+) -> Vec<RecordOwner> {
+    let mut owners = Vec::new();
+    for range in keys::consent_records_of_slot(slot) {
+        view.scan(&range.from, &range.to, false, &mut |key, value| {
+            if owners.len() >= limit {
+                return ControlFlow::Break(());
+            }
+            let (owner, named) = intact(key, keys::parse_consent_record(key));
+            let is_inviter = match keys::kind_of(key) {
+                Some(keys::INVITATION) => {
+                    intact(key, InvitationRecord::decode_slice(value)).names(user)
+                }
+                Some(keys::DEPARTURE) => {
+                    let inviters = intact(key, DepartureRecord::decode_slice(value)).inviters;
+                    inviters.iter().any(|inviter| inviter.user == *user)
+                }
+                _ => false,
+            };
+            if is_inviter || named == *user {
+                owners.push(owner);
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    owners
 }

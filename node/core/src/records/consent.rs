@@ -2,7 +2,7 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::{MessageId, Seq, TimestampMs, UserId};
+use crate::ids::{ConversationId, MessageId, Seq, TimestampMs, UserId};
 
 /// The maximum number of users that [`BlockedUsers`] names.
 const NAMED_BLOCKED_MAX: usize = 100;
@@ -16,6 +16,19 @@ pub struct InvitationRecord {
     pub at: TimestampMs,
     /// The invitation that the user gets and can accept; none if the user blocks all inviters.
     pub offer: Option<Offer>,
+    /// Several members have invited the user, so no inviter can withdraw the invitation alone.
+    pub is_shared: bool,
+}
+
+impl InvitationRecord {
+    /// Whether the members or the invited user see `user` as the inviter.
+    pub(crate) fn names(&self, user: &UserId) -> bool {
+        self.inviter == *user
+            || self
+                .offer
+                .as_ref()
+                .is_some_and(|offer| offer.inviter == *user)
+    }
 }
 
 /// An invitation as the invited user sees it.
@@ -23,17 +36,46 @@ pub struct InvitationRecord {
 pub struct Offer {
     /// The system message about it.
     pub seq: Seq,
-    /// The last inviter whom the user does not block.
+    /// The first inviter whom the user does not block.
     pub inviter: UserId,
 }
 
-/// Why a user is no longer in a group. It stays until the user is a member again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+/// A group's history with a user who is no member. It stays until the user is a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct DepartureRecord {
     /// The user left or declined an invitation, so members can only invite them.
     pub has_left: bool,
     /// A moderator removed the user, so the invite code does not let them in.
     pub was_removed: bool,
+    /// The members who have invited the user recently, oldest first.
+    pub inviters: Vec<RecentInviter>,
+}
+
+/// A member who has invited a user. It outlasts the invitation, to prevent a repetition.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecentInviter {
+    /// The member.
+    pub user: UserId,
+    /// When the member invited the user.
+    pub at: TimestampMs,
+    /// The user blocked the member then, and got nothing.
+    pub was_withheld: bool,
+}
+
+/// A user's record of another user on whom they have spent budget, or whom they have invited.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct ContactedRecord {
+    /// The groups to which the user has invited the other one recently, oldest first.
+    pub groups: Vec<RecentGroup>,
+}
+
+/// A group to which a user has invited another one.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecentGroup {
+    /// The group.
+    pub group: ConversationId,
+    /// When the invitation was counted.
+    pub at: TimestampMs,
 }
 
 /// The part of a user's budget of new contacts that is spent.

@@ -51,12 +51,21 @@ pub struct Relation {
     /// A message was written that was not shadow-blocked, so new messages are no longer first
     /// messages.
     pub is_open: bool,
+    /// When the user last sent a contact request with a system message; none since an acceptance.
+    #[codec(default)]
+    pub announced_at: [Option<TimestampMs>; 2],
 }
 
 impl Relation {
     /// Whether each message must be checked against the relation.
     pub fn guards(&self) -> bool {
         !self.is_open || self.blocks.iter().any(Option::is_some)
+    }
+
+    /// Whether the ephemeral events of one side reach the other: neither blocks the other, and they
+    /// have talked or the recipient has asked for the contact.
+    pub fn passes_events_of(&self, side: Side) -> bool {
+        self.blocks == [None; 2] && (self.is_open || self.requested[side.other() as usize])
     }
 
     /// The contact status that one side sees. Hides a request from a user whom that side has

@@ -302,6 +302,7 @@ proptest! {
             requested: [hides, at % 2 == 0],
             blocks,
             is_open: at % 3 == 0,
+            announced_at: [hides.then_some(TimestampMs(at)), None],
         })?;
         round_trip(&InboxEntry::Contact(by.clone()))?;
         round_trip(&state.row)?;

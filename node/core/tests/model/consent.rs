@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_core::command::{
-    AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, Deliver, JoinGroup,
-    RemoveMembers, SetInviteCode, SpendContactBudget, UpdateContact,
+    AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, DeclineInvitation,
+    Deliver, JoinGroup, RemoveMembers, SetInviteCode, SpendContactBudget, UpdateContact,
 };
-use carillon_core::consent::{Admission, BUDGET_PERIOD_MS, Consent, InviteCode, Who};
+use carillon_core::consent::{
+    Admission, BUDGET_PERIOD_MS, Consent, InviteCode, REPEAT_PERIOD_MS, Who,
+};
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
 use carillon_core::delivery::DeliveryInfo;
 use carillon_core::memory::MemoryView;
@@ -51,6 +53,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         10 => (0..USERS, who).prop_map(|(user, who)| Op::Choose(user, who)),
         15 => Just(Op::FanOut),
         8 => (0..BUDGET_PERIOD_MS).prop_map(Op::Wait),
+        3 => (0..REPEAT_PERIOD_MS).prop_map(Op::Wait),
         1 => Just(Op::Delete),
     ]
 }
@@ -83,6 +86,16 @@ struct User {
     was_removed: bool,
     /// The user was ever a member, or invited by a member whom they did not block.
     may_know_group: bool,
+    /// For each inviter since the user was a member: the time, and whether the user blocked them.
+    inviters: BTreeMap<usize, (i64, bool)>,
+}
+
+struct Invitation {
+    /// The inviter whom the members see.
+    last: usize,
+    /// The inviter whom the user sees; none if the user cannot accept.
+    offered_by: Option<usize>,
+    is_shared: bool,
 }
 
 #[derive(Default)]
@@ -93,8 +106,7 @@ struct Model {
     version: u64,
     users: [User; USERS],
     members: BTreeSet<usize>,
-    /// For each invited user the last inviter, and whether the user can accept.
-    invitations: BTreeMap<usize, (usize, bool)>,
+    invitations: BTreeMap<usize, Invitation>,
     has_code: bool,
 }
 
@@ -148,7 +160,41 @@ impl Model {
     }
 
     fn can_accept(&self, user: usize) -> bool {
-        self.invitations.get(&user).is_some_and(|(_, can)| *can)
+        self.offered_by(user).is_some()
+    }
+
+    fn offered_by(&self, user: usize) -> Option<usize> {
+        self.invitations.get(&user)?.offered_by
+    }
+
+    /// If `actor` has invited `user` within a week: whether the user blocked them then.
+    fn recent_invitation(&self, actor: usize, user: usize) -> Option<bool> {
+        let (at, was_blocked) = self.users[user].inviters.get(&actor)?;
+        (self.now_ms - at < REPEAT_PERIOD_MS).then_some(*was_blocked)
+    }
+
+    fn invite(&mut self, actor: usize, user: usize) {
+        let is_blocked = self.users[user].blocks.contains(&actor);
+        let recent = self.recent_invitation(actor, user);
+        let reaches = !is_blocked && !self.can_accept(user) && recent != Some(false);
+        let known = self.invitations.get(&user);
+        if !reaches && known.is_some_and(|known| recent.is_some() || known.last == actor) {
+            return;
+        }
+        let invitation = Invitation {
+            last: actor,
+            offered_by: self.offered_by(user).or(reaches.then_some(actor)),
+            is_shared: known.is_some_and(|known| known.is_shared || known.last != actor),
+        };
+        self.invitations.insert(user, invitation);
+        let user = &mut self.users[user];
+        user.inviters.insert(actor, (self.now_ms, is_blocked));
+        user.may_know_group |= reaches;
+    }
+
+    fn decline(&mut self, user: usize) {
+        self.invitations.remove(&user);
+        self.users[user].has_left = true;
     }
 
     fn enter(&mut self, user: usize) {
@@ -156,6 +202,7 @@ impl Model {
         self.invitations.remove(&user);
         let user = &mut self.users[user];
         (user.has_left, user.was_removed, user.may_know_group) = (false, false, true);
+        user.inviters.clear();
     }
 
     /// Returns whether the budget was large enough.
@@ -203,12 +250,6 @@ impl Model {
             members: ids(users),
             consent: Some(consent),
         });
-        let reply = match reply {
-            Reply::Rejected(CommandError::NotAMember) if !self.members.contains(&actor) => return,
-            Reply::Rejected(CommandError::NotDeliveredYet) => return,
-            Reply::GroupChanged(reply) if self.members.contains(&actor) => reply,
-            other => panic!("unexpected reply to an addition: {other:?}"),
-        };
         let (added, invited): (Vec<usize>, Vec<usize>) = candidates.iter().partition(|user| {
             let user = &self.users[**user];
             let is_allowed = match user.can_add {
@@ -218,14 +259,22 @@ impl Model {
             };
             is_allowed && !user.blocks.contains(&actor) && !user.has_left
         });
+        let is_repeated = invited.iter().any(|user| {
+            !self.invitations.contains_key(user) && self.recent_invitation(actor, *user).is_some()
+        });
+        let reply = match reply {
+            Reply::Rejected(CommandError::NotAMember) if !self.members.contains(&actor) => return,
+            Reply::Rejected(CommandError::InvitedTooOften { .. }) if is_repeated => return,
+            Reply::Rejected(CommandError::NotDeliveredYet) => return,
+            Reply::GroupChanged(reply) if self.members.contains(&actor) && !is_repeated => reply,
+            other => panic!("unexpected reply to an addition: {other:?}"),
+        };
         assert_eq!((reply.changed, reply.invited), (ids(&added), ids(&invited)));
         assert_eq!(reply.summary.last_seq, self.end());
         added.into_iter().for_each(|user| self.enter(user));
-        for user in invited {
-            let can_accept = self.can_accept(user) || !self.users[user].blocks.contains(&actor);
-            self.users[user].may_know_group |= can_accept;
-            self.invitations.insert(user, (actor, can_accept));
-        }
+        invited
+            .into_iter()
+            .for_each(|user| self.invite(actor, user));
     }
 
     fn remove(&mut self, actor: usize, users: &BTreeSet<usize>) {
@@ -239,9 +288,7 @@ impl Model {
             assert!(
                 matches!(reply, Reply::GroupChanged(reply) if reply.summary.last_seq == Seq(0))
             );
-            self.invitations.remove(&actor);
-            self.users[actor].has_left = true;
-            return;
+            return self.decline(actor);
         }
         if !self.members.contains(&actor) {
             return assert_eq!(reply, Reply::Rejected(CommandError::NotAMember));
@@ -249,7 +296,7 @@ impl Model {
         let has_invited = |user| {
             self.invitations
                 .get(user)
-                .is_some_and(|(by, _)| *by == actor)
+                .is_some_and(|known| known.last == actor && !known.is_shared)
         };
         if !is_owner && !users.iter().all(|user| *user == actor || has_invited(user)) {
             return assert_eq!(reply, Reply::Rejected(CommandError::InsufficientRole));
@@ -299,6 +346,16 @@ impl Model {
                 block_mode: blocks.then_some(BlockMode::Shadow),
             }),
         });
+        if blocks {
+            self.apply(DeclineInvitation {
+                conversation: group(),
+                user: id(user),
+                inviter: id(other),
+            });
+            if self.offered_by(user) == Some(other) {
+                self.decline(user);
+            }
+        }
         let user = &mut self.users[user];
         for (set, is_in) in [(&mut user.contacts, is_contact), (&mut user.blocks, blocks)] {
             set.remove(&other);
@@ -391,13 +448,17 @@ impl Model {
             ids(&self.members)
         );
         let (stored, _) = read::invitations(&self.view, &group(), None, USERS);
-        let stored = stored
-            .into_iter()
-            .map(|(user, record)| (user, record.inviter, record.offer.is_some()));
+        let stored = stored.into_iter().map(|(user, record)| {
+            (
+                user,
+                record.inviter,
+                record.offer.map(|offer| offer.inviter),
+            )
+        });
         let expected = self
             .invitations
             .iter()
-            .map(|(user, (by, can))| (id(*user), id(*by), *can));
+            .map(|(user, known)| (id(*user), id(known.last), known.offered_by.map(id)));
         assert_eq!(stored.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
     }
 }

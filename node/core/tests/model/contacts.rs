@@ -3,13 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_core::command::{ChangeRelation, UpdateContact};
+use carillon_core::consent::REPEAT_PERIOD_MS;
 use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };
 use carillon_core::read::{self, ContactFilter};
 use carillon_core::reply::RelationChanged;
 use carillon_core::text::Text;
-use carillon_core::{CommandError, ConversationId, InboxSeq, MessageId, Reply, SideEffect, UserId};
+use carillon_core::{
+    CommandError, ConversationId, InboxSeq, MessageId, Reply, SideEffect, TimestampMs, UserId,
+};
 
 use crate::driver::Driver;
 use crate::oracle::{Conversation, ExpectedEntry};
@@ -26,6 +29,26 @@ pub enum Relate {
 pub struct Pair {
     pub wants: BTreeSet<UserId>,
     pub blocks: BTreeMap<UserId, BlockMode>,
+    /// The time of each user's last system message about a request that was not accepted since.
+    pub announced: BTreeMap<UserId, TimestampMs>,
+}
+
+impl Pair {
+    /// Adds a request or its acceptance. Returns whether it has a system message.
+    fn request(&mut self, actor: &UserId, now: TimestampMs) -> bool {
+        if !self.wants.insert(actor.clone()) {
+            return false;
+        }
+        let last = self.announced.get(actor);
+        if self.wants.len() == 2 {
+            self.announced.clear();
+        } else if last.is_some_and(|last| now.0 - last.0 < REPEAT_PERIOD_MS) {
+            return false;
+        } else {
+            self.announced.insert(actor.clone(), now);
+        }
+        true
+    }
 }
 
 /// The updates about another user that a user's contact list received. They may arrive in any
@@ -129,7 +152,7 @@ impl Driver {
         };
         let pair = self.chat.pairs.entry(of.clone()).or_default();
         let is_new = match what {
-            Relate::Request => pair.wants.insert(actor.clone()),
+            Relate::Request => pair.request(&actor, self.now),
             _ => false,
         };
         match what {

@@ -2,15 +2,19 @@
 //! the other rules of consent.
 
 use carillon_core::command::{
-    AddMembers, ChangeRelation, JoinGroup, SendMessage, SpendContactBudget, UpdateBlocker,
+    AddMembers, ChangeAccount, ChangeRelation, CountInvitations, DeclineInvitation,
+    EraseConsentRecords, JoinGroup, SendMessage, SpendContactBudget, UpdateBlocker,
 };
-use carillon_core::consent::{Consent, INVITATIONS_MAX, Who};
+use carillon_core::consent::{
+    Consent, INVITATIONS_MAX, RECENT_GROUPS_MAX, RECENT_INVITERS_MAX, Who,
+};
 use carillon_core::contacts::{BlockMode, RelationChange};
-use carillon_core::records::BlockerRecord;
+use carillon_core::records::{BlockerRecord, Side};
 use carillon_core::settings::{JoinRule, SettingsChange};
-use carillon_core::{CommandError, MessageId, Reply, UserId, read};
+use carillon_core::users::AccountChange;
+use carillon_core::{CommandError, MessageId, Reply, SlotRange, TimestampMs, UserId, read};
 
-use crate::chat::{Chat, conversation, hello, rejected, user, users};
+use crate::chat::{Chat, START, conversation, hello, rejected, user, users};
 
 const BOTH: &str = "direct:al,bo";
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
@@ -58,6 +62,23 @@ fn reached(chat: &mut Chat, of: &str) -> usize {
 /// The inviter whom `bo` sees for `team`.
 fn inviter(chat: &Chat) -> Option<UserId> {
     read::offer(&chat.view, &conversation("team"), &user("bo")).map(|offer| offer.inviter)
+}
+
+fn too_often(max: u32) -> Reply {
+    rejected(CommandError::InvitedTooOften {
+        user: user("bo"),
+        max,
+        until: TimestampMs(START.0 + WEEK_MS),
+    })
+}
+
+fn join(chat: &mut Chat, group: &str, who: &str) {
+    chat.apply(JoinGroup {
+        conversation: conversation(group),
+        user: user(who),
+        message: Default::default(),
+        invite_code: Default::default(),
+    });
 }
 
 #[test]
@@ -152,12 +173,7 @@ fn join_request_is_consent() {
         ..SettingsChange::default()
     };
     chat.change_settings("team", change);
-    chat.apply(JoinGroup {
-        conversation: conversation("team"),
-        user: user("bo"),
-        message: Default::default(),
-        invite_code: Default::default(),
-    });
+    join(&mut chat, "team", "bo");
     let Reply::GroupChanged(reply) = invite(&mut chat, users(&["bo", "cy"])) else {
         panic!("the owner may add members");
     };
@@ -241,4 +257,173 @@ fn second_inviter_cannot_withdraw_invitation() {
     assert_eq!(inviter(&chat), Some(user("cy")));
     chat.remove("team", "al", &["bo"]);
     assert_eq!(inviter(&chat), None, "the owner withdraws it");
+}
+
+#[test]
+fn repeated_invitation_gets_same_error_when_user_blocks_inviter() {
+    for withhold in [users(&[]), users(&["bo"])] {
+        let mut chat = Chat::new();
+        chat.create("team", "al", &[]);
+        let command = AddMembers {
+            conversation: conversation("team"),
+            actor: user("al"),
+            members: users(&["bo"]),
+            consent: Some(Consent {
+                invite: users(&["bo"]),
+                withhold,
+            }),
+        };
+        chat.apply(command.clone());
+        chat.remove("team", "al", &["bo"]);
+        assert_eq!(chat.apply(command).reply, too_often(1));
+    }
+}
+
+#[test]
+fn few_members_invite_one_user_in_a_week() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &[]);
+    for number in 0..RECENT_INVITERS_MAX {
+        let member = format!("u{number}");
+        chat.add("team", "al", users(&[&member]));
+        invite_as(&mut chat, "team", &member, users(&["bo"]));
+        assert_eq!(inviter(&chat), Some(user(&member)));
+        chat.remove("team", "bo", &["bo"]);
+    }
+    assert_eq!(
+        invite(&mut chat, users(&["bo"])),
+        too_often(RECENT_INVITERS_MAX)
+    );
+}
+
+#[test]
+fn user_invites_another_to_few_groups_in_a_week() {
+    let mut chat = Chat::new();
+    let count = |chat: &mut Chat, group: u32, invitees: &[&str]| {
+        let command = CountInvitations {
+            user: user("al"),
+            group: conversation(&format!("g{group}")),
+            invitees: users(invitees),
+        };
+        chat.apply(command).reply
+    };
+    for group in (0..RECENT_GROUPS_MAX).chain(0..RECENT_GROUPS_MAX) {
+        assert_eq!(count(&mut chat, group, &["bo"]), Reply::Done);
+    }
+    let before = chat.view.clone();
+    let (new, max) = (RECENT_GROUPS_MAX, RECENT_GROUPS_MAX);
+    assert_eq!(count(&mut chat, new, &["ada", "bo"]), too_often(max));
+    assert_eq!(chat.view, before);
+    assert_eq!(count(&mut chat, new, &["ada"]), Reply::Done);
+    chat.now.0 += WEEK_MS;
+    assert_eq!(count(&mut chat, new, &["bo"]), Reply::Done);
+}
+
+#[test]
+fn block_declines_only_pending_invitation_of_blocked_user() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["cy"]);
+    let block = |chat: &mut Chat, blocked| {
+        chat.apply(DeclineInvitation {
+            conversation: conversation("team"),
+            user: user("bo"),
+            inviter: user(blocked),
+        });
+        inviter(chat)
+    };
+    invite(&mut chat, users(&["bo"]));
+    assert_eq!(block(&mut chat, "cy"), Some(user("al")));
+    assert_eq!(block(&mut chat, "al"), None);
+    invite_as(&mut chat, "team", "cy", users(&["bo"]));
+    join(&mut chat, "team", "bo");
+    block(&mut chat, "cy");
+    chat.sent("team", "bo", "still-a-member");
+}
+
+#[test]
+fn events_need_a_message_or_a_request_of_their_recipient() {
+    let mut chat = Chat::new();
+    let pass = |chat: &Chat| {
+        let relation = read::relation(&chat.view, &conversation(BOTH)).expect("a relation");
+        [Side::First, Side::Second].map(|side| relation.passes_events_of(side))
+    };
+    relate(&mut chat, "al", RelationChange::Request(Default::default()));
+    assert_eq!(pass(&chat), [false, true]);
+    relate(&mut chat, "bo", RelationChange::Request(Default::default()));
+    assert_eq!(pass(&chat), [true, true]);
+    relate(&mut chat, "bo", RelationChange::Delete);
+    assert_eq!(pass(&chat), [false, false]);
+    chat.sent(BOTH, "bo", "1");
+    assert_eq!(pass(&chat), [true, true]);
+    relate(
+        &mut chat,
+        "bo",
+        RelationChange::Block(Some(BlockMode::Shadow)),
+    );
+    assert_eq!(pass(&chat), [false, false]);
+}
+
+#[test]
+fn erased_user_leaves_consent_records_of_others() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["ed"]);
+    invite_as(&mut chat, "team", "al", users(&["bo"]));
+    invite_as(&mut chat, "team", "ed", users(&["bo", "cy"]));
+    chat.create("club", "al", &[]);
+    invite_as(&mut chat, "club", "al", users(&["ed"]));
+    chat.create("asked", "al", &[]);
+    let change = SettingsChange {
+        join_rule: Some(JoinRule::OnRequest),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("asked", change);
+    join(&mut chat, "asked", "ed");
+    chat.apply(SpendContactBudget {
+        user: user("al"),
+        others: users(&["ed"]),
+        new_contacts_per_day: 1,
+    });
+    for (blocked, blocker) in [("bo", "ed"), ("bo", "cy"), ("ed", "cy")] {
+        chat.apply(UpdateBlocker {
+            user: user(blocked),
+            blocker: user(blocker),
+            record: BlockerRecord {
+                version: MessageId(1),
+                is_blocking: true,
+            },
+        });
+    }
+    let owners = |chat: &Chat| -> Vec<_> {
+        let of_slot = |slot| read::record_owners(&chat.view, slot, &user("ed"), usize::MAX);
+        SlotRange::ALL.slots().flat_map(of_slot).collect()
+    };
+    // Three invitations with their departure records, a join request, a contact and a block.
+    assert_eq!(owners(&chat).len(), 9);
+
+    chat.apply(ChangeAccount {
+        user: user("ed"),
+        change: AccountChange::Erase,
+    });
+    for owner in owners(&chat) {
+        let user = user("ed");
+        assert_eq!(
+            chat.apply(EraseConsentRecords { owner, user }).reply,
+            Reply::Done
+        );
+    }
+    assert_eq!(owners(&chat), []);
+    let blockers = |of| read::blockers(&chat.view, &user(of), 9);
+    assert_eq!(
+        ["bo", "ed"].map(blockers),
+        [Some(users(&["cy"])), Some(Vec::new())]
+    );
+    let invited = |group| {
+        let (page, _) = read::invitations(&chat.view, &conversation(group), None, 9);
+        let pairs = page
+            .into_iter()
+            .map(|(user, record)| (user, record.inviter));
+        pairs.collect::<Vec<_>>()
+    };
+    assert_eq!(invited("team"), [(user("bo"), user("al"))]);
+    assert_eq!(invited("club"), []);
 }

@@ -5,7 +5,7 @@ use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::{
     AnnotateMessage, ChangeMessage, ChangeRelation, SendMessage, UpdateContact,
 };
-use carillon_core::consent::Who;
+use carillon_core::consent::{REPEAT_PERIOD_MS, Who};
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, RelationChange, TAGS_MAX};
 use carillon_core::reply::{MessageChanged, RelationChanged};
 use carillon_core::text::Text;
@@ -108,7 +108,8 @@ fn rejected_or_removed_contact_is_not_notified() {
         [1],
         "al is not notified of the rejection"
     );
-    // The rejected user may send another request.
+    // A week later the rejected user may send another request.
+    chat.now.0 += REPEAT_PERIOD_MS;
     let Reply::RelationChanged(RelationChanged {
         system_message_seq, ..
     }) = chat.ask("al")

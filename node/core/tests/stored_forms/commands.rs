@@ -2,7 +2,7 @@
 
 use carillon_core::annotations::Annotation;
 use carillon_core::command::*;
-use carillon_core::consent::{Consent, InvitationChange, Who};
+use carillon_core::consent::{Consent, InvitationChange, RecordOwner, Who};
 use carillon_core::contacts::{ContactChange, RelationChange};
 use carillon_core::conversation_state::{ConversationStateChange, HideHistory, ReadMarker};
 use carillon_core::delivery::{ContactLink, DeliveryInfo, Mentions};
@@ -140,6 +140,20 @@ fn group_commands() -> Vec<Command> {
             user: id("ann"),
             others: vec![id("bob")],
             new_contacts_per_day: 300,
+        }),
+        Command::from(CountInvitations {
+            user: id("ann"),
+            group: id("team"),
+            invitees: vec![id("bob")],
+        }),
+        Command::from(DeclineInvitation {
+            conversation: id("team"),
+            user: id("ann"),
+            inviter: id("bob"),
+        }),
+        Command::from(EraseConsentRecords {
+            owner: RecordOwner::User(id("ann")),
+            user: id("bob"),
         }),
         Command::from(UpdateBlocker {
             user: id("ann"),

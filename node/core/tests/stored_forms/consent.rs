@@ -1,9 +1,10 @@
 //! The values and records of consent.
 
-use carillon_core::consent::{InvitationChange, Who};
+use carillon_core::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
-    BlockedUsers, BudgetRecord, ConversationRow, DepartureRecord, InvitationRecord, Offer,
+    BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
+    InvitationRecord, Offer, RecentGroup, RecentInviter,
 };
 use carillon_core::user_settings::UserSettings;
 
@@ -20,11 +21,30 @@ pub fn add(forms: &mut Forms) {
             seq: Seq(300),
             inviter: id("bob"),
         }),
+        is_shared: false,
     });
     forms.add(&DepartureRecord {
         has_left: true,
         was_removed: false,
+        inviters: vec![RecentInviter {
+            user: id("ann"),
+            at: TimestampMs(400),
+            was_withheld: true,
+        }],
     });
+    forms.add(&ContactedRecord {
+        groups: vec![RecentGroup {
+            group: id("team"),
+            at: TimestampMs(400),
+        }],
+    });
+    forms.add_variants(&[
+        RecordOwner::User(id("ann")),
+        RecordOwner::Group {
+            group: id("team"),
+            outsider: id("bob"),
+        },
+    ]);
     forms.add(&BudgetRecord {
         since: TimestampMs(400),
         spent: 300,

@@ -348,6 +348,7 @@ fn add_user_records(forms: &mut Forms) {
         requested: [true, false],
         blocks: [Some(BlockMode::Shadow), None],
         is_open: false,
+        announced_at: [None, Some(TimestampMs(400))],
     });
     forms.add(&ContactRecord {
         state: ContactState::Contact,

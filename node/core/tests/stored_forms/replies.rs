@@ -145,5 +145,10 @@ fn errors() -> Vec<CommandError> {
             max,
             until: TimestampMs(400),
         },
+        CommandError::InvitedTooOften {
+            user: id("ann"),
+            max,
+            until: TimestampMs(400),
+        },
     ]
 }

@@ -120,6 +120,7 @@ impl Call {
         let other = UserId::parse(request.user_id)?;
         let change = RelationChange::Block(Some(block_mode));
         let (contact, _) = self.relate(&other, change).await?;
+        self.decline_invitations_from(&other).await?;
         Ok(v1::BlockUserResponse {
             contact: Some(contact),
         })

@@ -61,7 +61,7 @@ impl Call {
         self.gateway.store_picture(picture).await?;
         let consent = self
             .gateway
-            .ask_for_consent(self.acting(), None, &members, self.deadline)
+            .ask_for_consent(self.acting(), (&id, true), &members, self.deadline)
             .await?;
         let command = CreateGroup {
             conversation: id,

@@ -1,11 +1,13 @@
-//! `ListInvitations`, `CreateInviteCode` and `DeleteInviteCode`.
+//! `ListInvitations`, `CreateInviteCode` and `DeleteInviteCode`, and the invitations that a block
+//! declines.
 
 use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, text};
-use carillon_core::ConversationId;
-use carillon_core::command::SetInviteCode;
+use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX, text};
+use carillon_core::command::{DeclineInvitation, SetInviteCode};
+use carillon_core::{ConversationId, UserId};
 use carillon_proto::{internal, v1};
 
+use crate::now_ms;
 use crate::unary::annotations::{unwrap, wrap};
 use crate::unary::page_token::UserList;
 use crate::unary::{Call, page_entries};
@@ -25,6 +27,43 @@ impl Call {
         let mut page = self.query(id.slot(), query).await?;
         wrap(UserList::Invitations, &mut page.next_page_token)?;
         Ok(page)
+    }
+
+    /// Declines the caller's invitations from one user, who sees an ordinary decline.
+    pub(super) async fn decline_invitations_from(&self, inviter: &UserId) -> Result<(), Failure> {
+        let mut query = internal::ConversationListQuery {
+            user_id: self.user_id(),
+            page_size: PAGE_ENTRIES_MAX,
+            filter: v1::ConversationFilter::Invitations.into(),
+            now_ms: now_ms(),
+            ..Default::default()
+        };
+        loop {
+            let list = self.query(self.user.slot(), query.clone()).await?;
+            let refs = list.rows.iter().map(|row| internal::MessageRef {
+                conversation_id: row.conversation_id.clone(),
+                seq: 0,
+            });
+            let shown = self.reader().previews(&refs.collect::<Vec<_>>()).await?;
+            for (id, group) in shown.conversations {
+                if group.inviter_id == inviter.as_str() {
+                    let command = DeclineInvitation {
+                        conversation: ConversationId::parse(id)?,
+                        user: self.user.clone(),
+                        inviter: inviter.clone(),
+                    };
+                    self.execute(&command).await?;
+                }
+            }
+            let Some(last) = list.rows.last().filter(|_| list.more) else {
+                return Ok(());
+            };
+            query.after_pinned = last.state.as_ref().is_some_and(|state| state.pinned);
+            query.after_last_at_ms = Some(last.last_at_ms);
+            query
+                .after_conversation_id
+                .clone_from(&last.conversation_id);
+        }
     }
 
     pub(super) async fn create_invite_code(

@@ -23,7 +23,12 @@ impl Call {
         within_limit(members.len())?;
         let consent = self
             .gateway
-            .ask_for_consent(self.acting(), Some(&conversation), &members, self.deadline)
+            .ask_for_consent(
+                self.acting(),
+                (&conversation, false),
+                &members,
+                self.deadline,
+            )
             .await?;
         let command = AddMembers {
             conversation,

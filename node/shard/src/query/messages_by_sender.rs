@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use carillon_core::consent::RecordOwner;
 use carillon_core::read;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
@@ -12,6 +13,9 @@ use prost::Message as _;
 use crate::query::QueryError;
 use crate::query::dead_letters::slot;
 use carillon_base::uploads::uploads;
+
+/// Maximum number of owners of consent records in an answer.
+const RECORD_OWNERS_MAX: usize = 1_024;
 
 pub(super) fn query_messages(
     reader: &impl ReadView,
@@ -40,6 +44,10 @@ pub(super) fn query_messages(
                 .for_each(|former| collect_uploads(former.content));
         }
     }
+    let owners = match page.next {
+        Some(_) => Vec::new(),
+        None => read::record_owners(reader, slot, &sender, RECORD_OWNERS_MAX),
+    };
     let (next_conversation_id, next_seq) = match page.next {
         Some((conversation, seq)) => (conversation.as_str().to_owned(), seq.0),
         None => (String::new(), 0),
@@ -61,8 +69,20 @@ pub(super) fn query_messages(
                 seq: seq.0,
             })
             .collect(),
+        record_owners: owners.iter().map(record_owner).collect(),
         entries: page.entries,
         next_conversation_id,
         next_seq,
     })
+}
+
+fn record_owner(owner: &RecordOwner) -> internal::RecordOwner {
+    let (group_id, user) = match owner {
+        RecordOwner::User(user) => ("", user),
+        RecordOwner::Group { group, outsider } => (group.as_str(), outsider),
+    };
+    internal::RecordOwner {
+        group_id: group_id.to_owned(),
+        user_id: user.as_str().to_owned(),
+    }
 }

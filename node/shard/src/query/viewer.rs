@@ -7,6 +7,7 @@ use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 
+use crate::invitees;
 use carillon_base::convert;
 
 /// A reader of one conversation.
@@ -66,6 +67,7 @@ impl<'a, R: ReadView> Viewer<'a, R> {
             return convert::hidden_message(&self.conversation, seq);
         }
         let mut message = self.message(seq, record);
+        invitees::hide_others(&mut message, &self.user);
         message
             .annotations
             .take_if(|all| (all.pinned || !all.reactions.is_empty()) && !may_see(seq));
