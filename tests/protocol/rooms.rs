@@ -123,12 +123,7 @@ async fn removed_visitor_cannot_return_and_deleted_room_ends_for_all() -> Result
     let mut chat = cast.chat(2)?;
     chat.remove_members(rpc::as_user(&alice, request)).await?;
     assert_eq!(next(&mut two, &room).await?, "system message");
-    let inbox = cast.inbox(&bob, 1).await?;
-    let told = inbox[0].message.as_ref().and_then(change);
-    assert!(matches!(
-        told,
-        Some(v1::system_message::Change::MembersRemoved(_))
-    ));
+    assert_eq!(next(&mut one, &room).await?, "system message");
     let rejected = cast.say(&bob, &room, "m1", "let me in").await;
     assert!(rejected.is_err());
     let again = watch(&mut one, &[&room], &[]).await?;

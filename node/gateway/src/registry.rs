@@ -219,11 +219,20 @@ impl Registry {
     }
 
     /// Makes all streams of a user leave a room.
-    pub fn leave_room(&self, user: &UserId, room: &ConversationId) {
+    /// Those that were in it get `last_frame`, unless they are slow.
+    pub fn leave_room(
+        &self,
+        user: &UserId,
+        room: &ConversationId,
+        last_frame: &[u8],
+        wakers: &mut Vec<Waker>,
+    ) {
         let stripe = self.stripe(user.as_bytes()).lock();
         for listener in stripe.get(user.as_bytes()).into_iter().flatten() {
-            if let Listener::Session { session, .. } = listener {
-                session.leave_room(room);
+            if let Listener::Session { session, .. } = listener
+                && session.leave_room(room)
+            {
+                session.try_push_encoded(last_frame, wakers);
             }
         }
     }

@@ -245,10 +245,14 @@ impl Timelines {
     pub fn on_update(&self, update: &TimelineUpdate) -> StaleSubscriptions {
         let mut state = self.state.lock();
         if let RemainingMembers::AllBut(removed) = &update.remaining {
-            // Removed users must enter again if they return.
+            // Removed users must enter again if they return. Visitors get the entry in no inbox.
+            let (mut frame, mut wakers) = (BytesMut::new(), Vec::new());
+            put_timeline_message(&mut frame, &update.message);
             for user in removed {
-                self.registry.leave_room(user, &update.group);
+                self.registry
+                    .leave_room(user, &update.group, &frame, &mut wakers);
             }
+            self.pushes.add(wakers);
         }
         let (accepted, ends) = match update.remaining {
             // Members get the entry through their inboxes.

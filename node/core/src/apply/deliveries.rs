@@ -44,7 +44,14 @@ impl Apply for Deliver {
             }
             let is_outside = self.leaving.contains(&user);
             let invitation = self.delivery_info.invitation.filter(|_| is_outside);
-            if invitation == Some(InvitationChange::End) && !row.is_invited {
+            let was_outside = row.last_delivered == Seq(0) || row.left;
+            let is_unrelated = match invitation {
+                Some(InvitationChange::Begin) => false,
+                Some(InvitationChange::End) => !row.is_invited,
+                // Any user can create a room and ban all others from it.
+                None => is_outside && was_outside,
+            };
+            if is_unrelated {
                 continue;
             }
             row.is_invited = invitation == Some(InvitationChange::Begin);
@@ -63,10 +70,9 @@ impl Apply for Deliver {
                     InboxSeq(0)
                 };
             }
-            let has_joined = row.last_delivered == Seq(0) || row.left;
             row.last_delivered = self.seq;
             row.last_inbox_seq = inbox_seq;
-            if self.countable || has_joined || self.delivery_info.contact_link.is_some() {
+            if self.countable || was_outside || self.delivery_info.contact_link.is_some() {
                 row.activate(self.seq, self.at);
             } else if let Some(last) = self.delivery_info.last_message {
                 row.activate(last.seq, last.at);

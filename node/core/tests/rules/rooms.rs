@@ -139,11 +139,13 @@ fn removed_visitor_is_banned_until_added() {
         0,
         "cy is already banned"
     );
-    // The ban is delivered to the visitor, but the room is not in the visitor's list.
+    // Only the former member gets the ban: it would let strangers reach any user.
     chat.deliver_all(ROOM);
-    assert_eq!(chat.inbox("cy"), 1);
-    let row = read::row(&chat.view, &user("cy"), &conversation(ROOM));
-    assert!(!row.expect("the row exists").is_listed());
+    assert_eq!((chat.inbox("bo"), chat.inbox("cy")), (2, 0));
+    assert_eq!(
+        read::row(&chat.view, &user("cy"), &conversation(ROOM)),
+        None
+    );
     assert_eq!(changed(&chat.mute_in_room("cy", 0)), 1);
     assert_eq!(changed(&chat.add(ROOM, "al", users(&["bo"]))), 1);
     assert_eq!(chat.members(), (2, 2));
