@@ -105,11 +105,7 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
         entry.omit(Omission::Edit);
     }
     let mut marked = text(&post["comment"]["comment"]).unwrap_or_else(|| entry.text(post, "text"));
-    // Otherwise the blocks repeat the text.
-    if marked.is_empty() {
-        append_blocks(&mut marked, &post["blocks"]);
-        marked.truncate(marked.trim_end().len());
-    }
+    merge_blocks(&mut marked, post, entry);
     append_cards(&mut marked, post, entry);
     let mut content = plain(&marked, names);
     // Until 2018 a message had at most one file.
@@ -138,6 +134,31 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
         content.attachments.push(attachment);
     }
     content
+}
+
+/// Adds the words of a message's blocks to its text. Counts buttons and pictures.
+fn merge_blocks(marked: &mut String, post: &Value, entry: &mut Entry<'_>) {
+    let blocks = entry.list(post, "blocks");
+    // Rich text repeats the text. With other blocks, the text is only a summary for notifications.
+    if !marked.is_empty() && blocks.iter().all(|block| block["type"] == "rich_text") {
+        return;
+    }
+    let mut words = String::new();
+    for block in blocks {
+        let is_unsupported = matches!(block["type"].as_str(), Some("actions" | "image" | "input"));
+        if is_unsupported || !block["accessory"].is_null() {
+            entry.omit_part(Omission::UnsupportedPart, "blocks");
+        }
+        if !is_unsupported {
+            append_blocks(&mut words, block);
+        }
+    }
+    let words = words.trim_end();
+    if words.contains(marked.as_str()) {
+        words.clone_into(marked);
+    } else if !marked.contains(words) {
+        *marked = format!("{marked}\n{words}");
+    }
 }
 
 /// Appends the words of Block Kit elements, in Slack's markup. The JSON parser limits their depth.

@@ -275,6 +275,31 @@ fn slack_messages_of_apps_and_old_versions_are_imported() {
 }
 
 #[test]
+fn slack_blocks_of_apps_are_imported_beside_their_summary() {
+    let section = |text| json!({"type": "section", "text": {"type": "mrkdwn", "text": text}});
+    let buttons = json!({"type": "actions", "elements": [{"type": "button", "text": "Mute"}]});
+    let rich = json!({"type": "rich_text", "elements": [{"type": "text", "text": "hi"}]});
+    let day = json!([
+        with(
+            slack_post(1, "Alert"),
+            json!({"blocks": [section("Disk full"), buttons]})
+        ),
+        with(
+            slack_post(2, "Done"),
+            json!({"blocks": [section("Done"), section("in 3 s")]})
+        ),
+        with(slack_post(3, "*hi*"), json!({"blocks": [rich]})),
+    ]);
+    let file = slack_workspace("", &[("bühne/2021-03-01.json", day.to_string())]);
+    let export = Parsed::new(file, Format::Slack);
+    assert_eq!(
+        export.texts("C1"),
+        ["Alert\nDisk full", "Done\nin 3 s", "*hi*"]
+    );
+    assert_eq!(export.count(Omission::UnsupportedPart), 1);
+}
+
+#[test]
 fn mattermost_replies_are_imported_when_their_post_is_not() {
     let post = |fields| json!({"type": "post", "post": with(json!({"team": "t", "channel": "c"}), fields)});
     let file = lines(&[
