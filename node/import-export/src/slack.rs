@@ -64,10 +64,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         }
     }
     files.sort_unstable();
-    let is_list = |role: Role| matches!(role, Role::Channels | Role::DirectConversations);
-    if !files.iter().any(|(role, ..)| is_list(*role)) {
-        return Err(wrong_format("it has no channels.json".to_owned()));
-    }
+    check_lists(&mut archive, &files).map_err(wrong_format)?;
     let mut names = Names::default();
     // The conversations by the paths of their folders.
     let mut folders: HashMap<String, String> = HashMap::new();
@@ -106,6 +103,23 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         })?;
     }
     Ok(())
+}
+
+/// Fails unless the archive has a list of conversations that can be opened.
+fn check_lists<R: BufRead + Seek>(
+    archive: &mut ZipArchive<R>,
+    files: &[(Role, String, usize)],
+) -> Result<(), String> {
+    let mut why = "it has no channels.json".to_owned();
+    for (role, path, index) in files {
+        if matches!(role, Role::Channels | Role::DirectConversations) {
+            let Err(error) = archive.by_index(*index) else {
+                return Ok(());
+            };
+            why = format!("{path}: {error}; pack it again with Deflate and without a password");
+        }
+    }
+    Err(why)
 }
 
 /// Returns the composed form of a name. macOS stores `ü` in file names as two characters.

@@ -300,6 +300,17 @@ fn slack_blocks_of_apps_are_imported_beside_their_summary() {
 }
 
 #[test]
+fn rejects_a_slack_export_with_a_password() {
+    const FLAGS_OFFSET: usize = 8;
+    let mut file = zipped(&[("channels.json", "[]")]);
+    let directory = file.windows(4).position(|bytes| bytes == b"PK\x01\x02");
+    file[directory.expect("a directory") + FLAGS_OFFSET] |= 1;
+    let error = Parsed::attempt(&file, Format::Slack, b"").err();
+    let error = error.expect("an error").to_string();
+    assert!(error.contains("without a password"), "{error}");
+}
+
+#[test]
 fn mattermost_replies_are_imported_when_their_post_is_not() {
     let post = |fields| json!({"type": "post", "post": with(json!({"team": "t", "channel": "c"}), fields)});
     let file = lines(&[
