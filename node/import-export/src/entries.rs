@@ -12,6 +12,8 @@ use crate::{ItemSink, Omission, repair};
 
 /// Maximum size of an entry, in bytes. In Mattermost's format a whole thread is one entry.
 const ENTRY_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of values in an entry. Parsed, a value of a few bytes can need 600.
+const ENTRY_VALUES_MAX: usize = 1_000_000;
 /// The byte order mark of UTF-8.
 pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -70,7 +72,7 @@ impl Entry<'_> {
 
     /// Parses the bytes of the entry. Counts the entry unless it is a JSON object.
     fn parse(&mut self, bytes: &[u8]) -> Option<Value> {
-        if bytes.len() > ENTRY_BYTES_MAX {
+        if is_huge(bytes) {
             self.omit(Omission::HugeEntry);
             return None;
         }
@@ -87,6 +89,16 @@ impl Entry<'_> {
         }
         None
     }
+}
+
+/// Whether an entry is too large to parse. Commas and brackets within strings count as values, too,
+/// because a repair may change where strings end.
+fn is_huge(entry: &[u8]) -> bool {
+    let values = entry
+        .iter()
+        .filter(|byte| matches!(byte, b',' | b'[' | b'{'));
+    entry.len() > ENTRY_BYTES_MAX
+        || (entry.len() > ENTRY_VALUES_MAX && values.count() > ENTRY_VALUES_MAX)
 }
 
 /// Returns a string that is not empty, or a number as a string.
@@ -253,6 +265,9 @@ impl<R: BufRead> Scanner<R> {
     /// Consumes the next value. Returns null if it is unreadable.
     pub fn value(&mut self) -> Value {
         self.scan_value(ENTRY_BYTES_MAX + 1);
+        if is_huge(&self.bytes) {
+            return Value::Null;
+        }
         let parsed = serde_json::from_slice(&self.bytes).ok();
         let parsed = parsed.or_else(|| repair::parse(&self.bytes));
         parsed.unwrap_or_default()

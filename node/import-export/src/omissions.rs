@@ -34,7 +34,7 @@ macro_rules! omissions {
 omissions! {
     DamagedRest = "unreadable ends of damaged files",
     UnreadableEntry = "unreadable entries",
-    HugeEntry = "entries of more than 64 MiB",
+    HugeEntry = "entries of more than 64 MiB or a million values",
     UnreadablePart = "unreadable parts of entries",
     Repaired = "errors in the JSON of entries that were repaired",
     OtherData = "parts of the export that are not chats",

@@ -25,6 +25,9 @@ const SYSTEM_SUBTYPES: [&str; 10] = [
 ];
 /// The number of digits after the point of a timestamp.
 const FRACTION_DIGITS: usize = 6;
+/// Size of a text from which its markup is no longer replaced, in bytes. A mention grows to the
+/// length of a name, and no message keeps this much.
+const PLAIN_BYTES_MAX: usize = 1 << 20;
 
 /// The names of users and channels, by id.
 #[derive(Default)]
@@ -235,7 +238,9 @@ fn plain(marked: &str, names: &Names) -> v1::Content {
     let mut content = v1::Content::default();
     let mut words = String::with_capacity(marked.len());
     let mut rest = marked;
-    while let Some((before, after)) = rest.split_once('<') {
+    while words.len() < PLAIN_BYTES_MAX
+        && let Some((before, after)) = rest.split_once('<')
+    {
         let Some((mark, after)) = after.split_once('>') else {
             break;
         };
@@ -278,6 +283,14 @@ pub(super) fn unescaped(words: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mentions_do_not_multiply_a_long_name() {
+        let mut names = Names::default();
+        names.users.insert("U1".to_owned(), "n".repeat(100_000));
+        let content = plain(&"<@U1>".repeat(100), &names);
+        assert!(content.text.len() < 2 * PLAIN_BYTES_MAX);
+    }
 
     #[test]
     fn slack_markup_becomes_plain_text() {

@@ -311,6 +311,17 @@ fn rejects_a_slack_export_with_a_password() {
 }
 
 #[test]
+fn entry_with_a_million_values_is_counted_and_not_parsed() {
+    let [first, bomb, last] = [1, 2, 3].map(|second| slack_post(second, "hi").to_string());
+    let bomb = bomb.replacen('{', &format!("{{\"x\":[{}0],", "0,".repeat(1_000_000)), 1);
+    let day = format!("[{first},{bomb},{last}]");
+    let file = slack_workspace("", &[("bühne/2021-03-01.json", day)]);
+    let export = Parsed::new(file, Format::Slack);
+    assert_eq!(export.texts("C1"), ["hi", "hi"]);
+    assert_eq!(export.count(Omission::HugeEntry), 1);
+}
+
+#[test]
 fn mattermost_replies_are_imported_when_their_post_is_not() {
     let post = |fields| json!({"type": "post", "post": with(json!({"team": "t", "channel": "c"}), fields)});
     let file = lines(&[
