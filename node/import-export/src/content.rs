@@ -95,7 +95,10 @@ pub fn fit(content: &mut v1::Content) -> bool {
     });
     // Each round makes the content smaller. The text is worth more than its styles.
     while let excess @ 1.. = content.encoded_len().saturating_sub(CONTENT_BYTES_MAX) {
-        if excess < content.text.len() {
+        let styles = content.styles.iter().map(v1::TextStyle::encoded_len);
+        if excess <= styles.sum() {
+            content.styles.pop();
+        } else if excess < content.text.len() {
             let bytes_max = content.text.len() - excess;
             cut(&mut content.text, bytes_max);
         } else if content.styles.pop().is_none()
@@ -237,6 +240,19 @@ pub(crate) fn visit_users(content: &mut v1::Content, visit: &mut impl FnMut(&mut
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_stays_whole_when_dropping_styles_is_enough() {
+        let link = v1::TextStyle {
+            start: 0,
+            length: 1,
+            style: Some(Style::LinkUrl("u".repeat(URL_BYTES_MAX))),
+        };
+        let mut content = v1::Content::plain("x".repeat(4_000));
+        content.styles = vec![link; 40];
+        assert!(fit(&mut content) && content.encoded_len() <= CONTENT_BYTES_MAX);
+        assert_eq!((content.text.len(), content.styles.len()), (4_000, 29));
+    }
 
     #[test]
     fn content_fits_and_keeps_valid_styles_when_it_is_too_long() {
