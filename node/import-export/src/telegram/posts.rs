@@ -66,6 +66,9 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
         let emoji = reaction["emoji"].as_str().unwrap_or_default();
         entry.omit_part(Omission::Reaction, emoji);
     }
+    if integer(&post["poll"]["total_voters"]).is_some_and(|voters: u64| voters > 0) {
+        entry.omit_part(Omission::UnsupportedPart, "votes");
+    }
     // Old exports give this date to messages that were never edited.
     if text(&post["edited"]).is_some_and(|date| !date.starts_with("1970-")) {
         entry.omit(Omission::Edit);

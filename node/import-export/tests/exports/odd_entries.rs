@@ -322,6 +322,15 @@ fn entry_with_a_million_values_is_counted_and_not_parsed() {
 }
 
 #[test]
+fn telegram_votes_are_counted() {
+    let poll = json!({"poll": {"question": "When?", "total_voters": 3}});
+    let file = telegram_group(json!([with(telegram_message(1, ""), poll)]));
+    let export = Parsed::new(file.to_string(), Format::Telegram);
+    let counted = &export.omitted[&Omission::UnsupportedPart].examples;
+    assert_eq!(*counted, ["chat7, message 1: votes"]);
+}
+
+#[test]
 fn mattermost_replies_are_imported_when_their_post_is_not() {
     let post = |fields| json!({"type": "post", "post": with(json!({"team": "t", "channel": "c"}), fields)});
     let file = lines(&[
