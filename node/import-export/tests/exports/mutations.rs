@@ -18,7 +18,8 @@ const FORMATS: [Format; 4] = [
 /// Number of files of each format that a test reads.
 const ROUNDS: usize = 400;
 /// The omissions that stand for a whole message.
-const WHOLE: [Omission; 10] = [
+const WHOLE: [Omission; 11] = [
+    Omission::HugeEntry,
     Omission::UnreadableEntry,
     Omission::OtherData,
     Omission::NoMessage,
