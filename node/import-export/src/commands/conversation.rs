@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use carillon_client::proto as v1;
 use carillon_client::{Api, ClientError};
 use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
@@ -36,6 +36,8 @@ const INVALID_MESSAGE: [Reason; 4] = [
     Reason::TooLarge,
     Reason::MediaNotFound,
 ];
+/// The reasons for which the cluster rejects the calls of a user who is not in an existing group.
+const OUTSIDER: [Reason; 2] = [Reason::ConversationExists, Reason::ConversationNotFound];
 
 /// The import of one conversation.
 struct ConversationImport<'a> {
@@ -63,16 +65,56 @@ pub(super) async fn import<'a>(
     exported: &'a ExportedConversation,
 ) -> anyhow::Result<()> {
     let conversation = &exported.conversation;
+    let Err(error) = import_as(import, exported, &conversation.members[0]).await else {
+        return Ok(());
+    };
+    // The owner has left since the last run, or a newer export starts with another member.
+    let is_outsider = |error: &ClientError| has_reason(error, &OUTSIDER);
+    if error.downcast_ref().is_some_and(is_outsider)
+        && let Some(owner) = present_owner(&import.chat, conversation).await?
+    {
+        return import_as(import, exported, &owner).await;
+    }
+    Err(error)
+}
+
+/// Asks the first members in the file who owns their group in the cluster.
+async fn present_owner(chat: &Api, group: &Conversation) -> Result<Option<String>, ClientError> {
+    for user in group.members.iter().skip(1).take(FIRST_MEMBERS_MAX) {
+        let present = match members(&chat.as_user(user)?, &group.id).await {
+            Err(error) if has_reason(&error, &OUTSIDER) => continue,
+            present => present?,
+        };
+        let mut present = present.into_iter();
+        let owner = present.find(|member| member.role() == v1::MemberRole::Owner);
+        return Ok(owner.map(|owner| owner.user_id));
+    }
+    Ok(None)
+}
+
+/// Imports a conversation with the calls of one user.
+async fn import_as<'a>(
+    import: &'a Import<'a>,
+    exported: &'a ExportedConversation,
+    owner: &str,
+) -> anyhow::Result<()> {
+    let conversation = &exported.conversation;
     let mut this = ConversationImport {
         import,
         exported,
         conversation,
         id: &conversation.id,
-        owner: import.chat.as_user(&conversation.members[0])?,
+        owner: import.chat.as_user(owner)?,
         progress: Progress::new(import, exported),
         existing_messages: 0,
     };
     let existing = this.catch_up().await?;
+    // Any user can create an empty group with this id, and wait for the messages.
+    let has_messages = this.progress.next_index > 0 || this.progress.foreign_at_ms.is_some();
+    ensure!(
+        has_messages || owner == conversation.members[0],
+        "{owner} owns another group with this ID; change the ID in the file"
+    );
     let mut is_ours = true;
     if conversation.kind != Kind::Direct {
         let group = match existing {

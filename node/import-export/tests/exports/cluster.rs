@@ -149,6 +149,7 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     let (first, second) = (Cluster::start()?, Cluster::start()?);
     killed_import_is_completed_with_its_members(&first).await?;
     import_continues_after_system_messages_and_rejected_messages(&first).await?;
+    import_continues_when_the_owner_is_another_user(&first).await?;
     merged_accounts_become_notes(&first).await?;
     files_beside_an_export_are_uploaded(&first).await?;
     export_comes_back_whole(&first, &second).await?;
@@ -226,6 +227,31 @@ async fn import_continues_after_system_messages_and_rejected_messages(
     let replies = all[4..].iter().filter_map(v1::Message::content);
     let replies: Vec<u64> = replies.map(|content| content.reply_to_seq).collect();
     assert_eq!(replies, [all[1].seq, all[3].seq, 0]);
+    Ok(())
+}
+
+async fn import_continues_when_the_owner_is_another_user(cluster: &Cluster) -> Result<()> {
+    let file = |id: &str, members: &[&str], count: usize| {
+        let members: Vec<String> = members.iter().map(|&user| user.to_owned()).collect();
+        let mut file = vec![group(id, &members)];
+        file.extend((0..count).map(|number| said(id, number, json!({"text": number.to_string()}))));
+        cluster.file("owners.jsonl", lines(&file))
+    };
+    cluster.import("jsonl", &file("choir", &["u0", "u1"], 1)?)?;
+    cluster.api("u0")?.remove_members("choir", &["u0"]).await?;
+    cluster.import("jsonl", &file("choir", &["u0", "u1"], 2)?)?;
+    cluster.import("jsonl", &file("choir", &["u2", "u1"], 3)?)?;
+    let member = cluster.api("u1")?;
+    assert_eq!(texts(&member, "choir").await?, ["0", "1", "2"]);
+    assert_eq!(member.get_conversation("choir").await?.member_count, 2);
+
+    member.create_group(Some("trap".into()), "", &[]).await?;
+    let file = file("trap", &["u0", "u1"], 1)?;
+    let output = cluster
+        .command(&["import", "--from", "jsonl"], &file)
+        .output()?;
+    assert!(!output.status.success(), "{output:?}");
+    assert_eq!(texts(&member, "trap").await?, [""; 0]);
     Ok(())
 }
 
