@@ -25,6 +25,9 @@ const IMPORTED_MAX: usize = 500;
 const IMPORTED_BYTES_MAX: usize = 512 << 10;
 /// Number of uploads at which a call ends, because the node moves each of them in the store.
 const IMPORTED_FILES_MAX: usize = 32;
+/// Number of times that failed calls with the same messages are repeated. The backend's client
+/// waits only a third as long for an election as the calls of users do.
+const RETRIES_MAX: u32 = 2;
 /// Number of members with which a group is created. The others are added afterwards.
 const FIRST_MEMBERS_MAX: usize = 100;
 /// Number of messages whose reactions and pins are set concurrently.
@@ -290,7 +293,7 @@ impl ConversationImport<'_> {
         let Import {
             backend, omissions, ..
         } = self.import;
-        let mut parts = vec![batch];
+        let (mut parts, mut retries) = (vec![batch], 0);
         while let Some(part) = parts.pop() {
             let mut omitted = Vec::new();
             let messages = part.iter();
@@ -306,6 +309,10 @@ impl ConversationImport<'_> {
                     for (what, location) in omitted {
                         omissions.add(what, &location);
                     }
+                }
+                (Err(error), _) if error.is_transient() && retries < RETRIES_MAX => {
+                    retries += 1;
+                    parts.push(part);
                 }
                 (Err(error), _) if !has_reason(&error, &INVALID_MESSAGE) => return Err(error),
                 (Err(error), [one]) => {
