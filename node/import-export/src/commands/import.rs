@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, ErrorKind};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow};
@@ -17,7 +17,7 @@ use carillon_cli::output;
 use carillon_client::proto as v1;
 use carillon_client::{BackendClient, ClientError};
 use carillon_import_export::{
-    ExportSorter, Format, Omission, Omissions, SortedExport, User, UserMap, read,
+    ExportSorter, Format, Omission, Omissions, ReadError, SortedExport, User, UserMap, read,
 };
 use carillon_proto::errors::Reason;
 use clap::{Args, ValueEnum};
@@ -123,8 +123,12 @@ fn sorted(
     let temporary = "cannot write temporary files; TMPDIR names their directory";
     let mut sorter = ExportSorter::new(user_map, omissions).context(temporary)?;
     let file = File::open(&arguments.file).with_context(|| cannot_read(&arguments.file))?;
-    let was_read = read(BufReader::new(file), format, &mut sorter);
-    was_read.with_context(|| cannot_read(&arguments.file))?;
+    match read(BufReader::new(file), format, &mut sorter) {
+        Err(ReadError::Io(error)) if error.kind() == ErrorKind::StorageFull => {
+            return Err(error).context(temporary);
+        }
+        was_read => was_read.with_context(|| cannot_read(&arguments.file))?,
+    }
     sorter.finish().context(temporary)
 }
 
