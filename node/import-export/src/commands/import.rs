@@ -94,6 +94,7 @@ pub async fn import(
     let total = conversations.iter().map(|one| one.messages).sum();
     let import = Import {
         export,
+        format,
         omissions,
         files: Files::new(export, format, &arguments.file, omissions),
         backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,

@@ -11,7 +11,7 @@ use carillon_client::proto as v1;
 use carillon_client::proto::message::Body;
 use carillon_client::proto::system_message::Change;
 use carillon_client::{Api, Range};
-use carillon_import_export::{ExportedConversation, Omission};
+use carillon_import_export::{ExportedConversation, Format, Omission};
 
 use super::PAGE_ENTRIES;
 use super::context::Import;
@@ -165,8 +165,19 @@ impl<'a> Progress<'a> {
         }
         match export.index_of(self.exported, &entry.client_message_id)? {
             Some(index) if is_at(index)? => Ok(Some(index)),
+            None if self.is_next_edited(entry)? => Ok(Some(self.next_index)),
             _ => Ok(None),
         }
+    }
+
+    /// Whether the next message of the file is an entry after an edit. The ids of Mattermost's
+    /// messages are derived from their texts, so an edit changes them.
+    fn is_next_edited(&self, entry: &v1::Message) -> io::Result<bool> {
+        if self.import.format != Format::Mattermost || self.next_index == self.exported.messages {
+            return Ok(false);
+        }
+        let next = self.import.export.message(self.exported, self.next_index)?;
+        Ok(next.sent_at_ms == entry.sent_at_ms && next.sender == entry.sender_id)
     }
 
     /// Fails if the remaining messages would be out of order, or might be imported twice.

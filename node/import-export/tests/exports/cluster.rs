@@ -150,6 +150,7 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     killed_import_is_completed_with_its_members(&first).await?;
     import_continues_after_system_messages_and_rejected_messages(&first).await?;
     import_continues_when_the_owner_is_another_user(&first).await?;
+    newer_mattermost_export_continues_after_an_edited_post(&first).await?;
     merged_accounts_become_notes(&first).await?;
     files_beside_an_export_are_uploaded(&first).await?;
     export_comes_back_whole(&first, &second).await?;
@@ -252,6 +253,21 @@ async fn import_continues_when_the_owner_is_another_user(cluster: &Cluster) -> R
         .output()?;
     assert!(!output.status.success(), "{output:?}");
     assert_eq!(texts(&member, "trap").await?, [""; 0]);
+    Ok(())
+}
+
+async fn newer_mattermost_export_continues_after_an_edited_post(cluster: &Cluster) -> Result<()> {
+    let post = |at_ms: u32, text: &str| {
+        json!({"type": "post", "post": {"team": "t", "channel": "c", "user": "ida",
+            "create_at": at_ms, "message": text}})
+    };
+    for posts in [
+        vec![post(1, "typo")],
+        vec![post(1, "edited"), post(2, "new")],
+    ] {
+        cluster.import("mattermost", &cluster.file("import.jsonl", lines(&posts))?)?;
+    }
+    assert_eq!(texts(&cluster.api("ida")?, "t.c").await?, ["typo", "new"]);
     Ok(())
 }
 
