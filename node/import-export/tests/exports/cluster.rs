@@ -294,7 +294,8 @@ async fn merged_accounts_become_notes(cluster: &Cluster) -> Result<()> {
 
 async fn files_beside_an_export_are_uploaded(cluster: &Cluster) -> Result<()> {
     cluster.file("telegram/photos/1.jpg", "a photo")?;
-    cluster.file("telegram/secret", "a secret")?;
+    let secret = cluster.file("telegram/secret", "a secret")?;
+    std::os::unix::fs::symlink(&secret, secret.with_file_name("photos/2.jpg"))?;
     let paths = ["photos/1.jpg", "photos/2.jpg", "secret", "photos/../secret"];
     let photos = (1..).zip(paths).map(|(id, path)| {
         json!({"id": id, "type": "message", "date_unixtime": id, "from": "語".repeat(200),
@@ -319,6 +320,15 @@ async fn files_beside_an_export_are_uploaded(cluster: &Cluster) -> Result<()> {
         .collect();
     assert_eq!(download(&api, &urls[0]).await?, b"a photo");
     assert_eq!(urls[1..], paths[1..]);
+
+    cluster.file("mattermost/data/1/a.txt", "a file")?;
+    let post = json!({"type": "post", "post": {"team": "t", "channel": "files", "user": "user1",
+        "create_at": 1, "attachments": [{"path": "1/a.txt"}, {"path": "1/missing.txt"}]}});
+    let file = cluster.file("mattermost/import.jsonl", lines(&[post]))?;
+    let report = cluster.import("mattermost", &file)?;
+    assert_eq!(left_out(&report, Omission::FileNotExported), 1);
+    let urls = self::urls(&messages(&api, "t.files").await?[0]);
+    assert_eq!(download(&api, &urls[0]).await?, b"a file");
     Ok(())
 }
 
