@@ -156,6 +156,36 @@ async fn returning_node_gets_both_split_shards_as_snapshots() {
         .await;
 }
 
+/// One node misses the split and gets the old shard as a snapshot. Another one fails before the
+/// new shard has a leader. The two remaining nodes are a majority, so they must serve both shards.
+#[tokio::test(flavor = "multi_thread")]
+async fn split_ends_with_a_majority_that_includes_a_lagging_node() {
+    scenario("split_ends_with_a_majority_that_includes_a_lagging_node")
+        .run(async |cluster, load| {
+            let (leader, failing, lagging) = (1, 2, 3);
+            cluster
+                .kill_and_restart(failing, "shard.split_applied=crash@1")
+                .await?;
+            cluster.transfer_all_leaders(lagging).await?;
+            let before = cluster.last_indexes(lagging).await?;
+            cluster.kill9(lagging).await?;
+            load.wait_progress().await?;
+            cluster
+                .purge_beyond(lagging, &before, SHARDS as usize)
+                .await?;
+            for shard in [0, 1] {
+                cluster.transfer(shard, leader).await?;
+            }
+            cluster.split(1).await?;
+            cluster.wait_exit(failing, SPLIT_LIMIT).await?;
+            cluster.restart(lagging).await?;
+            cluster.wait_split(SHARDS as usize + 1, SPLIT_LIMIT).await?;
+            cluster.restart(failing).await?;
+            load.wait_progress().await
+        })
+        .await;
+}
+
 /// Both halves of a split shard can move to other nodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn split_shards_can_move_to_other_nodes() {

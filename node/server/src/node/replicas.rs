@@ -572,11 +572,11 @@ fn duties(
         };
         duties.insert(*shard, duty);
     }
-    for descriptor in &meta.map.shards {
+    let placed = meta.map.shards.iter().filter_map(|descriptor| {
         let shard = descriptor.shard_id;
-        let Some(desired) = meta.replica_for(shard, me) else {
-            continue;
-        };
+        Some((shard, descriptor.slots, meta.replica_for(shard, me)?))
+    });
+    for (shard, slots, desired) in placed.chain(split_off(meta, me, local)) {
         let newer = |local: &LocalReplica| desired.replica_id > local.replica_id;
         // A recovered replica is created only from the existing one, never without state.
         let recovery = meta.recoveries.get(&shard);
@@ -586,7 +586,7 @@ fn duties(
         if !duties.contains_key(&shard) && local.get(&shard).is_none_or(newer) {
             let replica = LocalReplica {
                 replica_id: desired.replica_id,
-                slots: descriptor.slots,
+                slots,
                 since: epoch,
                 state: LocalReplicaState::Live,
             };
@@ -594,6 +594,22 @@ fn duties(
         }
     }
     duties
+}
+
+/// The new shards of running splits whose slots the old replica on node `me` no longer has. If that
+/// replica got a snapshot instead of the split's entry, the new one has no state. It must start
+/// before the split is finished, because the new shard may need its vote to elect a leader.
+fn split_off(
+    meta: &MetaState,
+    me: NodeId,
+    local: &BTreeMap<ShardId, LocalReplica>,
+) -> impl Iterator<Item = (ShardId, SlotRange, carillon_core::ids::Replica)> {
+    meta.splits.values().filter_map(move |split| {
+        let old = local.get(&split.shard_id)?;
+        let new = split.new_shard(meta.map.shard(split.shard_id)?)?;
+        let is_split = old.state == LocalReplicaState::Live && !old.slots.contains(split.slot);
+        is_split.then_some((new.shard_id, new.slots, split.replica_on(me)?))
+    })
 }
 
 /// The voters to initialize a shard's Raft group with. `None` if the group already exists, because
