@@ -81,13 +81,15 @@ impl<'a> Injector<'a> {
     async fn start(&mut self, cluster: &Cluster, operation: Operation) -> Result<()> {
         let shards = cluster.shards().await?;
         let id = |shard: usize| shards[shard % shards.len()].shard_id;
+        // The meta group is the first shard, and neither splits nor merges.
+        let data_id = |shard: usize| id(1 + shard % (shards.len() - 1));
         match operation {
             Operation::Transfer { shard, to } => cluster.transfer(id(shard), to).await,
             Operation::Flush { shard, node } => {
                 cluster.flush_shard(id(shard), node).await.map(drop)
             }
-            Operation::Split { shard } => cluster.split(id(shard)).await.map(drop),
-            Operation::Merge { shard } => cluster.merge(id(shard)).await.map(drop),
+            Operation::Split { shard } => cluster.split(data_id(shard)).await.map(drop),
+            Operation::Merge { shard } => cluster.merge(data_id(shard)).await.map(drop),
             Operation::Drain { node } => cluster.set_node_state(node, NodeState::Draining).await,
             Operation::Decommission { node } => {
                 cluster

@@ -412,7 +412,7 @@ impl Cluster {
     /// Kills a node with SIGKILL.
     pub async fn kill9(&mut self, id: u64) -> Result<()> {
         self.signal(id, Signal::Kill)?;
-        self.wait_exit(id, PROBE_LIMIT).await.map(drop)
+        self.wait_exit(id, KILL_LIMIT).await.map(drop)
     }
 
     /// Pauses a node's process with SIGSTOP.
