@@ -7,7 +7,7 @@
 mod posts;
 
 use std::collections::HashMap;
-use std::io::{self, BufRead, BufReader, Seek};
+use std::io::{self, BufRead, BufReader, Read as _, Seek};
 
 use carillon_proto::v1;
 use icu_normalizer::ComposingNormalizerBorrowed;
@@ -113,7 +113,9 @@ fn check_lists<R: BufRead + Seek>(
     let mut why = "it has no channels.json".to_owned();
     for (role, path, index) in files {
         if matches!(role, Role::Channels | Role::DirectConversations) {
-            let Err(error) = archive.by_index(*index) else {
+            // An unknown compression shows only when the file is read.
+            let file = archive.by_index(*index).map_err(io::Error::other);
+            let Err(error) = file.and_then(|mut file| file.read(&mut [0])) else {
                 return Ok(());
             };
             why = format!("{path}: {error}; pack it again with Deflate and without a password");

@@ -300,14 +300,16 @@ fn slack_blocks_of_apps_are_imported_beside_their_summary() {
 }
 
 #[test]
-fn rejects_a_slack_export_with_a_password() {
-    const FLAGS_OFFSET: usize = 8;
-    let mut file = zipped(&[("channels.json", "[]")]);
-    let directory = file.windows(4).position(|bytes| bytes == b"PK\x01\x02");
-    file[directory.expect("a directory") + FLAGS_OFFSET] |= 1;
-    let error = Parsed::attempt(&file, Format::Slack, b"").err();
-    let error = error.expect("an error").to_string();
-    assert!(error.contains("without a password"), "{error}");
+fn rejects_a_slack_export_with_a_password_or_an_unknown_compression() {
+    // The flags and the compression method in the archive's directory.
+    for (offset, bits) in [(8, 1), (10, 12)] {
+        let mut file = zipped(&[("channels.json", "[]")]);
+        let directory = file.windows(4).position(|bytes| bytes == b"PK\x01\x02");
+        file[directory.expect("a directory") + offset] |= bits;
+        let error = Parsed::attempt(&file, Format::Slack, b"").err();
+        let error = error.expect("an error").to_string();
+        assert!(error.contains("pack it again"), "{error}");
+    }
 }
 
 #[test]
