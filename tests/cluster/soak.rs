@@ -39,7 +39,7 @@ fn cluster_survives_random_combinations_of_faults() -> Result<()> {
     println!("{} nodes, {} shards", plan.nodes, plan.shards);
     // One more node replaces a lost one.
     let run = Network::run(plan.nodes + 1, |network| {
-        tokio::runtime::Runtime::new()?.block_on(run(scenario, &plan, network))
+        tokio::runtime::Runtime::new()?.block_on(run(scenario, &plan, &network))
     });
     run.context("a soak run needs root and `ip`, for network namespaces")?
 }
@@ -88,11 +88,11 @@ fn options(plan: &Plan, network: Network, bucket: &Bucket) -> ClusterOptions {
     options
 }
 
-async fn run(mut scenario: Scenario, plan: &Plan, network: Network) -> Result<()> {
+async fn run(mut scenario: Scenario, plan: &Plan, network: &Network) -> Result<()> {
     let seed = scenario.load.seed;
     let bucket = Bucket::start_at(&format!("{}:0", Network::HUB), Duration::ZERO).await?;
     scenario.limit = RUN_LIMIT;
-    scenario.cluster = options(plan, network, &bucket);
+    scenario.cluster = options(plan, network.clone(), &bucket);
     if !plan.has_heavy_load {
         scenario.load = LoadOptions::light(seed);
     }
