@@ -7,7 +7,7 @@
 //! Owner of the state: the index's writer and its watermark, which change together.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -58,6 +58,14 @@ pub(super) struct Sources {
     pub metrics: Arc<Metrics>,
 }
 
+/// The state of a shard when a pass read it.
+#[derive(Debug, Clone, Copy)]
+struct ShardPosition {
+    slots: SlotRange,
+    /// The time of its last entry.
+    at: TimestampMs,
+}
+
 /// Updates the search index from the shards' state.
 pub(super) struct Indexer {
     sources: Sources,
@@ -65,7 +73,7 @@ pub(super) struct Indexer {
     watermark: IndexWatermark,
     /// The shards whose changes have all been recorded since the last pass. Other shards may have
     /// unrecorded changes, for example from before the start.
-    caught_up: BTreeSet<ShardId>,
+    caught_up: BTreeMap<ShardId, ShardPosition>,
     /// Documents that are not written yet.
     documents: Vec<Document>,
     /// Some changes are not committed.
@@ -124,7 +132,7 @@ impl Indexer {
             sources,
             writer: opened.writer,
             watermark: watermark.unwrap_or_default(),
-            caught_up: BTreeSet::new(),
+            caught_up: BTreeMap::new(),
             documents: Vec::new(),
             is_dirty: false,
         };
@@ -162,21 +170,30 @@ impl Indexer {
         }
         let readers = self.sources.shards.readers();
         let is_here = |shard: &ShardId| readers.iter().any(|reader| reader.id() == *shard);
-        self.caught_up.retain(is_here);
+        self.caught_up.retain(|shard, _| is_here(shard));
         let mut here = BTreeSet::new();
         for reader in readers.iter().filter(|reader| reader.id() != META_SHARD) {
             let slots = reader.slots();
             here.extend(slots.slots());
-            let all = !self.caught_up.contains(&reader.id());
-            let is_new = all || self.watermark.of(slots).is_none();
+            // The changes of a shard that this one has absorbed may have been dropped.
+            let has_not_grown = |last: &ShardPosition| slots.last <= last.slots.last;
+            let last = self
+                .caught_up
+                .get(&reader.id())
+                .copied()
+                .filter(has_not_grown);
+            let is_new = last.is_none() || self.watermark.of(slots).is_none();
             if !is_new && !changed.keys().any(|id| slots.contains(id.slot())) {
                 // A snapshot would make the replica write its buffered changes.
                 continue;
             }
             let snapshot = reader.snapshot()?;
             if snapshot.applied().is_some() {
-                self.shard(&snapshot, &changed, all, runtime)?;
-                self.caught_up.insert(reader.id());
+                let last = last.filter(|_| snapshot.slots() == slots);
+                self.shard(&snapshot, &changed, last, runtime)?;
+                let (slots, at) = (snapshot.slots(), snapshot.clock().last_ms);
+                self.caught_up
+                    .insert(reader.id(), ShardPosition { slots, at });
             }
         }
         self.prune(&here)?;
@@ -188,33 +205,41 @@ impl Indexer {
         Ok(())
     }
 
-    /// Indexes the new entries of a shard.
+    /// Indexes the new entries of a shard. `last` is its position at the last pass, if all changes
+    /// since then have been recorded.
     fn shard(
         &mut self,
         snapshot: &ShardSnapshot,
         changed: &Conversations,
-        all: bool,
+        last: Option<ShardPosition>,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         let (slots, reader) = (snapshot.slots(), snapshot.reader());
-        match self.watermark.of(slots) {
-            None => {
+        let complete_at = match (self.watermark.of(slots), last) {
+            (None, _) => {
                 tracing::info!(shard = snapshot.id().0, "adding shard to search index");
                 // The cold tier may fail, so it is read first.
                 self.cold(reader, slots, runtime)?;
                 self.conversations(reader, slots, None, runtime)?;
                 self.is_dirty = true;
+                snapshot.clock().last_ms
             }
-            Some(since) if all => self.conversations(reader, slots, Some(since), runtime)?,
-            Some(_) => {
+            (Some(since), None) => {
+                self.conversations(reader, slots, Some(since), runtime)?;
+                snapshot.clock().last_ms
+            }
+            (Some(_), Some(last)) => {
                 let changed = changed.iter();
                 for (conversation, first) in changed.filter(|(id, _)| slots.contains(id.slot())) {
                     self.new_entries(reader, conversation, *first, runtime)?;
                 }
+                // The snapshot may be much newer than the changes: the pass may be slow, or the
+                // replica may be catching up. Only the next pass reads those entries.
+                last.at
             }
-        }
+        };
         self.put()?;
-        let indexed_ms = snapshot.clock().last_ms.0.saturating_sub(REREAD_MS);
+        let indexed_ms = complete_at.0.saturating_sub(REREAD_MS);
         self.watermark
             .set(slots, Some(TimestampMs(indexed_ms.max(0))));
         Ok(())
