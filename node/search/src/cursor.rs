@@ -6,17 +6,16 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use crate::SearchError;
 use crate::top::Rank;
 
-/// The last hit of a page, and the word frequencies on the first page. With fixed frequencies the
-/// scores stay the same while new messages arrive, so no hit moves to another page.
+/// The last hit of a page. Callers can read it, so it has only what they may know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub last: Rank,
-    /// Powers of two. Empty if hits are sorted by time.
-    pub frequencies: Vec<u8>,
+    /// Whether hits are sorted by relevance.
+    pub is_scored: bool,
 }
 
 /// The first byte of every cursor: the version of its format.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 impl Cursor {
     pub fn encode(&self) -> String {
@@ -24,9 +23,7 @@ impl Cursor {
         bytes.extend(self.last.score.to_be_bytes());
         bytes.extend(self.last.sent_at_ms.to_be_bytes());
         bytes.extend(self.last.seq.to_be_bytes());
-        let count = u16::try_from(self.frequencies.len()).unwrap_or(u16::MAX);
-        bytes.extend(count.to_be_bytes());
-        bytes.extend(&self.frequencies);
+        bytes.push(u8::from(self.is_scored));
         bytes.extend(self.last.conversation.as_bytes());
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -42,9 +39,7 @@ impl Cursor {
         let (score, rest) = bytes.split_first_chunk()?;
         let (sent_at_ms, rest) = rest.split_first_chunk()?;
         let (seq, rest) = rest.split_first_chunk()?;
-        let (count, rest) = rest.split_first_chunk()?;
-        let (frequencies, conversation) =
-            rest.split_at_checked(usize::from(u16::from_be_bytes(*count)))?;
+        let (is_scored, conversation) = rest.split_first()?;
         Some(Self {
             last: Rank {
                 score: u32::from_be_bytes(*score),
@@ -52,7 +47,7 @@ impl Cursor {
                 seq: u64::from_be_bytes(*seq),
                 conversation: str::from_utf8(conversation).ok()?.to_owned(),
             },
-            frequencies: frequencies.to_vec(),
+            is_scored: *is_scored != 0,
         })
     }
 }

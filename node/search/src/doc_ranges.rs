@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tantivy::columnar::ColumnValues;
+use tantivy::fastfield::AliveBitSet;
 use tantivy::query::{ConstScorer, EnableScoring, Explanation, Query, Scorer, Weight};
 use tantivy::{DocId, DocSet, Score, SegmentReader, TERMINATED, TantivyError};
 
@@ -112,7 +113,51 @@ impl DocSet for DocRanges {
     }
 }
 
+/// The messages of one segment that a [`DocSelector`] selects.
+pub(crate) struct Selection<'a> {
+    ranges: DocRanges,
+    alive: Option<&'a AliveBitSet>,
+}
+
+impl<'a> Selection<'a> {
+    pub fn new(
+        selector: &DocSelector,
+        segment: &Segment,
+        reader: &'a SegmentReader,
+    ) -> tantivy::Result<Self> {
+        Ok(Self {
+            ranges: DocRanges::new(segment, selector.doc_ranges(segment)?),
+            alive: reader.alive_bitset(),
+        })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.ranges.length == 0
+    }
+
+    /// Returns how many of these messages are selected.
+    pub fn count(&self, mut messages: impl DocSet) -> u64 {
+        let (mut rest, mut count) = (self.ranges.doc_ranges.as_slice(), 0);
+        loop {
+            let message = messages.doc();
+            rest = &rest[rest.partition_point(|doc_range| doc_range.end <= message)..];
+            let Some(doc_range) = rest.first() else {
+                return count;
+            };
+            if message < doc_range.start {
+                messages.seek(doc_range.start);
+                continue;
+            }
+            let is_visible = doc_range.visible_after == 0
+                || self.ranges.seqs.get_val(message) > doc_range.visible_after;
+            count += u64::from(is_visible && self.alive.is_none_or(|it| it.is_alive(message)));
+            messages.advance();
+        }
+    }
+}
+
 /// Selects messages for a [`DocRangeQuery`].
+#[derive(Debug)]
 pub(crate) enum DocSelector {
     /// The messages of conversations: each conversation by its hash, with the seq after which
     /// messages are visible.

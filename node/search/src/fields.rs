@@ -76,6 +76,9 @@ impl Fields {
         }
         let mut tag = |tag: Tag<'_>| fields.add_bytes(self.tag, &tag.bytes());
         tag(Tag::Sender(&document.sender));
+        if document.is_withheld {
+            tag(Tag::Withheld);
+        }
         document.has.iter().for_each(|has| tag(Tag::Has(*has)));
         for (name, value) in &document.attributes {
             tag(Tag::Attribute(name, value));
@@ -107,6 +110,7 @@ pub(crate) enum Tag<'a> {
     Sender(&'a str),
     Has(ContentKind),
     Attribute(&'a str, &'a str),
+    Withheld,
 }
 
 impl Tag<'_> {
@@ -115,6 +119,7 @@ impl Tag<'_> {
             Tag::Sender(sender) => format!("s{sender}"),
             Tag::Has(has) => format!("h{}", has.name()),
             Tag::Attribute(name, value) => format!("a{name}={value}"),
+            Tag::Withheld => "w".to_owned(),
         }
         .into_bytes();
         bytes.truncate(TAG_BYTES_MAX);

@@ -66,6 +66,8 @@ pub struct Document {
     pub has: Vec<ContentKind>,
     /// Names and values, searched with `attr:name=value`.
     pub attributes: Vec<(String, String)>,
+    /// Of all users only its sender may find it: see [`Scope::for_reader`].
+    pub is_withheld: bool,
 }
 
 /// Why an operation on the index failed.

@@ -1,29 +1,33 @@
 //! Converts the conditions of a query to queries of the index.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
+use std::time::Instant;
 
 use tantivy::query::doc_predicate_query::{DocPredicateQuery, FunctionPredicate};
 use tantivy::query::{
-    AllQuery, BooleanQuery, ConstScoreQuery, Occur, PhrasePrefixQuery, PhraseQuery, Query,
+    AllQuery, BooleanQuery, ConstScoreQuery, EmptyQuery, Occur, PhraseQuery, Query,
     TermQuery,
 };
 use tantivy::schema::IndexRecordOption;
 use tantivy::{DocId, Searcher, SegmentReader, Term};
 
-use crate::doc_ranges::{DocRangeQuery, DocSelector};
+use crate::doc_ranges::{DocRangeQuery, DocSelector, Selection};
 use crate::fields::{Fields, SENT, Tag};
 use crate::query::{Condition, Phrase};
+use crate::search::Scope;
 use crate::segment::{Segments, hash};
 use crate::words::Word;
 
-/// Maximum number of words that a prefix such as `wor*` matches: the most frequent ones.
+/// Maximum number of words that a prefix such as `wor*` matches: the most frequent ones in the
+/// scope. Words outside of it must not displace any, or the hits would reveal them.
 pub const PREFIX_WORDS_MAX: usize = 128;
-/// Maximum number of words in a segment that are read to find them.
-const PREFIX_WORDS_READ_MAX: usize = 10_000;
+/// Number of words with a prefix after which the search checks its time limit.
+const WORDS_BETWEEN: u64 = 256;
 
-/// Score of a matching whole word. It outweighs short texts and rare characters.
+/// Score of a matching whole word. It outweighs short texts and repeated characters.
 const WHOLE_SCORE: f32 = 100.0;
 
 pub(crate) struct Planner<'a> {
@@ -32,12 +36,33 @@ pub(crate) struct Planner<'a> {
     pub searcher: &'a Searcher,
     /// Whether hits are sorted by relevance.
     pub is_scored: bool,
+    pub scope: &'a Scope,
+    /// The time limit of the search.
+    pub until: Option<Instant>,
+    /// False once the time limit has cut off the words of a prefix.
+    pub is_complete: Cell<bool>,
 }
 
 type PlanResult = tantivy::Result<Box<dyn Query>>;
 
 impl Planner<'_> {
-    pub fn plan(&self, condition: &Condition) -> PlanResult {
+    /// Returns a query for the messages of the scope that match.
+    pub fn plan_in_scope(&self, condition: &Condition) -> PlanResult {
+        let mut clauses = vec![(Occur::Must, self.plan(condition)?)];
+        if let Some(selector) = &self.scope.selector {
+            clauses.push((Occur::Must, self.within(selector.clone())));
+        }
+        if let Some(reader) = &self.scope.reader {
+            let withheld = BooleanQuery::new(vec![
+                (Occur::Must, self.tag(Tag::Withheld)),
+                (Occur::MustNot, self.tag(Tag::Sender(reader))),
+            ]);
+            clauses.push((Occur::MustNot, Box::new(withheld)));
+        }
+        Ok(Box::new(BooleanQuery::new(clauses)))
+    }
+
+    fn plan(&self, condition: &Condition) -> PlanResult {
         Ok(match condition {
             Condition::All(all) => return self.all(all),
             Condition::Not(_) => return self.all(std::slice::from_ref(condition)),
@@ -52,7 +77,7 @@ impl Planner<'_> {
             Condition::Attribute(name, value) => self.tag(Tag::Attribute(name, value)),
             Condition::In(conversation) => {
                 let conversation = (hash(conversation.as_bytes()), 0);
-                self.within(DocSelector::Conversations(vec![conversation]))
+                self.within(Arc::new(DocSelector::Conversations(vec![conversation])))
             }
             Condition::Sent(time) => {
                 let time = time.clone();
@@ -67,10 +92,10 @@ impl Planner<'_> {
     }
 
     /// Returns a query for the selected messages.
-    pub fn within(&self, selector: DocSelector) -> Box<dyn Query> {
+    fn within(&self, selector: Arc<DocSelector>) -> Box<dyn Query> {
         Box::new(DocRangeQuery {
             segments: self.segments.clone(),
-            selector: Arc::new(selector),
+            selector,
         })
     }
 
@@ -120,18 +145,24 @@ impl Planner<'_> {
     }
 
     fn prefix(&self, words: &[Word]) -> PlanResult {
-        let [word] = words else {
-            let mut phrase = PhrasePrefixQuery::new_with_offset(self.terms(words));
-            phrase.set_max_expansions(PREFIX_WORDS_MAX as u32);
-            return Ok(unscored(Box::new(phrase)));
+        let Some((last, before)) = words.split_last() else {
+            return Ok(Box::new(EmptyQuery));
         };
-        let any = self.words_with(&word.text)?;
-        Ok(unscored(Box::new(BooleanQuery::new_multiterms_query(any))))
+        let any = self.words_with(&last.text)?;
+        if before.is_empty() {
+            return Ok(unscored(Box::new(BooleanQuery::new_multiterms_query(any))));
+        }
+        let phrases = any.into_iter().map(|word| {
+            let mut terms = self.terms(before);
+            terms.push((last.position, word));
+            Box::new(PhraseQuery::new_with_offset(terms)) as Box<dyn Query>
+        });
+        Ok(unscored(Box::new(BooleanQuery::union(phrases.collect()))))
     }
 
     /// Returns the most frequent words with this prefix.
     fn words_with(&self, prefix: &str) -> tantivy::Result<Vec<Term>> {
-        let mut words: HashMap<Vec<u8>, u64> = HashMap::new();
+        let mut words: BTreeMap<Vec<u8>, u64> = BTreeMap::new();
         for reader in self.searcher.segment_readers() {
             for (frequency, word) in self.segment_words_with(reader, prefix)? {
                 *words.entry(word).or_default() += frequency;
@@ -146,21 +177,40 @@ impl Planner<'_> {
     }
 
     /// Returns the most frequent words of one segment with this prefix, and the number of messages
-    /// that have each of them.
+    /// in the scope that have each of them.
     fn segment_words_with(
         &self,
         reader: &SegmentReader,
         prefix: &str,
     ) -> tantivy::Result<Vec<(u64, Vec<u8>)>> {
+        let segment = self.segments.get(reader)?;
+        let selector = self.scope.selector.as_deref();
+        let selection = selector.map(|selector| Selection::new(selector, &segment, reader));
+        let selection = selection.transpose()?;
+        if selection.as_ref().is_some_and(Selection::is_empty) {
+            return Ok(Vec::new());
+        }
         let words = reader.inverted_index(self.fields.text())?;
         let from_there = words.terms().range().ge(prefix.as_bytes());
         let mut stream = from_there.into_stream()?;
-        let mut most = TopWords::default();
-        for _ in 0..PREFIX_WORDS_READ_MAX {
-            if !stream.advance() || !stream.key().starts_with(prefix.as_bytes()) {
+        let (mut most, mut read) = (TopWords::default(), 0_u64);
+        while stream.advance() && stream.key().starts_with(prefix.as_bytes()) {
+            let frequency = match &selection {
+                None => stream.value().doc_freq.into(),
+                Some(selection) => selection.count(
+                    words.read_postings_from_terminfo(stream.value(), IndexRecordOption::Basic)?,
+                ),
+            };
+            if frequency > 0 {
+                most.push(frequency, stream.key());
+            }
+            read += 1;
+            if read.is_multiple_of(WORDS_BETWEEN)
+                && self.until.is_some_and(|until| Instant::now() > until)
+            {
+                self.is_complete.set(false);
                 break;
             }
-            most.push(stream.value().doc_freq.into(), stream.key());
         }
         Ok(most.end())
     }

@@ -1,23 +1,24 @@
 //! Searches for messages.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tantivy::query::{Bm25StatisticsProvider, BooleanQuery, EnableScoring, Weight};
+use tantivy::query::{Bm25StatisticsProvider, EnableScoring, Weight};
 use tantivy::schema::Field;
-use tantivy::{IndexReader, Searcher, SegmentReader, TERMINATED, Term};
+use tantivy::{IndexReader, SegmentReader, TERMINATED, Term};
 
 use crate::cursor::Cursor;
 use crate::doc_ranges::DocSelector;
 use crate::fields::Fields;
 pub use crate::plan::PREFIX_WORDS_MAX;
 use crate::plan::Planner;
-use crate::query::{Condition, Query};
+use crate::query::Query;
 use crate::segment::{Segment, Segments, hash};
 use crate::top::Top;
-use crate::{SearchError, SlotRange, words::Word};
+use crate::{SearchError, SlotRange};
 
 /// Maximum number of hits on a page.
 pub const HITS_MAX: usize = 200;
@@ -37,25 +38,36 @@ pub struct Index {
 /// The messages that a search may return. Keep it for the next page, because it is expensive to
 /// create.
 #[derive(Clone, Debug)]
-pub struct Scope(ScopeFilter);
-
-#[derive(Clone, Debug)]
-enum ScopeFilter {
-    All,
-    /// Conversations by their hashes, each with the seq after which messages are visible.
-    Conversations(Vec<(u64, u64)>),
-    Slots(SlotRange),
+pub struct Scope {
+    /// The messages; none: all.
+    pub(crate) selector: Option<Arc<DocSelector>>,
+    /// The user who searches; none: the scope includes all withheld messages.
+    pub(crate) reader: Option<String>,
 }
 
 impl Scope {
+    fn of(selector: Option<DocSelector>) -> Self {
+        Self {
+            selector: selector.map(Arc::new),
+            reader: None,
+        }
+    }
+
+    /// Leaves out the withheld messages that this user has not sent.
+    #[must_use]
+    pub fn for_reader(mut self, user: &str) -> Self {
+        self.reader = Some(user.to_owned());
+        self
+    }
+
     /// All messages.
     pub fn everything() -> Self {
-        Self(ScopeFilter::All)
+        Self::of(None)
     }
 
     /// All messages of a slot range.
     pub fn slots(slots: SlotRange) -> Self {
-        Self(ScopeFilter::Slots(slots))
+        Self::of(Some(DocSelector::Slots(slots)))
     }
 
     /// The messages of these conversations. In each, only messages after the given seq are visible;
@@ -68,7 +80,7 @@ impl Scope {
         // If a conversation occurs twice, the stricter limit applies.
         hashed.reverse();
         hashed.dedup_by_key(|(hash, _)| *hash);
-        Self(ScopeFilter::Conversations(hashed))
+        Self::of(Some(DocSelector::Conversations(hashed)))
     }
 }
 
@@ -78,8 +90,9 @@ pub enum Order {
     /// The newest message first.
     #[default]
     Newest,
-    /// The most relevant message first: messages with rare words, and short ones. In scripts
-    /// without spaces, messages that have the search text as a whole word come before the others.
+    /// The most relevant message first: messages with more of the query's words, and short ones. In
+    /// scripts without spaces, messages that have the search text as a whole word come before the
+    /// others.
     Relevant,
 }
 
@@ -160,67 +173,38 @@ impl Index {
         let searcher = self.reader.searcher();
         let after = page.after.as_deref().map(Cursor::decode).transpose()?;
         let is_scored = page.order == Order::Relevant;
-        let frequencies = match (is_scored, after.as_ref()) {
-            (true, after) => {
-                let known = after.map(|after| after.frequencies.clone());
-                Some(Frequencies::new(&searcher, self.fields, &query.0, known)?)
-            }
-            (false, Some(after)) if !after.frequencies.is_empty() => {
-                return Err(SearchError::Cursor);
-            }
-            (false, _) => None,
+        if after.as_ref().is_some_and(|after| after.is_scored != is_scored) {
+            return Err(SearchError::Cursor);
+        }
+        let planner = Planner {
+            fields: self.fields,
+            segments: &self.segments,
+            searcher: &searcher,
+            is_scored,
+            scope,
+            until: Instant::now().checked_add(page.time_max),
+            is_complete: Cell::new(true),
         };
-        let weight = self.weight(&searcher, query, scope, frequencies.as_ref())?;
+        let weight = planner.plan_in_scope(&query.0)?.weight(match is_scored {
+            true => EnableScoring::enabled_from_statistics_provider(&FixedStatistics, &searcher),
+            false => EnableScoring::disabled_from_searcher(&searcher),
+        })?;
         let limit = page.limit.clamp(1, HITS_MAX);
         let mut search = Search {
             is_scored,
-            until: Instant::now().checked_add(page.time_max),
+            until: planner.until,
             top: Top::new(limit + 1, after.map(|after| after.last)),
             total: 0,
             counts: (page.conversations > 0).then(HashMap::new),
-            is_complete: true,
+            is_complete: planner.is_complete.get(),
         };
         let mut segments = Vec::new();
         for reader in searcher.segment_readers() {
             segments.push(self.segments.get(reader)?);
             search.visit(&*weight, reader, &segments)?;
         }
-        let frequencies = frequencies.map_or_else(Vec::new, |frequencies| frequencies.powers);
         let conversations = page.conversations.min(TOP_CONVERSATIONS_MAX);
-        search.end(limit, frequencies, conversations, &segments)
-    }
-
-    fn weight(
-        &self,
-        searcher: &Searcher,
-        query: &Query,
-        scope: &Scope,
-        frequencies: Option<&Frequencies>,
-    ) -> tantivy::Result<Box<dyn Weight>> {
-        let planner = Planner {
-            fields: self.fields,
-            segments: &self.segments,
-            searcher,
-            is_scored: frequencies.is_some(),
-        };
-        let mut planned = planner.plan(&query.0)?;
-        let selector = match &scope.0 {
-            ScopeFilter::All => None,
-            ScopeFilter::Conversations(conversations) => {
-                Some(DocSelector::Conversations(conversations.clone()))
-            }
-            ScopeFilter::Slots(slots) => Some(DocSelector::Slots(slots.clone())),
-        };
-        if let Some(selector) = selector {
-            let within = planner.within(selector);
-            planned = Box::new(BooleanQuery::intersection(vec![within, planned]));
-        }
-        planned.weight(match frequencies {
-            Some(frequencies) => {
-                EnableScoring::enabled_from_statistics_provider(frequencies, searcher)
-            }
-            None => EnableScoring::disabled_from_searcher(searcher),
-        })
+        search.end(limit, conversations, &segments)
     }
 }
 
@@ -300,7 +284,6 @@ impl Search {
     fn end(
         self,
         limit: usize,
-        frequencies: Vec<u8>,
         conversations: usize,
         segments: &[Arc<Segment>],
     ) -> Result<SearchResults, SearchError> {
@@ -308,10 +291,8 @@ impl Search {
         let has_more = ranks.len() > limit;
         ranks.truncate(limit);
         let last = ranks.last().filter(|_| has_more).cloned();
-        let cursor = |last| Cursor {
-            last,
-            frequencies: frequencies.clone(),
-        };
+        let is_scored = self.is_scored;
+        let cursor = |last| Cursor { last, is_scored };
         let next = last.map(|last| cursor(last).encode());
         let mut counts: Vec<_> = self.counts.unwrap_or_default().into_values().collect();
         counts.sort_unstable_by(|one, other| other.cmp(one));
@@ -343,78 +324,26 @@ impl Search {
     }
 }
 
-/// The frequencies of the query's words and the number of messages, as powers of two. Each page
-/// passes them to the next one.
-struct Frequencies {
-    /// In the order of the words in the query, followed by the number of messages.
-    powers: Vec<u8>,
-    words: HashMap<Term, u8>,
-}
+/// The statistics for scores: the same for each word. True frequencies would tell a user, through
+/// the order of hits, which words other users have written. They would also differ among nodes, and
+/// change between two pages.
+struct FixedStatistics;
 
 /// Assumed number of words in a message.
 const WORDS_USUAL: u64 = 10;
+/// Assumed number of messages, of which one has the word.
+const MESSAGES_ASSUMED: u64 = 100;
 
-impl Frequencies {
-    fn new(
-        searcher: &Searcher,
-        fields: Fields,
-        condition: &Condition,
-        known: Option<Vec<u8>>,
-    ) -> Result<Self, SearchError> {
-        let mut words = Vec::new();
-        scored_words(condition, &mut words);
-        let terms: Vec<Term> = words.iter().map(|word| fields.word(&word.text)).collect();
-        let powers = match known {
-            Some(known) => known,
-            None => {
-                let frequency = |term| Ok(power(searcher.doc_freq(term)?));
-                let powers: tantivy::Result<Vec<u8>> = terms.iter().map(frequency).collect();
-                let mut powers = powers?;
-                // Higher than all word frequencies, even after rounding.
-                let all = searcher.segment_readers().iter();
-                let all = all.map(|reader| u64::from(reader.max_doc())).sum();
-                powers.push(power(all) + 1);
-                powers
-            }
-        };
-        let is_possible = powers.last().is_some_and(|all| {
-            let is_below = |power: &u8| power <= all;
-            powers.len() == terms.len() + 1 && *all < 60 && powers.iter().all(is_below)
-        });
-        match is_possible {
-            true => Ok(Self {
-                words: terms.into_iter().zip(powers.iter().copied()).collect(),
-                powers,
-            }),
-            false => Err(SearchError::Cursor),
-        }
-    }
-}
-
-fn power(number: u64) -> u8 {
-    u8::try_from(number.max(1).ilog2()).unwrap_or(u8::MAX)
-}
-
-fn scored_words<'a>(condition: &'a Condition, words: &mut Vec<&'a Word>) {
-    match condition {
-        Condition::All(several) | Condition::Any(several) => {
-            several.iter().for_each(|one| scored_words(one, words));
-        }
-        Condition::Words(phrase) => words.extend(&phrase.words),
-        _ => {}
-    }
-}
-
-impl Bm25StatisticsProvider for Frequencies {
+impl Bm25StatisticsProvider for FixedStatistics {
     fn total_num_tokens(&self, _: Field) -> tantivy::Result<u64> {
-        Ok(self.total_num_docs()? * WORDS_USUAL)
+        Ok(MESSAGES_ASSUMED * WORDS_USUAL)
     }
 
     fn total_num_docs(&self) -> tantivy::Result<u64> {
-        Ok(1 << self.powers.last().copied().unwrap_or_default())
+        Ok(MESSAGES_ASSUMED)
     }
 
-    fn doc_freq(&self, term: &Term) -> tantivy::Result<u64> {
-        Ok(1 << self.words.get(term).copied().unwrap_or_default())
+    fn doc_freq(&self, _: &Term) -> tantivy::Result<u64> {
+        Ok(1)
     }
 }

@@ -166,7 +166,7 @@ impl Replica {
                 visible.push((id, from.previous()));
             }
             let visible = visible.iter().map(|(id, through)| (id.as_str(), through.0));
-            Ok(Scope::conversations(visible))
+            Ok(Scope::conversations(visible).for_reader(user.as_str()))
         };
         tokio::task::spawn_blocking(visible).await.map_err(failed)
     }

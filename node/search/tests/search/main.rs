@@ -4,6 +4,7 @@ mod highlights;
 mod opening;
 mod oracle;
 mod pages;
+mod privacy;
 mod queries;
 mod tokens;
 

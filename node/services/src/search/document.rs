@@ -42,6 +42,7 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
         file_names: read.names,
         has: read.has,
         attributes: content.attributes.into_iter().collect(),
+        is_withheld: record.is_withheld,
     })
 }
 
