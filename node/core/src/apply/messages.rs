@@ -106,6 +106,7 @@ fn append_change_message(
 ) {
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.message(seq), message);
+    support::remove_departed_agent(view, cx, &conversation, head);
     let is_in_inboxes = is_deleted && !large::unindex(view, cx, &keys, seq) && !head.is_open();
     let entry = NewEntry {
         deletes: is_in_inboxes.then_some(seq),

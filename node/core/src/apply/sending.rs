@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use super::contacts::RecipientPolicy;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
 use super::{
-    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, SideEffect, contacts, support,
+    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, support,
 };
 use crate::command::SendMessage;
 use crate::consent::Who;
@@ -64,7 +64,7 @@ impl Apply for SendMessage {
             let max = AWAITING_READERS_MAX;
             return Err(CommandError::AwaitingReadersLimit { max });
         }
-        let agent_left = support::remove_departed_agent(view, cx, &conversation, &mut head);
+        support::remove_departed_agent(view, cx, &conversation, &mut head);
         let entry = NewEntry {
             sender,
             client_message_id: Some(client_message_id),
@@ -101,17 +101,7 @@ impl Apply for SendMessage {
             prune_dedup(view, &keys, &mut head);
         }
         cx.save(view, &keys.head(), &head);
-        match agent_left {
-            None => cx.report_stored(conversation, stored.seq, message),
-            Some(system_message) => {
-                cx.side_effect = Some(SideEffect::StoredAfterSystemMessage {
-                    conversation,
-                    seq: stored.seq,
-                    system_message: Box::new(system_message),
-                    message,
-                });
-            }
-        }
+        cx.report_stored(conversation, stored.seq, message);
         Ok(MessageSent {
             seq: stored.seq,
             message_id: stored.message_id,

@@ -4,7 +4,7 @@
 //! Invariants: the customer is always a member of the conversation, and the agent is one while they
 //! handle it; the team's queue contains each conversation once, under its state and the time since
 //! when it has this state. An agent who has left the team can no longer act here, and is removed
-//! before the customer's next message.
+//! before the next message or change of a message.
 
 use super::members::{remove_departed, undelivered_periods};
 use super::timeline::{NewEntry, append, delivered_through};
@@ -280,32 +280,32 @@ fn append_support_change(
     message
 }
 
-/// Runs before a message: if the agent has left the team, removes them from the conversation and
-/// returns the customer to the queue. The agent gets no entry after the system message about that.
+/// Runs before each entry with content: if the agent has left the team, removes them from the
+/// conversation and returns the customer to the queue. The agent gets no entry after the system
+/// message about that. The caller saves `head`.
 pub(super) fn remove_departed_agent(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: &ConversationId,
     head: &mut ConversationHead,
-) -> Option<MessageRecord> {
-    let (team, _) = conversation.support_pair()?;
+){
+    let Some((team, _)) = conversation.support_pair() else {
+        return;
+    };
     let keys = ConversationKeys::new(conversation);
-    let before = load::<SupportRecord>(view, &keys.support())?;
+    let Some(before) = load::<SupportRecord>(view, &keys.support()) else {
+        return;
+    };
     let agent = before.agent.clone();
-    let agent = agent.filter(|agent| role(view, &team, agent).is_none())?;
+    let Some(agent) = agent.filter(|agent| role(view, &team, agent).is_none()) else {
+        return;
+    };
     let mut record = SupportRecord {
         state: SupportState::Waiting,
         agent: None,
         ..before.clone()
     };
     let records = (&before, &mut record);
-    Some(append_support_change(
-        view,
-        cx,
-        conversation,
-        head,
-        agent,
-        records,
-        None,
-    ))
+    let message = append_support_change(view, cx, conversation, head, agent, records, None);
+    cx.report_stored(conversation.clone(), head.last_seq, message);
 }

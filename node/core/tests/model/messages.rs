@@ -36,6 +36,7 @@ impl Driver {
                 assert_eq!(effects.side_effect, None);
             }
             Ok(true) => {
+                let effects = self.take_agent(&of, effects);
                 let system_message = self.stored(&of, &effects);
                 let timeline = self.chat.conversation_mut(&of);
                 timeline.report_change(seq);

@@ -79,9 +79,8 @@ impl Driver {
         (!may).then_some(CommandError::NotAMember)
     }
 
-    /// Handles a message in a support conversation whose agent has left the team. The core stores a
-    /// system message before it, which unassigns the agent. Returns the effects of the message
-    /// alone.
+    /// Handles an entry in a support conversation whose agent has left the team. The core stores a
+    /// system message before it, which unassigns the agent. Returns the effects of the entry alone.
     pub fn take_agent(&mut self, of: &ConversationId, effects: Effects) -> Effects {
         let known = self.chat.customers.get(of);
         let agent = known.and_then(|known| known.agent.as_ref());

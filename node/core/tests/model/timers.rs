@@ -78,7 +78,8 @@ impl Driver {
             assert_eq!(effects.side_effect, None);
             return;
         }
-        let system_message = self.stored(of, effects);
+        let effects = self.take_agent(of, effects.clone());
+        let system_message = self.stored(of, &effects);
         let timeline = self.chat.conversation_mut(of);
         timeline.report_change(seq);
         let (entry, system_message) = (timeline.entry(seq), timeline.entry(system_message));

@@ -260,3 +260,26 @@ fn departed_agent_may_not_change_support_conversations() {
     });
     assert_eq!(pinned.reply, rejected(CommandError::NotAMember));
 }
+
+#[test]
+fn departed_agent_gets_no_changes_of_messages() {
+    for content in [Some("secret".into()), None] {
+        let mut chat = desk();
+        chat.sent(CY, "cy", "1");
+        chat.assign("bo", Some("bo"));
+        chat.sent(CY, "cy", "2");
+        chat.remove("desk", "al", &["bo"]);
+        chat.apply(ChangeMessage {
+            conversation: conversation(CY),
+            actor: user("cy"),
+            seq: Seq(3),
+            content,
+            window_ms: 60_000,
+        });
+        chat.deliver_all(CY);
+        // Entry 4 unassigns bo, and entry 5 reports the change.
+        assert_eq!(chat.delivered(CY, "bo"), [2, 3, 4]);
+        assert_eq!(chat.delivered(CY, "cy"), [1, 2, 3, 4, 5]);
+        assert_eq!(chat.queue(SupportState::Waiting).len(), 1);
+    }
+}
