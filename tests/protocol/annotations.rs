@@ -177,3 +177,24 @@ async fn deleted_message_loses_reactions_and_rejects_new_ones() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn owner_deletes_the_reaction_of_a_member() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| cast.id(name));
+    let group = cast.group("team", &alice, &[&bob, &carol]).await?;
+    cast.say(&alice, &group, "m1", "news").await?;
+    cast.react(&bob, &group, 2, "spam").await?;
+    let request = v1::DeleteReactionRequest {
+        conversation_id: group.clone(),
+        seq: 2,
+        reaction: "spam".to_owned(),
+        user_id: bob.clone(),
+    };
+    let mut chat = cast.chat(2)?;
+    let outcome = chat.delete_reaction(rpc::as_user(&carol, request.clone()));
+    rpc::assert_rejected(outcome.await, Code::PermissionDenied, "INSUFFICIENT_ROLE");
+    chat.delete_reaction(rpc::as_user(&alice, request)).await?;
+    assert!(reactions(&cast.history(&bob, &group).await?[1]).is_empty());
+    Ok(())
+}

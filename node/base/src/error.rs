@@ -280,6 +280,8 @@ impl From<CommandError> for Failure {
             CommandError::MessageDeleted => of(Reason::MessageDeleted),
             CommandError::ChangeWindowExpired => of(Reason::ChangeWindowExpired),
             CommandError::ReactionsLimit { max } => full("reactions_max", max),
+            CommandError::OwnReactionsLimit { max } => full("own_reactions_max", max),
+            CommandError::BansLimit { max } => full("bans_max", max),
             CommandError::PinsLimit { max } => full("pins_max", max),
             CommandError::BlockedByRecipient => of(Reason::BlockedByRecipient),
             CommandError::RecipientBlocked => of(Reason::RecipientBlocked),

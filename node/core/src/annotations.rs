@@ -11,6 +11,9 @@ use thiserror::Error;
 pub const REACTION_BYTES_MAX: usize = 64;
 /// The maximum number of different reactions to one message.
 pub const REACTIONS_MAX: usize = 20;
+/// The number of own reactions to a message at which a user can add only those that it has already.
+/// So one user cannot take all places.
+pub const OWN_REACTIONS_MAX: usize = 8;
 /// The maximum number of pinned messages in a conversation.
 pub const PINS_MAX: usize = 100;
 /// The number of newest revisions of a conversation whose changes can be listed. It bounds the work

@@ -64,6 +64,9 @@ pub use self::inbox::EXPIRED_TOGETHER;
 pub const MEMBERS_MAX: u32 = 100_000;
 /// The maximum number of members that one command adds or removes.
 pub const MEMBERS_CHANGED_MAX: u32 = 500;
+/// The number of bans at which a room can ban no further visitors. Each scan of its members passes
+/// them.
+pub const BANS_MAX: u32 = 10_000;
 /// The minimum time for which a client message id is remembered, in milliseconds. It is shorter in
 /// conversations that keep their entries for a shorter time.
 pub const DEDUP_WINDOW_MS: i64 = 7 * DAY_MS;

@@ -255,6 +255,20 @@ pub enum CommandError {
         /// When another invitation is possible.
         until: TimestampMs,
     },
+    /// The room would have too many bans.
+    #[error("the room would have more than {max} banned users; lift some bans, or mute the user")]
+    #[codec(tag = 60)]
+    BansLimit {
+        /// The limit.
+        max: u32,
+    },
+    /// The caller has too many reactions to the message to add one that it does not have yet.
+    #[error("the caller has {max} reactions to the message; delete one, or use one that it has")]
+    #[codec(tag = 61)]
+    OwnReactionsLimit {
+        /// The limit.
+        max: u32,
+    },
 }
 
 /// The suffix of the error text with the reason, if there is one.

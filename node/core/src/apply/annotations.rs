@@ -13,7 +13,7 @@ use super::contacts::is_change_shadow_blocked;
 use super::revisions::{annotations_of, revise};
 use super::timeline::{current_member, visible_message};
 use super::{Apply, ApplyContext, SideEffect, support};
-use crate::annotations::{Annotation, PINS_MAX, REACTIONS_MAX, Reaction, Revision};
+use crate::annotations::{Annotation, OWN_REACTIONS_MAX, PINS_MAX, REACTIONS_MAX, Reaction, Revision};
 use crate::command::AnnotateMessage;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -23,6 +23,7 @@ use crate::records::{
     AnnotationRecord, ConversationHead, MessageAnnotations, OwnReactions, SeqBlock,
 };
 use crate::reply::MessageChanged;
+use crate::settings::Role;
 use crate::view::{View, load, load_plain};
 
 /// The maximum number of reaction records that are deleted together with their message.
@@ -60,6 +61,15 @@ impl Apply for AnnotateMessage {
         if let Some(until) = member.muted_at(cx.at) {
             return Err(CommandError::Muted { until });
         }
+        let reactor = reactor_of(&self);
+        if *reactor != self.actor {
+            // A user who has left the conversation counts as an ordinary member.
+            let role = current_member(view, &keys, &head, reactor);
+            let role = role.map_or(Role::Member, |reactor| reactor.role);
+            if !allows(member.role, Action::DeleteMessage(role), head.rules) {
+                return Err(CommandError::InsufficientRole);
+            }
+        }
         let is_shadow_blocked =
             is_change_shadow_blocked(view, &keys, &head, &self.conversation, &self.actor)?;
         let mut annotations = annotations_of(view, &keys, self.seq);
@@ -85,9 +95,9 @@ impl Apply for AnnotateMessage {
             revision = revise(view, cx, &keys, &mut head, self.seq, annotations);
             cx.save(view, &keys.head(), &head);
             cx.side_effect = Some(SideEffect::Revised {
+                reactor: (self.annotation != Annotation::Pin).then(|| reactor.clone()),
                 conversation: self.conversation,
                 revision,
-                reactor: (self.annotation != Annotation::Pin).then_some(self.actor),
             });
         }
         Ok(MessageChanged {
@@ -95,6 +105,12 @@ impl Apply for AnnotateMessage {
             is_changed,
         })
     }
+}
+
+/// The user whose reaction a command changes.
+fn reactor_of(change: &AnnotateMessage) -> &UserId {
+    let other = change.reactor.as_ref().filter(|_| !change.is_set);
+    other.unwrap_or(&change.actor)
 }
 
 /// Returns an error for a system message or a deleted message.
@@ -123,7 +139,8 @@ fn react(
     change: &AnnotateMessage,
     reaction: &Reaction,
 ) -> Result<bool, CommandError> {
-    let own_key = keys.own_reactions(change.seq, &change.actor);
+    let reactor = reactor_of(change);
+    let own_key = keys.own_reactions(change.seq, reactor);
     let mut own: OwnReactions = load(view, &own_key).unwrap_or_default();
     if own.reactions.contains(reaction) == change.is_set {
         return Ok(false);
@@ -141,9 +158,14 @@ fn react(
                 max: REACTIONS_MAX as u32,
             });
         }
+        (None, _) if own.reactions.len() >= OWN_REACTIONS_MAX => {
+            return Err(CommandError::OwnReactionsLimit {
+                max: OWN_REACTIONS_MAX as u32,
+            });
+        }
         (None, _) => reactions.push((reaction.clone(), 1)),
     }
-    let key = keys.reaction(change.seq, reaction, &change.actor);
+    let key = keys.reaction(change.seq, reaction, reactor);
     if change.is_set {
         let record = AnnotationRecord {
             by: change.actor.clone(),

@@ -5,12 +5,13 @@
 //! The next change of members then deletes it. No function here scans all members of a large group.
 //!
 //! Invariants: `head.member_count` is the number of records without `left_seq`, at most
-//! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner.
+//! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner;
+//! `head.bans` is the number of records that are bans.
 
 use super::invitations::{self, Invitees};
 use super::open_group::{OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, EARLIER_PERIODS_MAX, MEMBERS_MAX};
+use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX};
 use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
@@ -118,6 +119,7 @@ pub(super) fn add_users(
         let mut record = MemberRecord::joined(Role::Member, joined_seq);
         match load::<MemberRecord>(view, &keys.member(&user)) {
             Some(member) if member.is_current() => continue,
+            Some(before) if before.is_ban() => group.head.bans -= 1,
             Some(before) => record.earlier = undelivered_periods(&before, group.delivered_through),
             None => {}
         }
@@ -233,6 +235,7 @@ impl Apply for RemoveMembers {
                 _ => group.remove_member(view, cx, &keys, &user, member),
             }
         }
+        group.head.bans += count(visitors.len());
         for user in visitors {
             let record = MemberRecord::visitor_restriction(None);
             cx.save(view, &keys.member(&user), &record);
@@ -303,6 +306,11 @@ impl Removal {
                 }
                 Err(_) => {}
             }
+        }
+        // Members can always be removed, although that bans them, too.
+        let bans = count(removal.visitors.len());
+        if bans > 0 && group.head.bans + bans > BANS_MAX {
+            return Err(CommandError::BansLimit { max: BANS_MAX });
         }
         Ok(removal)
     }

@@ -86,6 +86,8 @@ pub struct AnnotateMessage {
     pub annotation: Annotation,
     /// True to add the annotation, false to remove it.
     pub is_set: bool,
+    /// The user whose reaction a moderator removes; none: the actor. It counts only for removals.
+    pub reactor: Option<UserId>,
 }
 
 /// Stores how far a member has read, for the other members to see.

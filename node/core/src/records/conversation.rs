@@ -126,6 +126,9 @@ pub struct ConversationHead {
     pub is_channel: bool,
     /// Some entry is withheld from its recipient.
     pub has_withheld: bool,
+    /// The number of users who are banned from a room.
+    #[codec(default)]
+    pub bans: u32,
 }
 
 /// The newest message of a user in a conversation; all 0: there is none.
@@ -261,6 +264,11 @@ impl MemberRecord {
             muted_until,
             ..MemberRecord::joined(Role::Member, Seq(0))
         }
+    }
+
+    /// The record bans its user from a room.
+    pub(crate) fn is_ban(&self) -> bool {
+        self.left_seq == Some(Seq(0)) && self.muted_until.is_none()
     }
 
     /// The membership of a room visitor; none if they are banned.

@@ -157,6 +157,7 @@ proptest! {
             revision: Revision(numbers[4]),
             is_channel: at % 11 == 0,
             has_withheld: at % 13 == 0,
+            bans: summary.join_requests,
         })?;
         round_trip(&JoinRecord {
             at: TimestampMs(at),

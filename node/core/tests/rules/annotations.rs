@@ -1,12 +1,12 @@
 //! Reactions and pins: their cost, and their records after deletion, erasure and retention.
 
-use carillon_core::annotations::{Annotation, REVISIONS_MAX, Reaction};
+use carillon_core::annotations::{Annotation, OWN_REACTIONS_MAX, REVISIONS_MAX, Reaction};
 use carillon_core::apply::MEMBERS_CHANGED_MAX;
 use carillon_core::command::{AnnotateMessage, EraseMessage};
 use carillon_core::settings::SettingsChange;
 use carillon_core::*;
 
-use crate::chat::{Chat, changed, conversation, unchanged, user};
+use crate::chat::{Chat, changed, conversation, rejected, unchanged, user};
 
 const DAY_MS: i64 = 24 * 3_600_000;
 /// A number of reactions that takes several timers to delete.
@@ -22,6 +22,7 @@ pub fn pin(of: &str, actor: &str, seq: u64) -> AnnotateMessage {
         seq: Seq(seq),
         annotation: Annotation::Pin,
         is_set: true,
+reactor: None,
     }
 }
 
@@ -227,4 +228,41 @@ fn erasure_deletes_only_the_reactions_of_its_user() {
         (vec![1], RECORDS)
     );
     assert_eq!(chat.react("team", "u2", seq, "👍"), unchanged(4));
+}
+
+#[test]
+fn one_user_cannot_take_all_places_for_reactions() {
+    let (mut chat, seq) = group(3);
+    for number in 0..OWN_REACTIONS_MAX {
+        chat.react("team", "u1", seq, &format!("spam {number}"));
+    }
+    let max = OWN_REACTIONS_MAX as u32;
+    assert_eq!(
+        chat.react("team", "u1", seq, "👍"),
+        rejected(CommandError::OwnReactionsLimit { max })
+    );
+    chat.react("team", "u2", seq, "👍");
+    chat.react("team", "u1", seq, "👍");
+    assert_eq!(chat.counts(seq)[OWN_REACTIONS_MAX..], [2]);
+}
+
+#[test]
+fn only_moderators_delete_reactions_of_others() {
+    let (mut chat, seq) = group(3);
+    chat.react("team", "u1", seq, "spam");
+    chat.remove("team", "al", &["u1"]);
+    let of_other = |actor, is_set| AnnotateMessage {
+        is_set,
+        reactor: Some(user("u1")),
+        ..reaction("team", actor, seq, "spam")
+    };
+    assert_eq!(
+        chat.apply(of_other("u2", false)).reply,
+        rejected(CommandError::InsufficientRole)
+    );
+    assert_eq!(chat.apply(of_other("al", false)).reply, changed(2));
+    assert_eq!((chat.counts(seq), chat.keys_of(keys::REACTION)), (vec![], 0));
+    chat.apply(of_other("al", true));
+    let own = read::own_reactions(&chat.view, &conversation("team"), Seq(seq), &user("u1"));
+    assert!(own.is_empty(), "no user adds a reaction for another");
 }

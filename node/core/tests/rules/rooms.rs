@@ -1,5 +1,6 @@
 //! Rooms: all users may visit them without a record. Their members are those who moderate them.
 
+use carillon_core::apply::{BANS_MAX, MEMBERS_CHANGED_MAX};
 use carillon_core::command::{ChangeGroup, CreateGroup, HideMessages, JoinGroup};
 use carillon_core::read::{self, Membership};
 use carillon_core::records::ConversationKind;
@@ -279,4 +280,23 @@ fn visitors_may_not_hide_messages() {
         Reply::MessagesHidden(MessagesHidden { through: Seq(2) })
     );
     assert!(chat.view.len() > keys);
+}
+
+#[test]
+fn room_bans_a_limited_number_of_visitors() {
+    let mut chat = room(SettingsChange::default());
+    let visitors: Vec<_> = (0..BANS_MAX).map(|number| format!("v{number}")).collect();
+    let visitors: Vec<_> = visitors.iter().map(String::as_str).collect();
+    for some in visitors.chunks(MEMBERS_CHANGED_MAX as usize) {
+        assert_eq!(changed(&chat.remove(ROOM, "al", some)), some.len());
+    }
+    let full = rejected(CommandError::BansLimit { max: BANS_MAX });
+    assert_eq!(chat.remove(ROOM, "al", &["cy"]), full);
+    assert_eq!(changed(&chat.remove(ROOM, "al", &["v0"])), 0);
+    // Each way to lift a ban makes room for another.
+    chat.mute_in_room("v0", 0);
+    chat.add(ROOM, "al", users(&["v1"]));
+    assert_eq!(changed(&chat.remove(ROOM, "al", &["cy", "di"])), 2);
+    assert_eq!(chat.remove(ROOM, "al", &["ed"]), full);
+    assert_eq!(changed(&chat.remove(ROOM, "al", &["bo"])), 1, "a member");
 }

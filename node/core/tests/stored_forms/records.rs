@@ -122,6 +122,7 @@ fn add_conversation_records(forms: &mut Forms) {
         revision: Revision(310),
         is_channel: false,
         has_withheld: false,
+        bans: 311,
     };
     add_with_flags(
         forms,

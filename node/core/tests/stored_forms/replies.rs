@@ -113,6 +113,8 @@ fn errors() -> Vec<CommandError> {
         CommandError::MessageDeleted,
         CommandError::ChangeWindowExpired,
         CommandError::ReactionsLimit { max },
+        CommandError::OwnReactionsLimit { max },
+        CommandError::BansLimit { max },
         CommandError::PinsLimit { max },
         CommandError::BlockedByRecipient,
         CommandError::RecipientBlocked,

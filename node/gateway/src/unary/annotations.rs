@@ -50,7 +50,12 @@ impl Call {
             seq: Seq(seq),
             annotation,
             is_set,
+            reactor: None,
         };
+        self.apply_annotation(command).await
+    }
+
+    async fn apply_annotation(&self, command: AnnotateMessage) -> Result<u64, Failure> {
         let changed = self.execute(&command).await?;
         if let Some(events) = self
             .gateway
@@ -58,7 +63,7 @@ impl Call {
             .as_ref()
             .filter(|_| changed.is_changed)
         {
-            let change = match (&command.annotation, is_set) {
+            let change = match (&command.annotation, command.is_set) {
                 (Annotation::Reaction(reaction), true) => {
                     Change::ReactionAdded(reaction.as_str().to_owned())
                 }
@@ -67,10 +72,11 @@ impl Call {
                 }
                 (Annotation::Pin, pinned) => Change::Pinned(pinned),
             };
+            let user = command.reactor.as_ref().unwrap_or(&command.actor);
             events.annotation(v1::AnnotationChange {
-                user_id: self.user_id(),
+                user_id: user.as_str().to_owned(),
                 conversation_id: command.conversation.as_str().to_owned(),
-                seq,
+                seq: command.seq.0,
                 revision: changed.revision.0,
                 change: Some(change),
             });
@@ -94,8 +100,17 @@ impl Call {
         request: v1::DeleteReactionRequest,
     ) -> Result<v1::DeleteReactionResponse, Failure> {
         let annotation = Annotation::Reaction(reaction(&request.reaction)?);
-        let deleted =
-            self.annotate_message(request.conversation_id, request.seq, annotation, false);
+        let deleted = self.apply_annotation(AnnotateMessage {
+            conversation: ConversationId::parse(request.conversation_id)?,
+            actor: self.user.clone(),
+            seq: Seq(request.seq),
+            annotation,
+            is_set: false,
+            reactor: match request.user_id.as_str() {
+                "" => None,
+                id => Some(UserId::copied(id)?),
+            },
+        });
         Ok(v1::DeleteReactionResponse {
             revision: deleted.await?,
         })
