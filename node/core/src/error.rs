@@ -135,7 +135,7 @@ pub enum CommandError {
     #[error("the caller's account was deleted; the application backend can reactivate it")]
     #[codec(tag = 24)]
     UserDeleted,
-    /// A request was rejected, or the caller was removed or muted.
+    /// A request was rejected, or the caller was removed, was muted, or has just joined and left.
     #[error("the group does not let the caller join for now; try again later")]
     #[codec(tag = 26)]
     JoinRequestRejected {

@@ -16,12 +16,12 @@ use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::joining::REJOIN_AFTER_MS;
+use crate::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
 use crate::read::{self, members_all};
 use crate::records::{
-    ConversationHead, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord, MembershipPeriod,
+    ConversationHead, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord, MembershipPeriod, MessageRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupRules, GroupSize, JoinRule, Role};
@@ -183,8 +183,10 @@ impl Apply for RemoveMembers {
             removed,
             mut visitors,
             mut uninvited,
+            departed,
         } = Removal::plan(view, &keys, &group, &actor, members)?;
         if removed.is_empty() && visitors.is_empty() {
+            keep_out(view, cx, &keys, &mut group.head, departed);
             invitations::end(view, cx, &keys, &mut group.head, &actor, &uninvited);
             return Ok(GroupChanged {
                 changed: uninvited,
@@ -206,6 +208,7 @@ impl Apply for RemoveMembers {
                 new_owner = successor(members, &removed);
             }
         }
+        keep_out(view, cx, &keys, &mut group.head, departed);
         let ended = match remaining {
             0 => invitations::pending(view, &conversation),
             _ => uninvited.clone(),
@@ -265,6 +268,8 @@ struct Removal {
     visitors: Vec<UserId>,
     /// The users whose invitations are withdrawn.
     uninvited: Vec<UserId>,
+    /// The users who have left the group already.
+    departed: Vec<(UserId, DepartureRecord)>,
 }
 
 impl Removal {
@@ -304,7 +309,12 @@ impl Removal {
                 Err(_) if current_member(view, keys, &group.head, &user).is_ok() => {
                     removal.visitors.push(user);
                 }
-                Err(_) => {}
+                Err(_) => {
+                    let departure = invitations::departure(view, keys, &user);
+                    if departure.has_left {
+                        removal.departed.push((user, departure));
+                    }
+                }
             }
         }
         // Members can always be removed, although that bans them, too.
@@ -334,8 +344,49 @@ fn successor(
     rest.min_by(|(a, one), (b, other)| (rank(one), a).cmp(&(rank(other), b)))
 }
 
-/// Records that a user leaves the group. A removed or muted user cannot join again on their own for
-/// a while.
+/// Treats users who have left as removed, so that leaving does not evade a removal. Saves `head`.
+fn keep_out(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    head: &mut ConversationHead,
+    departed: Vec<(UserId, DepartureRecord)>,
+) {
+    if departed.is_empty() {
+        return;
+    }
+    for (user, mut departure) in departed {
+        departure.was_removed = true;
+        cx.save(view, &keys.departure(&user), &departure);
+        let known = load::<JoinRecord>(view, &keys.join_request(&user));
+        let until = known.and_then(|known| known.rejected_until);
+        remove_request(view, keys, head, &user);
+        reject_joins(view, cx, keys, &user, until.max(removed_until(head.rules, cx.at)));
+    }
+    cx.save(view, &keys.head(), head);
+}
+
+/// When a user who is removed now may join again; none if the group admits nobody on their own.
+fn removed_until(rules: GroupRules, now: TimestampMs) -> Option<TimestampMs> {
+    (rules.join_rule != JoinRule::Invite).then_some(TimestampMs(now.0 + REJOIN_AFTER_MS))
+}
+
+/// When a member who has just joined on their own may do so again; none for all other members.
+fn next_join(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    (user, member): (&UserId, &MemberRecord),
+    now: TimestampMs,
+) -> Option<TimestampMs> {
+    let entry = load::<MessageRecord>(view, &keys.message(member.joined_seq))?;
+    // The sender of the first entry has created the group.
+    let has_joined = entry.sender == *user && member.joined_seq > Seq(1);
+    let until = TimestampMs(entry.at.0 + JOIN_INTERVAL_MS);
+    (has_joined && now < until).then_some(until)
+}
+
+/// Records that a user leaves the group. A user who is removed, muted or has just joined cannot
+/// join again on their own for a while.
 fn record_departure(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -350,9 +401,20 @@ fn record_departure(
         inviters: Vec::new(),
     };
     cx.save(view, &keys.departure(user), &departure);
-    let removed_until = TimestampMs(cx.at.0 + REJOIN_AFTER_MS);
-    let removed = (is_removed && rules.join_rule != JoinRule::Invite).then_some(removed_until);
-    let Some(until) = removed.max(member.muted_at(cx.at)) else {
+    let until = removed_until(rules, cx.at).filter(|_| is_removed);
+    let until = until.max(next_join(view, keys, (user, member), cx.at));
+    reject_joins(view, cx, keys, user, until.max(member.muted_at(cx.at)));
+}
+
+/// Rejects a user's attempts to join until a time, if there is one.
+fn reject_joins(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    user: &UserId,
+    until: Option<TimestampMs>,
+) {
+    let Some(until) = until else {
         return;
     };
     let record = JoinRecord {

@@ -12,6 +12,7 @@ use carillon_core::consent::{
 };
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
 use carillon_core::delivery::DeliveryInfo;
+use carillon_core::joining::JOIN_INTERVAL_MS;
 use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, Membership};
 use carillon_core::records::{ConversationKind, ShardClock};
@@ -84,6 +85,8 @@ struct User {
     budget: Option<(i64, usize)>,
     has_left: bool,
     was_removed: bool,
+    /// When the user began their last membership; none if a member added them.
+    joined_at: Option<i64>,
     /// The user was ever a member, or invited by a member whom they did not block.
     may_know_group: bool,
     /// For each inviter since the user was a member: the time, and whether the user blocked them.
@@ -203,6 +206,7 @@ impl Model {
         let user = &mut self.users[user];
         (user.has_left, user.was_removed, user.may_know_group) = (false, false, true);
         user.inviters.clear();
+        user.joined_at = None;
     }
 
     /// Returns whether the budget was large enough.
@@ -309,6 +313,8 @@ impl Model {
             if self.members.remove(user) {
                 self.users[*user].has_left = *user == actor;
                 self.users[*user].was_removed = *user != actor;
+            } else if is_owner && self.users[*user].has_left {
+                self.users[*user].was_removed = true;
             }
         }
     }
@@ -324,8 +330,18 @@ impl Model {
         let may_join = self.members.contains(&user)
             || self.can_accept(user)
             || (by_code && !self.members.is_empty());
+        let is_member = self.members.contains(&user);
+        let joined_at = self.users[user].joined_at;
+        let is_early = !is_member
+            && !self.can_accept(user)
+            && joined_at.is_some_and(|at| self.now_ms < at + JOIN_INTERVAL_MS);
         match reply {
-            Reply::GroupChanged(_) if may_join => self.enter(user),
+            Reply::GroupChanged(_) if is_member => {}
+            Reply::GroupChanged(_) if may_join && !is_early => {
+                self.enter(user);
+                self.users[user].joined_at = Some(self.now_ms);
+            }
+            Reply::Rejected(CommandError::JoinRequestRejected { .. }) if may_join && is_early => {}
             Reply::Rejected(CommandError::NotDeliveredYet) if may_join => {}
             Reply::Rejected(CommandError::NotAMember) if !may_join => {}
             other => panic!("unexpected reply to a user who joins: {other:?}"),

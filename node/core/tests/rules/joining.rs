@@ -1,7 +1,7 @@
 //! Users who join groups or send join requests, and channels.
 
 use carillon_core::command::{ChangeGroup, CreateGroup, JoinGroup, RejectJoinRequests};
-use carillon_core::joining::REJOIN_AFTER_MS;
+use carillon_core::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
 use carillon_core::read::{self, Membership};
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{GroupChanged, GroupCreated};
@@ -229,4 +229,41 @@ fn removed_or_muted_member_cannot_rejoin_at_once() {
     );
     chat.now = until;
     assert!(matches!(chat.join("bo"), Reply::GroupChanged(_)));
+}
+
+#[test]
+fn user_joins_at_most_once_a_minute() {
+    let mut chat = team(JoinRule::Public);
+    chat.join("cy");
+    let until = TimestampMs(chat.now.0 + JOIN_INTERVAL_MS);
+    chat.now.0 += 1_000;
+    chat.remove("team", "cy", &["cy"]);
+    assert_eq!(
+        chat.join("cy"),
+        rejected(CommandError::JoinRequestRejected { until })
+    );
+    chat.now = until;
+    chat.join("cy");
+    assert!(chat.has("cy"));
+}
+
+#[test]
+fn leaving_does_not_evade_a_removal() {
+    for join_rule in [JoinRule::Public, JoinRule::OnRequest] {
+        let mut chat = team(join_rule);
+        chat.remove("team", "bo", &["bo"]);
+        if join_rule == JoinRule::OnRequest {
+            assert_eq!(chat.join("bo"), Reply::JoinRequested);
+        }
+        chat.remove("team", "al", &["bo"]);
+        assert_eq!(chat.waiting(), (vec![], 0));
+        let until = TimestampMs(chat.now.0 + REJOIN_AFTER_MS);
+        assert_eq!(
+            chat.join("bo"),
+            rejected(CommandError::JoinRequestRejected { until })
+        );
+        let keys = chat.view.len();
+        chat.remove("team", "al", &["stranger"]);
+        assert_eq!(chat.view.len(), keys, "a group stores nothing about strangers");
+    }
 }
