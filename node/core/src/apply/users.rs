@@ -144,6 +144,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
     let record = UserRecord {
         account,
         changed_at: before.changed_at,
+        changed_without_status_at: before.changed_without_status_at,
         ..UserRecord::default()
     };
     let record = save(view, cx, &user, &before, record);
@@ -160,6 +161,9 @@ fn save(
 ) -> UserRecord {
     if record != *before {
         record.changed_at = cx.at.max(TimestampMs(before.changed_at.0 + 1));
+        if record.clone().without_status() != before.clone().without_status() {
+            record.changed_without_status_at = record.changed_at;
+        }
         cx.save(view, &UserKeys::new(user).user(), &record);
     }
     record

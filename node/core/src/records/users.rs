@@ -25,9 +25,21 @@ pub struct UserRecord {
     pub account: Account,
     /// When the record last changed. Each change increases it.
     pub changed_at: TimestampMs,
+    /// `changed_at` of the last change that was not only one of the status.
+    pub changed_without_status_at: TimestampMs,
 }
 
 impl UserRecord {
+    /// The record for a blocked reader, who must not learn the status or when it changes.
+    #[must_use]
+    pub fn without_status(self) -> UserRecord {
+        UserRecord {
+            status: Status::default(),
+            changed_at: self.changed_without_status_at,
+            ..self
+        }
+    }
+
     pub(crate) fn change(&mut self, change: ProfileChange) {
         let ProfileChange {
             name,

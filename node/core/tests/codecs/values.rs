@@ -296,6 +296,7 @@ pub fn any_user_record() -> impl Strategy<Value = UserRecord> {
             attributes,
             account,
             changed_at: TimestampMs(at),
+            changed_without_status_at: TimestampMs(at / 2),
             tags: vec![UserTag::copied("vip").expect("a valid tag")],
         },
     )

@@ -216,9 +216,11 @@ fn erased_user_leaves_no_records() {
     assert!(matches!(chat.apply(later).reply, Reply::Scheduled(Some(_))));
     let (account, disconnected) = chat.account(AccountChange::Erase);
     assert!(disconnected && account == Account::Deleted { at: chat.now });
+    let changed_at = read::user(&chat.view, &user("al")).changed_at;
     let left = UserRecord {
         account,
-        changed_at: read::user(&chat.view, &user("al")).changed_at,
+        changed_at,
+        changed_without_status_at: changed_at,
         ..UserRecord::default()
     };
     assert_eq!(read::user(&chat.view, &user("al")), left);
@@ -261,4 +263,27 @@ fn deleted_user_stays_deleted_until_reactivated() {
     assert_eq!(chat.account(AccountChange::Reactivate).0, Account::Active);
     let after = read::user(&chat.view, &user("al"));
     assert_eq!(after.name, before.name);
+}
+
+#[test]
+fn record_without_status_does_not_show_when_the_status_changes() {
+    let mut chat = Chat::new();
+    let name = |name| ProfileChange {
+        name: Some(text(name)),
+        ..ProfileChange::default()
+    };
+    let named = chat.profile(name("Alice"));
+    for status in ["away", ""] {
+        let changed = chat.profile(ProfileChange {
+            status: Some(carillon_core::users::Status {
+                text: text(status),
+                until: None,
+            }),
+            ..ProfileChange::default()
+        });
+        assert!(changed.changed_at > named.changed_at);
+        assert_eq!(changed.without_status(), named);
+    }
+    let renamed = chat.profile(name("Al"));
+    assert_eq!(renamed.clone().without_status(), renamed);
 }

@@ -326,6 +326,7 @@ fn add_user_records(forms: &mut Forms) {
         tags: vec![id("vip")],
         account: Account::Active,
         changed_at: TimestampMs(401),
+        changed_without_status_at: TimestampMs(399),
     });
     let settings = UserSettings {
         hides_receipts: false,

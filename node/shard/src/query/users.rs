@@ -1,6 +1,5 @@
 //! Queries for user accounts, profiles and settings.
 
-use carillon_core::users::Status;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, read};
 use carillon_core::{TimestampMs, UserId};
@@ -26,10 +25,9 @@ pub(super) fn users(
             record.attributes.clear();
         }
         if let Some(requester) = &requester
-            && !record.status.text.is_empty()
             && read::contact(reader, &id, requester).block_mode.is_some()
         {
-            record.status = Status::default();
+            record = record.without_status();
         }
         answer.users.push(user(&id, &record, now));
     }
