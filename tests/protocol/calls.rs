@@ -104,7 +104,7 @@ impl Cast {
             conversation_id: of.to_owned(),
             seq,
             reaction: emoji.to_owned(),
-user_id: String::new(),
+            user_id: String::new(),
         };
         let answer = self
             .client(3)

@@ -138,7 +138,7 @@ async fn changes_reset_when_revision_is_too_old_or_unknown() -> Result<()> {
                 conversation_id: group.clone(),
                 seq: 3,
                 reaction: "👍".to_owned(),
-user_id: String::new(),
+                user_id: String::new(),
             };
             chat.add_reaction(rpc::as_user(member, add)).await?;
             chat.delete_reaction(rpc::as_user(member, delete)).await?;

@@ -82,7 +82,7 @@ impl Group {
             conversation_id: self.id.clone(),
             seq,
             reaction,
-user_id: String::new(),
+            user_id: String::new(),
         };
         let deleted = self.call(member, message, async |chat, call| {
             chat.delete_reaction(call).await

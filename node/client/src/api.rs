@@ -215,7 +215,7 @@ impl Api {
             conversation_id: conversation.into().into(),
             seq,
             reaction: reaction.to_owned(),
-user_id: String::new(),
+            user_id: String::new(),
         };
         chat::delete_reaction(&self.caller, request).await
     }

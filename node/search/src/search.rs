@@ -173,7 +173,10 @@ impl Index {
         let searcher = self.reader.searcher();
         let after = page.after.as_deref().map(Cursor::decode).transpose()?;
         let is_scored = page.order == Order::Relevant;
-        if after.as_ref().is_some_and(|after| after.is_scored != is_scored) {
+        if after
+            .as_ref()
+            .is_some_and(|after| after.is_scored != is_scored)
+        {
             return Err(SearchError::Cursor);
         }
         let planner = Planner {

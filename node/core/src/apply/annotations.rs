@@ -13,7 +13,9 @@ use super::contacts::is_change_shadow_blocked;
 use super::revisions::{annotations_of, revise};
 use super::timeline::{current_member, visible_message};
 use super::{Apply, ApplyContext, SideEffect, support};
-use crate::annotations::{Annotation, OWN_REACTIONS_MAX, PINS_MAX, REACTIONS_MAX, Reaction, Revision};
+use crate::annotations::{
+    Annotation, OWN_REACTIONS_MAX, PINS_MAX, REACTIONS_MAX, Reaction, Revision,
+};
 use crate::command::AnnotateMessage;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};

@@ -21,7 +21,8 @@ use crate::keys::ConversationKeys;
 use crate::permissions::Action;
 use crate::read::{self, members_all};
 use crate::records::{
-    ConversationHead, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord, MembershipPeriod, MessageRecord,
+    ConversationHead, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord,
+    MembershipPeriod, MessageRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupRules, GroupSize, JoinRule, Role};
@@ -361,7 +362,13 @@ fn keep_out(
         let known = load::<JoinRecord>(view, &keys.join_request(&user));
         let until = known.and_then(|known| known.rejected_until);
         remove_request(view, keys, head, &user);
-        reject_joins(view, cx, keys, &user, until.max(removed_until(head.rules, cx.at)));
+        reject_joins(
+            view,
+            cx,
+            keys,
+            &user,
+            until.max(removed_until(head.rules, cx.at)),
+        );
     }
     cx.save(view, &keys.head(), head);
 }

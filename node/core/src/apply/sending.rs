@@ -6,9 +6,7 @@ use std::ops::ControlFlow;
 
 use super::contacts::RecipientPolicy;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
-use super::{
-    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, support,
-};
+use super::{Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, support};
 use crate::command::SendMessage;
 use crate::consent::Who;
 use crate::error::CommandError;

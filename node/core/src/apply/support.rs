@@ -288,7 +288,7 @@ pub(super) fn remove_departed_agent(
     cx: &mut ApplyContext<'_>,
     conversation: &ConversationId,
     head: &mut ConversationHead,
-){
+) {
     let Some((team, _)) = conversation.support_pair() else {
         return;
     };

@@ -411,7 +411,7 @@ fn any_own_command() -> impl Strategy<Value = Command> {
                     seq: Seq(seq),
                     annotation,
                     is_set,
-reactor: None,
+                    reactor: None,
                 })
             }),
         (any_conversation(), any_user(), any::<(u64, bool)>()).prop_map(

@@ -37,7 +37,7 @@ impl Driver {
                 .clone()
                 .map_or(Annotation::Pin, Annotation::Reaction),
             is_set,
-reactor: None,
+            reactor: None,
         });
         let timeline = self.chat.conversations.get(&of);
         let error = match timeline {

@@ -22,7 +22,7 @@ pub fn pin(of: &str, actor: &str, seq: u64) -> AnnotateMessage {
         seq: Seq(seq),
         annotation: Annotation::Pin,
         is_set: true,
-reactor: None,
+        reactor: None,
     }
 }
 
@@ -261,7 +261,10 @@ fn only_moderators_delete_reactions_of_others() {
         rejected(CommandError::InsufficientRole)
     );
     assert_eq!(chat.apply(of_other("al", false)).reply, changed(2));
-    assert_eq!((chat.counts(seq), chat.keys_of(keys::REACTION)), (vec![], 0));
+    assert_eq!(
+        (chat.counts(seq), chat.keys_of(keys::REACTION)),
+        (vec![], 0)
+    );
     chat.apply(of_other("al", true));
     let own = read::own_reactions(&chat.view, &conversation("team"), Seq(seq), &user("u1"));
     assert!(own.is_empty(), "no user adds a reaction for another");

@@ -169,7 +169,7 @@ fn shadow_blocked_messages_are_accepted_but_not_delivered() {
         seq: Seq(seq),
         annotation: Annotation::Reaction(Reaction::parse("<3").expect("a valid reaction")),
         is_set: true,
-reactor: None,
+        reactor: None,
     };
     let on_theirs = chat.apply(heart(1)).reply;
     assert!(matches!(
@@ -206,7 +206,7 @@ reactor: None,
         seq: Seq(2),
         annotation: Annotation::Pin,
         is_set: true,
-reactor: None,
+        reactor: None,
     };
     assert_eq!(
         chat.apply(heart).reply,
@@ -261,7 +261,7 @@ fn shadow_blocked_message_cannot_be_pinned() {
         seq: Seq(2),
         annotation: Annotation::Pin,
         is_set: true,
-reactor: None,
+        reactor: None,
     };
     chat.apply(pin());
     chat.relate("bo", RelationChange::Block(None));

@@ -264,6 +264,10 @@ fn leaving_does_not_evade_a_removal() {
         );
         let keys = chat.view.len();
         chat.remove("team", "al", &["stranger"]);
-        assert_eq!(chat.view.len(), keys, "a group stores nothing about strangers");
+        assert_eq!(
+            chat.view.len(),
+            keys,
+            "a group stores nothing about strangers"
+        );
     }
 }

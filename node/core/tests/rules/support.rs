@@ -257,7 +257,7 @@ fn departed_agent_may_not_change_support_conversations() {
         seq: Seq(1),
         annotation: Annotation::Pin,
         is_set: true,
-reactor: None,
+        reactor: None,
     });
     assert_eq!(pinned.reply, rejected(CommandError::NotAMember));
 }

@@ -75,7 +75,7 @@ fn message_commands() -> Vec<Command> {
             seq: Seq(300),
             annotation: Annotation::Pin,
             is_set: true,
-reactor: Some(id("bob")),
+            reactor: Some(id("bob")),
         }),
         Command::from(UpdateReceipt {
             conversation: id("team"),

@@ -294,7 +294,8 @@ fn compare(random: &mut StdRng, index: &Index, messages: &Messages) {
         (None, None) => Scope::everything(),
         (None, Some(slots)) => Scope::slots(slots.clone()),
         (Some(visible), _) => {
-            Scope::conversations(visible.iter().map(|(id, seq)| (id.as_str(), *seq))).for_reader("u0")
+            Scope::conversations(visible.iter().map(|(id, seq)| (id.as_str(), *seq)))
+                .for_reader("u0")
         }
     };
     let is_visible = |message: &Document| {

@@ -18,11 +18,15 @@ fn results(messages: &[Document], scope: &Scope, text: &str) -> SearchResults {
 
 #[test]
 fn scores_and_page_tokens_do_not_depend_on_other_messages() {
-    let own = (1..10).map(|seq| message("own", seq, ["mine secret", "mine other"][seq as usize % 2]));
+    let own =
+        (1..10).map(|seq| message("own", seq, ["mine secret", "mine other"][seq as usize % 2]));
     let own: Vec<_> = own.collect();
     let others = (1..50).map(|seq| message("foreign", seq, "the secret"));
     let all: Vec<_> = own.iter().cloned().chain(others).collect();
-    let (scope, text) = (Scope::conversations([("own", 0)]), "mine OR secret OR other");
+    let (scope, text) = (
+        Scope::conversations([("own", 0)]),
+        "mine OR secret OR other",
+    );
     let alone = results(&own, &scope, text);
     assert!(alone.next.is_some());
     assert_eq!(results(&all, &scope, text), alone);
@@ -31,10 +35,15 @@ fn scores_and_page_tokens_do_not_depend_on_other_messages() {
 #[test]
 fn words_of_a_prefix_do_not_depend_on_other_messages() {
     let seqs = 10..10 + PREFIX_WORDS_MAX as u64;
-    let own: Vec<_> = seqs.map(|seq| message("own", seq, &format!("my pin{seq}"))).collect();
+    let own: Vec<_> = seqs
+        .map(|seq| message("own", seq, &format!("my pin{seq}")))
+        .collect();
     // The user may not see the first messages of their own conversation either.
     let others = (1..10).flat_map(|seq| {
-        [message("foreign", seq, "my pin0"), message("own", seq, "my pin00")]
+        [
+            message("foreign", seq, "my pin0"),
+            message("own", seq, "my pin00"),
+        ]
     });
     let all: Vec<_> = own.iter().cloned().chain(others).collect();
     let scope = Scope::conversations([("own", 9)]);
