@@ -212,7 +212,7 @@ fn removed_or_muted_member_cannot_rejoin_at_once() {
         matches!(chat.join("bo"), Reply::GroupChanged(_)),
         "a member who left may join again at once"
     );
-    let until = TimestampMs(chat.now.0 + 1_000);
+    let until = TimestampMs(chat.now.0 + 2 * JOIN_INTERVAL_MS);
     let mute = GroupChange::Mute {
         member: user("bo"),
         until: Some(until),
