@@ -112,7 +112,7 @@ reasons! {
             "the application backend has deleted the caller";
         JoinRequestRejected = "JOIN_REQUEST_REJECTED": PermissionDenied,
             Once("`until_ms` has passed"),
-            "the group has rejected the caller's join request (`until_ms`)";
+            "the group has rejected or removed the caller, or they have just joined and left (`until_ms`)";
         RejectedByReview = "REJECTED_BY_REVIEW": PermissionDenied, No,
             "the application backend [rejected the message](webhooks.md#review-messages); the text \
              has its reason";
