@@ -271,7 +271,9 @@ fn mute(
             let muted = visitor.map(|visitor| visitor.muted_at(cx.at));
             // Unmuting a visitor also lifts a ban from the room.
             let stored = load::<MemberRecord>(view, &key);
-            group.head.bans -= u32::from(stored.is_some_and(|stored| stored.is_ban()));
+            if stored.is_some_and(|stored| stored.is_ban()) {
+                group.head.lift_ban();
+            }
             (
                 muted,
                 until.map(|_| MemberRecord::visitor_restriction(until)),

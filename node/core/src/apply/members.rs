@@ -120,7 +120,7 @@ pub(super) fn add_users(
         let mut record = MemberRecord::joined(Role::Member, joined_seq);
         match load::<MemberRecord>(view, &keys.member(&user)) {
             Some(member) if member.is_current() => continue,
-            Some(before) if before.is_ban() => group.head.bans -= 1,
+            Some(before) if before.is_ban() => group.head.lift_ban(),
             Some(before) => record.earlier = undelivered_periods(&before, group.delivered_through),
             None => {}
         }

@@ -144,6 +144,11 @@ pub struct LastMessage {
 const BROADCAST_DAYS: u32 = 30;
 
 impl ConversationHead {
+    /// Counts one ban less. A wrong count must not stop all replicas, so it does not underflow.
+    pub(crate) fn lift_ban(&mut self) {
+        self.bans = self.bans.saturating_sub(1);
+    }
+
     /// The head of a direct conversation before its first entry.
     pub(crate) fn direct(conversation: &ConversationId) -> ConversationHead {
         ConversationHead {
