@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run build test e2e soak bench lint lint-charts dist clean
+.PHONY: help run build test e2e soak fuzz bench lint lint-charts dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -8,6 +8,7 @@ help:
 	@echo 'make test   run all tests that need no Kubernetes'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
+	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
 	@echo 'make bench  repeat the measurements of docs/performance.md'
 	@echo 'make lint   check format, code, layers, words and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
@@ -33,11 +34,16 @@ e2e:
 	@scripts/build.sh all
 	@tests/kubernetes/run.sh
 
-MINUTES ?= 120
+soak: MINUTES ?= 120
 soak:
 	@scripts/install-tools.sh test
 	@scripts/build.sh all
 	@scripts/soak.sh $(MINUTES)
+
+fuzz: MINUTES ?= 15
+fuzz:
+	@scripts/build.sh fuzz
+	@$(ENVIRONMENT) scripts/fuzz.py --minutes $(MINUTES) $(TARGETS)
 
 bench:
 	@scripts/build-release.sh --package carillon-node --package carillon-cli --package carillon-bench \

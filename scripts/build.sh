@@ -1,17 +1,19 @@
 #!/usr/bin/env bash
-# Builds the programs for `make run`, or all programs and tests, and shows the progress.
-#   scripts/build.sh run|all
+# Builds the programs for `make run`, all programs and tests, or the fuzzer, and shows the progress.
+#   scripts/build.sh run|all|fuzz
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
 
-# Duration of a first build on two cores; docs/performance.md has the measurements.
-declare -A MINUTES_ON_TWO_CORES=([run]=9 [all]=20)
+# Duration of a first build on two cores; docs/performance.md has the measurements. The fuzzer is a part of all.
+declare -A MINUTES_ON_TWO_CORES=([run]=9 [all]=20 [fuzz]=20)
 declare -A SELECTION=(
     [run]="--package carillon-node --package carillon-cli --bins"
     [all]="$CARILLON_TESTED --all-targets"
+    # An example, so that its dependencies have the same features as those of the tests.
+    [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
-what=${1:?usage: scripts/build.sh run|all}
+what=${1:?usage: scripts/build.sh run|all|fuzz}
 
 echo "[1/2] tools and libraries"
 scripts/install-tools.sh build
@@ -24,4 +26,11 @@ else
     echo "[2/2] first build: about $minutes minutes on $cores cores; later builds compile only changes"
 fi
 read -ra selection <<<"${SELECTION[$what]}"
+if [ "$what" = fuzz ]; then
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/rustc-with-coverage.sh
+fi
 run_cargo build --locked "${selection[@]}"
+if [ "$what" = fuzz ]; then
+    # The next build of all tests replaces the example by one without coverage.
+    install -D "$CARGO_TARGET_DIR/debug/examples/fuzzer" "$CARGO_TARGET_DIR/fuzz/fuzzer"
+fi

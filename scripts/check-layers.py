@@ -60,6 +60,10 @@ LAYERS = {
         ["clients and commands", "Kubernetes"],
         [["tests"], ["tests/kubernetes"]],
     ),
+    "fuzzing": (
+        ["clients and commands", "program"],
+        [["tests/fuzz"]],
+    ),
 }
 # Each crate may use it. It has no code, and is not in the picture.
 HACK = "workspace-hack"

@@ -54,6 +54,7 @@ mod emoji;
 mod ephemeral;
 mod features;
 mod frames;
+pub mod fuzzing;
 pub mod guard;
 pub mod limits;
 mod media;

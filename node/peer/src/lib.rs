@@ -38,7 +38,7 @@ use parking_lot::Mutex;
 use tonic::{Request, Status};
 
 pub use crate::node_control::{NodeControl, is_clock_skewed, supported_by};
-pub use crate::receive::SnapshotInbox;
+pub use crate::receive::{SnapshotInbox, read_header};
 pub use crate::service::PeerService;
 
 const DIAL_BACKOFF_MIN: Duration = Duration::from_millis(50);

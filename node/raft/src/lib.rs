@@ -31,6 +31,7 @@ mod applied;
 mod codec;
 mod deferral;
 mod frame;
+pub mod fuzzing;
 mod group;
 mod link;
 mod log;

@@ -17,7 +17,7 @@ mod large;
 mod media;
 mod members;
 mod messages;
-mod page_token;
+pub(crate) mod page_token;
 mod profiles;
 mod schedule;
 mod search;

@@ -3,6 +3,8 @@
 //! A token is lower-case hexadecimal of the version, the kind, the position and a four-byte hash of
 //! these. The hash detects tokens of other calls and truncated ones.
 
+pub(crate) mod fuzzing;
+
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut};
@@ -82,7 +84,7 @@ pub(super) enum UserList {
     /// `ListJoinRequests`.
     JoinRequests = 7,
     /// `ListInvitations`.
-    Invitations = 20,
+    Invitations = 14,
 }
 
 /// The user after whom such a list continues.

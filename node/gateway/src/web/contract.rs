@@ -64,7 +64,7 @@ pub(super) enum Encoding {
 
 /// What happens to unknown names of fields and enum values in JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum UnknownNames {
+pub(crate) enum UnknownNames {
     /// For calls: with a misspelled field, a call would do something that the caller did not mean.
     Reject,
     /// For frames: a newer client must be able to open and keep its stream.
@@ -72,7 +72,7 @@ pub(super) enum UnknownNames {
 }
 
 /// Converts JSON to a protobuf message.
-pub(super) fn from_json(
+pub(crate) fn from_json(
     kind: &MessageDescriptor,
     json: &[u8],
     unknown: UnknownNames,
@@ -89,7 +89,7 @@ pub(super) fn from_json(
 }
 
 /// Converts a protobuf message to JSON.
-pub(super) fn to_json(kind: &MessageDescriptor, message: &[u8]) -> Result<String, Status> {
+pub(crate) fn to_json(kind: &MessageDescriptor, message: &[u8]) -> Result<String, Status> {
     let write = || {
         let message = DynamicMessage::decode(kind.clone(), message)?;
         anyhow::Ok(String::from_utf8(json::write(&message)?)?)
@@ -101,7 +101,7 @@ pub(super) fn to_json(kind: &MessageDescriptor, message: &[u8]) -> Result<String
 
 /// Converts a JSON frame. Ignores the unknown names of newer clients, except in the content of a
 /// message: without them, readers would get another message than the one that was sent.
-pub(super) fn frame_from_json(kind: &MessageDescriptor, frame: &[u8]) -> Result<Vec<u8>, Status> {
+pub(crate) fn frame_from_json(kind: &MessageDescriptor, frame: &[u8]) -> Result<Vec<u8>, Status> {
     from_json(kind, frame, UnknownNames::Reject).or_else(|_| {
         let known = from_json(kind, frame, UnknownNames::Ignore)?;
         let mut frame: serde_json::Value = serde_json::from_slice(frame).unwrap_or_default();

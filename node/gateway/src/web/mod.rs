@@ -5,7 +5,7 @@
 //! response that it can read.
 
 mod calls;
-mod contract;
+pub(crate) mod contract;
 mod errors;
 mod frames;
 mod health;
