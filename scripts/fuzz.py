@@ -31,6 +31,8 @@ SHORT = ["-runs=20000", "-max_total_time=3"]
 SHORT_SEED = 1
 # Maximum size of a target's corpus in the repository.
 CORPUS_BYTES_MAX = 16 << 10
+# The lines of libFuzzer's output that say why an input failed.
+REASON = re.compile(r"^(?:thread .* panicked at .*\n.*|memory allocation .*|.*ERROR: .*)", re.MULTILINE)
 # The characters that a line of the corpus has as they are.
 PLAIN = string.punctuation.replace("%", "")
 
@@ -41,7 +43,7 @@ def line_of(path):
 
 
 def call(target, arguments, temporary, **options):
-    environment = os.environ | {"CARILLON_FUZZ_TARGET": target, "TMPDIR": str(temporary)}
+    environment = os.environ | {"CARILLON_FUZZ_TARGET": target, "TMPDIR": str(temporary), "RUST_BACKTRACE": "0"}
     return subprocess.run([FUZZER, *LIMITS, *arguments], env=environment, **options)
 
 
@@ -58,7 +60,7 @@ def fuzz(target, arguments, temporary):
     if not has_failed:
         return None
     report = f"== {target} failed; the whole log is {log}\n"
-    report += "".join(line[:500] + "\n" for line in text.splitlines()[-25:] if not line.startswith("stat::"))
+    report += "".join(line[:1000] + "\n" for line in REASON.findall(text))
     for path in re.findall(r"Test unit written to (.+)", text):
         report += f"repeat it with: CARILLON_FUZZ_TARGET={target} {FUZZER} {path}\n"
         report += f"after the fix, add this line to tests/fuzz/regressions/{target}:\n{line_of(Path(path))}"
@@ -84,7 +86,10 @@ def save(target, known, found, temporary):
 
 def run(options, temporary):
     known = temporary / "known"
-    subprocess.run([FUZZER], env=os.environ | {"CARILLON_FUZZ_EXPORT": str(known)}, check=True)
+    environment = os.environ | {"CARILLON_FUZZ_EXPORT": str(known)}
+    exported = subprocess.run([FUZZER], env=environment, capture_output=True, text=True)
+    if exported.returncode != 0:
+        sys.exit(f"error: the fuzzer cannot write its seeds\n{exported.stderr}")
     names = sorted(path.name for path in known.iterdir())
     if unknown := set(options.targets) - set(names):
         sys.exit(f"error: there is no target {', '.join(unknown)}\n  do:  choose from {', '.join(names)}")

@@ -3,6 +3,9 @@
 //! Decoding costs time and memory for each field, and a field may have only two bytes. So the
 //! bytes alone say little: this module counts the fields without building them, and stops at the
 //! first limit.
+//!
+//! A malformed request is rejected here, because prost may decode much more of it than was counted:
+//! it reads a field beyond the end of its message, and a map whatever its wire type is.
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
@@ -67,7 +70,8 @@ pub(super) async fn read_body(mut body: Body) -> Result<Bytes, Status> {
 /// Counts the fields of an encoded request; 0 for a small one.
 ///
 /// # Errors
-/// INVALID_ARGUMENT when it has too many, or its content is too large, or large and invalid.
+/// INVALID_ARGUMENT when it is malformed or has too many, or its content is too large, or large and
+/// invalid.
 pub(super) fn count_fields(kind: &MessageDescriptor, encoded: &[u8]) -> Result<usize, Failure> {
     if encoded.len() <= UNCOUNTED_BYTES_MAX {
         return Ok(0);
@@ -86,7 +90,12 @@ fn checked(count: &Count<'_>) -> Result<usize, Failure> {
         let (max, actual) = (CONTENT_BYTES_MAX as u64, count.content_bytes as u64);
         return Err(Failure::argument_limit("content_bytes_max", max, actual));
     }
-    within_limit(count.fields)
+    let fields = within_limit(count.fields)?;
+    if !count.is_complete {
+        let message = "request is not a valid protobuf message: a field is malformed";
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
+    Ok(fields)
 }
 
 /// Counts the values of a request in JSON, which need not be valid.
@@ -126,6 +135,8 @@ struct Count<'a> {
     content: Option<&'a [u8]>,
     /// Size of the request's content. A decoder merges the occurrences of a field.
     content_bytes: usize,
+    /// Whether the count has reached the end of the request.
+    is_complete: bool,
 }
 
 impl<'a> Count<'a> {
@@ -134,8 +145,7 @@ impl<'a> Count<'a> {
             fields_max,
             ..Self::default()
         };
-        // The decoder stops at the same malformed field, and reports it.
-        let _ = count.walk(kind, encoded, 0);
+        count.is_complete = count.walk(kind, encoded, 0).is_some();
         count
     }
 
@@ -149,16 +159,19 @@ impl<'a> Count<'a> {
                 return None;
             }
             let (number, wire_type) = decode_key(&mut rest).ok()?;
+            if number != known_number {
+                known_number = number;
+                known_kind = kind.get_field(number).map(|field| field.kind());
+            }
             if wire_type != WireType::LengthDelimited {
+                if matches!(known_kind, Some(Kind::Message(_))) {
+                    return None;
+                }
                 skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?;
                 continue;
             }
             let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
             let value = rest.split_off(..length)?;
-            if number != known_number {
-                known_number = number;
-                known_kind = kind.get_field(number).map(|field| field.kind());
-            }
             match &known_kind {
                 Some(Kind::Message(inner)) => {
                     if depth == 0 && inner.name() == "Content" {
@@ -219,6 +232,20 @@ mod tests {
         };
         assert_eq!(count(5_000), Ok(5_000));
         assert_eq!(count(500_000), Err("request_fields_max".to_owned()));
+    }
+
+    #[test]
+    fn malformed_fields_cannot_hide_others_from_the_count() {
+        let mentions = b"\x2a\x00".repeat(1_000);
+        let map_as_number = [b"\x1a\xd2\x0f\x38\x00", &mentions[..]].concat();
+        let longer_than_its_message = [b"\x1a\x03\x1a\xd0\x0f", &mentions[..]].concat();
+        for request in [map_as_number, longer_than_its_message] {
+            let counted = count_fields(&json::descriptor("SendMessageRequest"), &request);
+            assert_eq!(
+                counted.expect_err("malformed").reason,
+                Reason::InvalidRequest
+            );
+        }
     }
 
     #[test]

@@ -260,8 +260,7 @@ async fn run_unary(
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     let body = request_size::read_body(body).await?;
-    let message = body.get(PREFIX_BYTES..).unwrap_or_default();
-    pay_request(meter.as_ref(), method, message)?;
+    pay_request(meter.as_ref(), method, &body)?;
     let call = server.call(Request::from_parts(parts, Body::new(Full::new(body))));
     let Ok(response) = match meter {
         Some(meter) => meter.run(method, call).await?,
@@ -272,9 +271,14 @@ async fn run_unary(
 
 /// Checks the size of an encoded request. Counting its fields is work, too, so its bytes are paid
 /// first.
-fn pay_request(meter: Option<&Meter>, method: &Method, message: &[u8]) -> Result<(), Failure> {
+fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<(), Failure> {
+    let message = body.get(PREFIX_BYTES..).unwrap_or_default();
     let prepay = |each, items| meter.map_or(Ok(()), |one| one.prepay(work::price(each, items)));
     prepay(REQUEST_KIB_PRICE, message.len() >> 10)?;
+    // The generated server rejects a compressed message without decoding it, and says why.
+    if body.first() != Some(&0) {
+        return Ok(());
+    }
     let fields = request_size::count_fields(&method.descriptor().input(), message)?;
     prepay(FIELD_PRICE, fields)
 }

@@ -47,12 +47,12 @@ pub fn request(input: &[u8]) -> bool {
     let Some(counted) = gateway::count_fields(&kind, &request) else {
         return false;
     };
-    let Ok(decoded) = DynamicMessage::decode(kind, &request[..]) else {
-        return false;
-    };
+    // What the decoder builds before an error counts, too.
+    let mut decoded = DynamicMessage::new(kind);
+    let is_valid = decoded.merge(&request[..]).is_ok();
     let built = values_in(&Value::Message(decoded)) - 1;
     assert!(built <= counted, "{counted} counted, {built} built");
-    true
+    is_valid
 }
 
 fn values_in(value: &Value) -> usize {
