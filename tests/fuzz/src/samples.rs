@@ -1,4 +1,4 @@
-//! Messages of the contract in which all fields are set. So new fields get seeds by themselves.
+//! Messages of the contract in which all fields are set. So new fields get seeds automatically.
 
 use std::collections::BTreeSet;
 
