@@ -14,6 +14,12 @@ use rand::Rng as _;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
+/// Maximum size of the message and of each metadata value that a client gets, in bytes. They may
+/// quote the request, and no budget counts the headers of a response.
+const TEXT_BYTES_MAX: usize = 1 << 10;
+/// Replaces the middle of a longer text.
+const OMISSION: &str = " ... ";
+
 /// Why a call, a send or a stream failed, as the client sees it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -153,17 +159,13 @@ impl Failure {
     /// Converts the failure to the status of a call.
     pub fn into_status(self) -> Status {
         let retry_delay = self.retry_delay();
-        let metadata: HashMap<String, String> = self
-            .metadata
-            .into_iter()
-            .map(|(key, value)| (key.to_owned(), value))
-            .collect();
+        let metadata: HashMap<String, String> = shortened_values(self.metadata);
         let reason = self.reason.name();
         let mut details = ErrorDetails::with_error_info(reason, ERROR_DOMAIN, metadata);
         if retry_delay.is_some() {
             details.set_retry_info(retry_delay);
         }
-        Status::with_error_details(self.reason.code(), self.message, details)
+        Status::with_error_details(self.reason.code(), shortened(self.message), details)
     }
 
     /// Converts the failure to the answer to a frame on a stream.
@@ -173,14 +175,28 @@ impl Failure {
             retry_delay_ms: self.retry_delay().map(millis),
             code: self.reason.code() as i32,
             reason: self.reason.name().to_owned(),
-            message: self.message,
-            metadata: self
-                .metadata
-                .into_iter()
-                .map(|(key, value)| (key.to_owned(), value))
-                .collect(),
+            message: shortened(self.message),
+            metadata: shortened_values(self.metadata),
         }
     }
+}
+
+/// Cuts a text to [`TEXT_BYTES_MAX`]. Keeps its end, which says what to do.
+fn shortened(text: String) -> String {
+    if text.len() <= TEXT_BYTES_MAX {
+        return text;
+    }
+    let half = (TEXT_BYTES_MAX - OMISSION.len()) / 2;
+    let start = &text[..text.floor_char_boundary(half)];
+    let end = &text[text.ceil_char_boundary(text.len() - half)..];
+    [start, OMISSION, end].concat()
+}
+
+fn shortened_values<M: FromIterator<(String, String)>>(metadata: Vec<(&str, String)>) -> M {
+    let entries = metadata.into_iter();
+    entries
+        .map(|(key, value)| (key.to_owned(), shortened(value)))
+        .collect()
 }
 
 /// The `ErrorInfo` reason of a status; empty if it has none.
@@ -397,5 +413,21 @@ mod tests {
             (9, 8, "RATE_LIMITED")
         );
         assert_eq!(error.metadata["limit"], "sends_in_flight_max");
+    }
+
+    #[test]
+    fn error_is_small_when_it_quotes_a_large_request() {
+        let quoted = "é\u{1}".repeat(300_000);
+        let message = format!("the url {quoted} is invalid; use another");
+        let failure = Failure::new(Reason::InvalidId, message).with("url", quoted);
+        let error = failure.clone().into_request_error(1);
+        assert!(error.message.len() <= TEXT_BYTES_MAX);
+        assert!(error.metadata["url"].len() <= TEXT_BYTES_MAX);
+        assert!(error.message.starts_with("the url é"));
+        assert!(error.message.ends_with("is invalid; use another"));
+        let response = failure.into_status().into_http::<()>();
+        let bytes: usize = response.headers().values().map(|one| one.len()).sum();
+        // gRPC libraries accept 8 KiB by default.
+        assert!(bytes < 7 << 10, "{bytes} bytes");
     }
 }
