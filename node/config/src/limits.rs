@@ -13,8 +13,8 @@ use crate::{ClientConfig, ConfigError};
 const LIMITS_MAX: usize = 10_000;
 const FIELD: &str = "clients.limits";
 
-/// Whether a method may have its own rate limit. `Connect` and `SendMessage` may not: the messages
-/// that clients send through them have limits of their own.
+/// Whether a method may have its own rate limit. Those that send messages may not: messages have
+/// limits of their own.
 fn has_calls(method: &str) -> bool {
     let method = Method::at(&format!("/{SERVICE_NAME}/{method}"));
     method.is_some_and(|method| method.quota() == Quota::Calls)

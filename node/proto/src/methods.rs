@@ -92,7 +92,7 @@ impl Method {
     pub fn quota(&self) -> Quota {
         match self.name() {
             "Connect" => Quota::None,
-            "SendMessage" => Quota::Sends,
+            "SendMessage" | "ScheduleMessage" => Quota::Sends,
             _ => Quota::Calls,
         }
     }
@@ -127,6 +127,17 @@ mod tests {
         }
         for name in ["Connect", "SendMessage", "Search"] {
             assert!(!works(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn methods_that_create_a_message_count_as_sends() {
+        for method in METHODS.values() {
+            let request = method.descriptor().input();
+            let has = |field| request.get_field_by_name(field).is_some();
+            let creates_message = has("client_message_id") && has("content");
+            let name = method.name();
+            assert_eq!(method.quota() == Quota::Sends, creates_message, "{name}");
         }
     }
 }
