@@ -35,6 +35,11 @@ impl Features {
         Self(enabled.map(|(name, since, _)| (*name, *since)).collect())
     }
 
+    /// Whether the configuration enables the feature with this name.
+    pub(crate) fn is_configured(&self, name: &str) -> bool {
+        self.0.iter().any(|(enabled, _)| *enabled == name)
+    }
+
     /// The names of the features that a cluster of this version has.
     pub(crate) fn names(&self, version: ClusterVersion) -> Vec<String> {
         let present = self.0.iter().filter(|(_, since)| *since <= version);

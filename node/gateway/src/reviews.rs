@@ -2,6 +2,8 @@
 //! backend itself are not reviewed. The files of a message are stored first, so that they cannot
 //! change after the review.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_core::UserId;
@@ -29,18 +31,20 @@ impl Gateway {
         self.review.is_some() && !matches!(caller, Caller::Backend(_))
     }
 
-    /// Whether a message must wait for a review or for its files to be stored.
+    /// Whether a message must pass [`Gateway::reviewed`]: for a review, its files or its price.
     pub(super) fn needs_review(&self, caller: &Caller, content: &[u8]) -> bool {
-        self.reviews(caller) || self.names_media(content)
+        self.reviews(caller) || self.names_media(content) || self.may_price_indexing(content)
     }
 
-    /// Returns the content to accept, which the review may have changed.
+    /// Charges a long text to its sender. Returns the content to accept, which the review may have
+    /// changed.
     pub(super) async fn reviewed(
-        &self,
+        self: &Arc<Self>,
         caller: &Caller,
         user: &UserId,
         submitted: MessageUnderReview<'_>,
     ) -> Result<Bytes, Failure> {
+        self.pay_indexing(caller, user, &submitted.content)?;
         self.store_media(&submitted.content).await?;
         let Some(review) = self.review.as_ref().filter(|_| self.reviews(caller)) else {
             return Ok(submitted.content);

@@ -21,6 +21,7 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower_service::Service;
 
+use crate::budget::UNCHARGED_BYTES;
 use crate::connect::connect;
 use crate::frames::PREFIX_BYTES;
 use crate::metrics::GatewayMetrics;
@@ -274,11 +275,10 @@ async fn run_unary(
 fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<(), Failure> {
     let message = body.get(PREFIX_BYTES..).unwrap_or_default();
     let prepay = |each, items| meter.map_or(Ok(()), |one| one.prepay(work::price(each, items)));
-    prepay(REQUEST_KIB_PRICE, message.len() >> 10)?;
-    // The generated server rejects a compressed message without decoding it, and says why.
-    if body.first() != Some(&0) {
-        return Ok(());
-    }
+    prepay(
+        REQUEST_KIB_PRICE,
+        message.len().saturating_sub(UNCHARGED_BYTES) >> 10,
+    )?;
     let fields = request_size::count_fields(&method.descriptor().input(), message)?;
     prepay(FIELD_PRICE, fields)
 }

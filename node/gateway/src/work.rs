@@ -2,9 +2,9 @@
 //!
 //! A rate of calls cannot tell a search in 6,000 conversations from a read position. So each call
 //! has a [`Meter`], which adds up estimated processor time: for the fields of its request, and for
-//! each query and each byte of its answers. Only a call that scans more than it returns must add a
-//! price itself. The prices are fixed, so a slow cluster makes nothing more expensive, except a
-//! search in the index.
+//! each query, each record that it reads and each byte of its answer. Only a call that scans a cache
+//! or an index must add a price itself. The prices are fixed, so a slow cluster makes nothing more
+//! expensive, except a search in the index.
 //!
 //! A user who is in debt cannot search. Other reads continue until the debt is as large as the
 //! burst. Small writes never depend on it.
@@ -16,23 +16,29 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_auth::caller::Caller;
-use carillon_proto::USER_METADATA_KEY;
+use carillon_core::UserId;
 use carillon_proto::methods::Method;
+use carillon_proto::{USER_METADATA_KEY, internal, v1};
+use carillon_services::search::text_of;
 use hashbrown::HashMap;
 use http::HeaderMap;
 use parking_lot::Mutex;
+use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::Gateway;
+use crate::rate_limiter::RateLimiter;
 use carillon_base::error::Failure;
 use carillon_config::rate_limits::{BURST_SECONDS, Rate, RateLimitKey};
 
 /// The price of a query to a shard.
 const QUERY_PRICE: Duration = Duration::from_micros(50);
+/// The price of a record that a shard reads.
+const RECORD_PRICE: Duration = Duration::from_micros(1);
 /// The price of 1 KiB of an answer.
 const ANSWER_KIB_PRICE: Duration = Duration::from_micros(20);
-/// The price of 1 KiB of a request. A message of any size stays below a millisecond.
+/// The price of 1 KiB of a request, beyond the size of the largest message.
 pub(super) const REQUEST_KIB_PRICE: Duration = Duration::from_micros(12);
 /// The price of decoding a field of a request.
 pub(super) const FIELD_PRICE: Duration = Duration::from_nanos(500);
@@ -44,6 +50,10 @@ pub(super) const JSON_KIB_PRICE: Duration = Duration::from_micros(20);
 pub(super) const CONVERSATION_PRICE: Duration = Duration::from_micros(10);
 /// The price of a row of a conversation list. Each page scans all rows of its user.
 pub(super) const ROW_PRICE: Duration = Duration::from_nanos(500);
+/// The price of indexing 1 KiB of text, from the speed of the index in docs/performance.md.
+const INDEXED_KIB_PRICE: Duration = Duration::from_micros(300);
+/// Size of the text of a message that is indexed for free, in bytes. The rate limits bound its sum.
+const INDEXED_BYTES_FREE: usize = 2 << 10;
 /// The price of opening a stream.
 pub(super) const STREAM_PRICE: Duration = Duration::from_millis(2);
 /// The highest price of the time that one search takes, which may include an election.
@@ -52,6 +62,8 @@ const SEARCH_TIME_PRICE_MAX: Duration = Duration::from_secs(1);
 const READS_CONCURRENT_MAX: usize = 16;
 /// The same for searches.
 const SEARCHES_CONCURRENT_MAX: usize = 1;
+/// The limit is in milliseconds, but its bucket counts microseconds, so that small prices add up.
+const MICROS_PER_MS: u32 = 1_000;
 /// Number of entries of [`Turns`] from which unused ones are evicted.
 const TURNS_SWEEP_MIN: usize = 1_024;
 
@@ -92,6 +104,7 @@ impl Turns {
 pub(super) struct Meter {
     gateway: Arc<Gateway>,
     user: Arc<[u8]>,
+    /// In milliseconds.
     rate: Rate,
     used: Cell<Duration>,
     /// Since when the call waits for the search index.
@@ -106,6 +119,35 @@ impl Gateway {
             Caller::User(token) => token.user_id.as_bytes(),
             _ => headers.get(USER_METADATA_KEY)?.as_bytes(),
         };
+        self.meter_of(caller, user)
+    }
+
+    /// Whether indexing this encoded content may have a price.
+    pub(super) fn may_price_indexing(&self, content: &[u8]) -> bool {
+        content.len() > INDEXED_BYTES_FREE && self.features.is_configured("search")
+    }
+
+    /// Charges the indexing of a checked content to its sender, unless their messages have no limit.
+    ///
+    /// # Errors
+    /// The same as [`Meter::prepay`].
+    pub(super) fn pay_indexing(
+        self: &Arc<Self>,
+        caller: &Caller,
+        user: &UserId,
+        content: &[u8],
+    ) -> Result<(), Failure> {
+        let (limits, user) = (&self.limits.rate_limits, user.as_bytes());
+        if self.may_price_indexing(content)
+            && limits.rate(RateLimitKey::Send, caller, user).is_some()
+            && let Some(meter) = self.meter_of(caller, user)
+        {
+            meter.prepay(indexing_price(content))?;
+        }
+        Ok(())
+    }
+
+    fn meter_of(self: &Arc<Self>, caller: &Caller, user: &[u8]) -> Option<Meter> {
         let limits = &self.limits.rate_limits;
         Some(Meter {
             rate: limits.rate(RateLimitKey::Work, caller, user)?,
@@ -119,15 +161,17 @@ impl Gateway {
 }
 
 impl Meter {
-    /// Charges work before it is done. Work of less than a millisecond is free.
+    /// Charges work before it is done. Work of less than a millisecond is never rejected.
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED when the user's debt is too large. Then nothing is charged.
     pub fn prepay(&self, price: Duration) -> Result<(), Failure> {
-        if price.as_millis() > 0 {
-            self.check(Kind::Read)?;
-            self.charge(price);
+        if price.as_millis() == 0 {
+            self.add(price);
+            return Ok(());
         }
+        self.check(Kind::Read)?;
+        self.charge(price);
         Ok(())
     }
 
@@ -177,17 +221,22 @@ impl Meter {
 
     /// Returns the time in which the user's debt is paid.
     fn charge(&self, price: Duration) -> Duration {
-        let ms = u64::try_from(price.as_millis()).unwrap_or(u64::MAX);
-        let (limiter, now) = (&self.gateway.rate_limiter, Instant::now());
-        limiter.charge(RateLimitKey::Work, self.rate, &self.user, ms, now)
+        charge(&self.gateway.rate_limiter, &self.user, self.rate, price)
     }
+}
+
+/// Charges a price to a limit in milliseconds. Returns the time in which the user's debt is paid.
+fn charge(limiter: &RateLimiter, user: &[u8], rate: Rate, price: Duration) -> Duration {
+    let rate = Rate::of(rate.per_second.saturating_mul(MICROS_PER_MS));
+    let micros = u64::try_from(price.as_micros()).unwrap_or(u64::MAX);
+    limiter.charge(RateLimitKey::Work, rate, user, micros, Instant::now())
 }
 
 impl Drop for Meter {
     fn drop(&mut self) {
         let searched = self.searches_since.get().map(|since| since.elapsed());
         let price = self.used.get() + searched.unwrap_or_default().min(SEARCH_TIME_PRICE_MAX);
-        if price.as_millis() > 0 {
+        if !price.is_zero() {
             self.charge(price);
         }
     }
@@ -204,16 +253,28 @@ pub(super) fn price(each: Duration, items: usize) -> Duration {
     each.saturating_mul(u32::try_from(items).unwrap_or(u32::MAX))
 }
 
+/// The price of indexing a checked content. Thumbnails and encrypted data are not indexed.
+fn indexing_price(content: &[u8]) -> Duration {
+    let text_bytes = v1::Content::decode(content).map_or(0, |content| text_of(&content).len());
+    price(
+        INDEXED_KIB_PRICE,
+        text_bytes.saturating_sub(INDEXED_BYTES_FREE) >> 10,
+    )
+}
+
+fn query_price(answer: &internal::Answer) -> Duration {
+    let records = usize::try_from(answer.records_read).unwrap_or(usize::MAX);
+    QUERY_PRICE + price(RECORD_PRICE, records) + price(ANSWER_KIB_PRICE, answer.encoded_len() >> 10)
+}
+
 /// Adds work to the current call.
 pub(super) fn add(price: Duration) {
     with_meter(|meter| meter.add(price));
 }
 
 /// Adds a query and its answer to the current call.
-pub(super) fn add_query(answer: &impl prost::Message) {
-    with_meter(|meter| {
-        meter.add(QUERY_PRICE + price(ANSWER_KIB_PRICE, answer.encoded_len() >> 10));
-    });
+pub(super) fn add_query(answer: &internal::Answer) {
+    with_meter(|meter| meter.add(query_price(answer)));
 }
 
 /// Adds the remaining time of the current call: only time tells what a search in the index costs.
@@ -224,4 +285,43 @@ pub(super) fn add_search_time() {
 /// Lets the user's next read run, because the current call only waits from now on.
 pub(super) fn end_turn() {
     with_meter(|meter| drop(meter.turn.take()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use carillon_config::rate_limits::RateLimits;
+
+    #[tokio::test(start_paused = true)]
+    async fn prices_below_a_millisecond_add_up() {
+        let limiter = RateLimiter::new(RateLimits::default());
+        let pay = |price| charge(&limiter, b"eve", Rate::of(100), price);
+        let debts: Vec<_> = (0..2_200)
+            .map(|_| pay(Duration::from_micros(500)))
+            .collect();
+        assert_eq!(debts[1_999], Duration::ZERO);
+        assert_eq!(debts[2_199], Duration::from_secs(1));
+    }
+
+    #[test]
+    fn only_long_texts_have_a_price_for_indexing() {
+        let of = |content: v1::Content| indexing_price(&content.encode_to_vec());
+        assert_eq!(of(v1::Content::plain("x".repeat(3_000))), Duration::ZERO);
+        assert!(of(v1::Content::plain("字".repeat(21_000))) > Duration::from_millis(15));
+        let attributes = [("data".to_owned(), "x".repeat(60_000))].into();
+        let not_text = v1::Content {
+            attributes,
+            ..Default::default()
+        };
+        assert_eq!(of(not_text), Duration::ZERO);
+    }
+
+    #[test]
+    fn small_answer_is_expensive_when_it_has_read_many_records() {
+        let answer = internal::Answer {
+            kind: None,
+            records_read: 77_000,
+        };
+        assert!(query_price(&answer) > Duration::from_millis(50));
+    }
 }

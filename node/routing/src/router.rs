@@ -257,14 +257,24 @@ impl Router {
         query: Q,
         deadline: Instant,
     ) -> Result<QueryResult<Q>, OperationError> {
+        typed_answer::<Q>(self.query_untyped(slot, query, deadline).await?)
+    }
+
+    /// Like [`Router::query`], but returns the whole answer, for [`typed_answer`].
+    pub async fn query_untyped<Q: TypedQuery>(
+        &self,
+        slot: Slot,
+        query: Q,
+        deadline: Instant,
+    ) -> Result<internal::Answer, OperationError> {
         let kind = Some(query.into_kind());
         let shard = self.shard_of(slot);
         let scope = match Q::IS_ABOUT_SEVERAL {
             true => self.several_slots(),
             false => OperationScope::Slot(slot),
         };
-        let answer = self.ask(shard, scope, internal::Query { kind }, deadline);
-        typed_answer::<Q>(answer.await?)
+        self.ask(shard, scope, internal::Query { kind }, deadline)
+            .await
     }
 
     async fn ask(

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use carillon_core::command::Rehydrate;
 use carillon_core::read::{RehydratedRanges, TieredView, offloaded_range_at};
-use carillon_core::records::Record as _;
-use carillon_core::{CommandError, ConversationId, Reply, Seq};
+use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::internal::{
     self, Answer, OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery,
     RewriteSegmentsAnswer, answer,
@@ -17,6 +16,7 @@ use carillon_store::ShardReader;
 use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
+use crate::query::{answered, rejected};
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
 use carillon_services::cold::ColdTier;
@@ -24,12 +24,6 @@ use carillon_services::cold::ColdTier;
 /// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
 /// longest messages needs fewer.
 const ROUNDS_MAX: usize = 32;
-
-fn rejected(rejection: CommandError) -> Answer {
-    Answer {
-        kind: Some(answer::Kind::Rejected(Reply::Rejected(rejection).encoded())),
-    }
-}
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot execute the query: {error}"))
@@ -92,9 +86,7 @@ impl Replica {
     /// Loads an offloaded range back into the shard's state.
     pub(super) async fn rehydrate(&self, query: &RehydrateQuery) -> Result<Answer, AttemptError> {
         let conversation = ConversationId::copied(&query.conversation_id).map_err(failed)?;
-        let back = || Answer {
-            kind: Some(answer::Kind::Rehydrate(RehydrateAnswer {})),
-        };
+        let back = || answered(answer::Kind::Rehydrate(RehydrateAnswer {}));
         let Some(range) = offloaded_range_at(&self.reader, &conversation, Seq(query.last_seq))
         else {
             return Ok(back());
@@ -129,12 +121,12 @@ impl Replica {
         }
         let cold = self.services.cold.as_ref();
         let damaged = cold.map_or(Some(0), |cold| cold.request_compaction(self.shard, request));
-        Ok(Answer {
-            kind: Some(answer::Kind::RewriteSegments(RewriteSegmentsAnswer {
+        Ok(answered(answer::Kind::RewriteSegments(
+            RewriteSegmentsAnswer {
                 done: damaged.is_some(),
                 damaged: damaged.unwrap_or(0),
-            })),
-        })
+            },
+        )))
     }
 
     /// Offloads the old messages of a conversation.
@@ -149,9 +141,7 @@ impl Replica {
         let router = &self.services.router;
         let offloaded = cold.offload(&self.reader, &conversation, webhooks_enabled, router);
         match offloaded.await {
-            Ok(messages) => Ok(Answer {
-                kind: Some(answer::Kind::Offload(OffloadAnswer { messages })),
-            }),
+            Ok(messages) => Ok(answered(answer::Kind::Offload(OffloadAnswer { messages }))),
             Err(error) => {
                 tracing::warn!(%conversation, error = %format!("{error:#}"), "cannot offload conversation to the cold tier");
                 let last = Seq(0);

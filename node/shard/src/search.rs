@@ -7,8 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use carillon_core::read::{self, HiddenMessages, Membership};
-use carillon_core::records::Record as _;
-use carillon_core::{CommandError, ConversationId, Reply, Seq, Slot, UserId};
+use carillon_core::{CommandError, ConversationId, Seq, Slot, UserId};
 use carillon_proto::internal::{
     self, Answer, MessageRef, MessagesByRefQuery, SearchAnswer, SearchHit, SearchQuery, SearchRank,
     answer, query,
@@ -16,6 +15,7 @@ use carillon_proto::internal::{
 use carillon_proto::v1;
 use carillon_search::{Hit, Order, Page, Scope, SearchError};
 
+use crate::query::{answered, rejected};
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
 use carillon_routing::query::typed_answer;
@@ -26,14 +26,6 @@ const SNIPPET_CHARACTERS_MAX: usize = 160;
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot search: {error}"))
-}
-
-fn answered(kind: answer::Kind) -> Answer {
-    Answer { kind: Some(kind) }
-}
-
-fn rejected(rejection: CommandError) -> Answer {
-    answered(answer::Kind::Rejected(Reply::Rejected(rejection).encoded()))
 }
 
 impl Replica {

@@ -343,3 +343,23 @@ async fn reflection_is_slowed_by_size_of_its_responses() -> Result<()> {
     assert!(began.elapsed() >= Duration::from_secs(3));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_texts_use_up_work_and_short_ones_still_pass() -> Result<()> {
+    let _alone = ONE_AT_A_TIME.lock().await;
+    // Two long texts use up the burst and the credit.
+    let (cluster, secured, _) = start("\n[search]\n[clients]\nwork_ms_per_s = 1\n").await?;
+    let mut eve = connect(cluster.node(1).addresses(), &secured, &secured.token(EVE)?).await?;
+    let conversation = rpc::direct_id(EVE, "ann");
+    let mut rejection = None;
+    for number in 0..10 {
+        let long = rpc::text("x".repeat(60_000));
+        let send = rpc::send_request(&conversation, &format!("m{number}"), long);
+        rejection = eve.send_message(send).await.err().or(rejection);
+    }
+    let rejection = rejection.context("all long texts were accepted")?;
+    ensure!(rejection.message().contains("work_ms_per_s"), "{rejection}");
+    let short = rpc::send_request(&conversation, "short", rpc::text(WORD));
+    eve.send_message(short).await?;
+    Ok(())
+}

@@ -49,7 +49,7 @@ pub(super) use crate::unary::page_token::{DeadLettersPageToken, invalid as inval
 use crate::{Gateway, direct, work};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, PAGE_ENTRIES_MAX, announced};
-use carillon_routing::query::TypedQuery;
+use carillon_routing::query::{TypedQuery, typed_answer};
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -184,9 +184,9 @@ impl Gateway {
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, Failure> {
-        let answer = self.router.query(slot, query, deadline).await??;
+        let answer = self.router.query_untyped(slot, query, deadline).await?;
         work::add_query(&answer);
-        Ok(answer)
+        Ok(typed_answer::<Q>(answer)??)
     }
 }
 

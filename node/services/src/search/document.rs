@@ -46,7 +46,7 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
     })
 }
 
-/// All readable text of a message, for the snippets of search hits.
+/// All readable text of a message, for the snippets of search hits and the price of indexing.
 pub fn text_of(content: &v1::Content) -> String {
     let mut read = Read::default();
     read.content(content);

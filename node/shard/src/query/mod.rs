@@ -10,6 +10,7 @@ mod annotations;
 mod cold;
 mod consent;
 mod contacts;
+mod counting;
 mod dead_letters;
 mod devices;
 mod feed;
@@ -36,6 +37,7 @@ use carillon_proto::internal::{self, Answer, Query, answer, query};
 use carillon_proto::v1;
 
 use crate::conversation_list_cache::ConversationListCache;
+use crate::query::counting::CountingView;
 use crate::query::viewer::Viewer;
 use carillon_base::convert::{self, contact, conversation, conversation_state, support};
 
@@ -69,14 +71,31 @@ impl From<carillon_core::ParseIdError> for QueryError {
 /// # Panics
 /// When a record of the state is damaged.
 pub fn execute(reader: &impl ReadView, lists: &ConversationListCache, query: &Query) -> Answer {
-    let kind = match answer_to(reader, lists, query) {
+    let reader = CountingView::new(reader);
+    let kind = match answer_to(&reader, lists, query) {
         Ok(kind) => Some(kind),
         Err(QueryError::Rejected(error)) => {
             Some(answer::Kind::Rejected(Reply::Rejected(error).encoded()))
         }
         Err(QueryError::Malformed) => None,
     };
-    Answer { kind }
+    Answer {
+        kind,
+        records_read: reader.records_read(),
+    }
+}
+
+/// An answer that [`execute`] has not made. It reports no records.
+pub(crate) fn answered(kind: answer::Kind) -> Answer {
+    Answer {
+        kind: Some(kind),
+        records_read: 0,
+    }
+}
+
+/// The same for a rejection.
+pub(crate) fn rejected(rejection: CommandError) -> Answer {
+    answered(answer::Kind::Rejected(Reply::Rejected(rejection).encoded()))
 }
 
 fn answer_to(

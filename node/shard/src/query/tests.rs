@@ -255,6 +255,35 @@ fn conversation_list_reports_scanned_rows_also_for_empty_page() {
 }
 
 #[test]
+fn answer_reports_records_that_are_not_on_its_page() {
+    const MEMBERS: u64 = 100;
+    let mut view = MemoryView::new();
+    let create = CreateGroup {
+        conversation: conversation_id("g1"),
+        name: ConversationName::parse("Team").expect("a name"),
+        creator: user("alice"),
+        members: (0..MEMBERS).map(|one| user(&format!("u{one}"))).collect(),
+        request_id: RequestId::copied("r1").expect("an id"),
+        kind: ConversationKind::Group,
+        settings: Box::default(),
+        consent: None,
+    };
+    run(&mut view, &mut ShardClock::default(), create.into());
+    let kind = Some(query::Kind::Receipts(internal::ReceiptsQuery {
+        user_id: "alice".into(),
+        blockers: Some(Default::default()),
+        request: Some(v1::ListReceiptsRequest {
+            conversation_id: "g1".into(),
+            page_size: 1,
+            ..Default::default()
+        }),
+    }));
+    let answer = execute(&view, &ConversationListCache::default(), &Query { kind });
+    // Each member, and their read position.
+    assert!((2 * MEMBERS..3 * MEMBERS).contains(&answer.records_read));
+}
+
+#[test]
 fn members_are_returned_in_pages() {
     let query = |after: &str| {
         query::Kind::Members(internal::MembersQuery {
