@@ -68,6 +68,9 @@ pub(super) fn connect(
             .insert("grpc-accept-encoding", identity);
         return response;
     }
+    let decoder = FrameDecoder {
+        pacer: gateway.pacer(&caller),
+    };
     let (number, session) = match gateway.open_session(caller) {
         Ok(opened) => opened,
         Err(failure) => return failure.into_status().into_http(),
@@ -77,7 +80,7 @@ pub(super) fn connect(
     {
         session.charge_to(admitted.permit.clone());
     }
-    let frames = Streaming::new_request(FrameDecoder, body, None, Some(FRAME_BYTES_MAX));
+    let frames = Streaming::new_request(decoder, body, None, Some(FRAME_BYTES_MAX));
     let now = Instant::now();
     let reader = Reader {
         gateway: gateway.clone(),
@@ -264,7 +267,7 @@ impl Reader {
                 return None;
             }
             Wake::Frame(Some(Err(status))) => {
-                self.session.protocol_error(unreadable(&status));
+                self.end_unreadable(&status);
                 return None;
             }
             Wake::Frame(None) => {
@@ -280,6 +283,19 @@ impl Reader {
         };
         self.session.reject(failure);
         None
+    }
+
+    /// Ends the stream because its next frame cannot be read.
+    fn end_unreadable(&self, status: &Status) {
+        match status.code() {
+            // The guard has dropped the unread frames. The client may connect again.
+            Code::ResourceExhausted => {
+                let max = self.gateway.limits.user_bytes_max as u64;
+                let failure = Failure::rate_limited("user_bytes_max", max, max + 1);
+                self.session.reject(failure);
+            }
+            _ => self.session.protocol_error(unreadable(status)),
+        }
     }
 
     /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
@@ -371,7 +387,7 @@ impl Reader {
                         self.session.protocol_error(failure);
                     }
                 }
-                Wake::Frame(Some(Err(status))) => self.session.protocol_error(unreadable(&status)),
+                Wake::Frame(Some(Err(status))) => self.end_unreadable(&status),
                 Wake::Frame(None) => self.session.finish(),
                 Wake::Timer => self.on_timer(identity, &mut acknowledged),
                 Wake::Ended => break,

@@ -72,6 +72,7 @@ mod rooms;
 mod scatter_gather;
 mod service;
 mod session;
+mod socket;
 mod subscriptions;
 mod timelines;
 mod unary;

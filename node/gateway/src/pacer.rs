@@ -69,3 +69,13 @@ impl Pacer {
         (!debt.is_zero()).then(|| now + debt)
     }
 }
+
+#[cfg(test)]
+impl Pacer {
+    /// A pacer of a new user, who may send 100 frames each second after this burst.
+    pub fn with_burst(burst: u32) -> Self {
+        let limiter = Arc::new(RateLimiter::new(Default::default()));
+        let per_second = 100;
+        Self::new(limiter, b"eve", Rate { per_second, burst })
+    }
+}

@@ -388,7 +388,7 @@ impl Session {
         self.disconnect(DisconnectReason::ProtocolError, end, false);
     }
 
-    /// Ends a stream that could not start.
+    /// Ends a stream with only a status, for example one that could not start.
     pub fn reject(&self, failure: Failure) {
         self.change(|queue| {
             queue.close(

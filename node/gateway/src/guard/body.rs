@@ -140,8 +140,7 @@ impl MessageCounter {
     }
 }
 
-/// The body of a user's stream. Pauses while the user sends faster than the [`Pacer`] allows; flow
-/// control then stops the client.
+/// The body of a user's stream. Pauses while the user sends faster than the [`Pacer`] allows.
 pub(super) struct PacedBody {
     inner: Body,
     pacer: Pacer,

@@ -6,6 +6,7 @@
 //!
 //! Owner of no state.
 
+mod backlog;
 mod body;
 mod http1;
 
@@ -19,13 +20,14 @@ use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::methods::Method;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
 use tonic::body::Body;
 use tower_service::Service;
 
 use crate::Gateway;
 use crate::budget::{Class, Holder, Permit};
 use crate::frames::PREFIX_BYTES;
+use crate::guard::backlog::BacklogBody;
 use crate::guard::body::{BodyLimit, LimitedBody, PacedBody, ResponseBody};
 pub use crate::guard::http1::serve_http1;
 use crate::pacer::Pacer;
@@ -39,6 +41,9 @@ use carillon_base::security::Security;
 pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
 /// JSON is longer than protobuf: bytes are base64, and each value has a name.
 const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// Maximum number of headers of a request, as hyper has for HTTP/1.1. A call holds about 200 bytes
+/// for each, however short it is.
+const HEADERS_MAX: usize = 100;
 /// The paths of the health service, which is open to all callers.
 const HEALTH: &str = "/grpc.health.";
 /// The paths of server reflection, whose calls are streams.
@@ -51,6 +56,8 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub enum PortKind {
     /// gRPC.
     Grpc,
+    /// The gRPC stream that the node makes of a WebSocket.
+    WebSocket,
     /// Calls over HTTP/1.1. Its handlers report rejections, so that pages can read them.
     Web,
     /// Probes and metrics. All callers are anonymous; only uploads in development mode have a body,
@@ -95,6 +102,14 @@ impl<S> Guard<S> {
     }
 }
 
+fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
+    let (max, actual) = (HEADERS_MAX as u64, headers.len() as u64);
+    match actual <= max {
+        true => Ok(()),
+        false => Err(Failure::argument_limit("headers_max", max, actual)),
+    }
+}
+
 /// Admits a request, and limits its body.
 fn admit(
     gateway: &Arc<Gateway>,
@@ -102,8 +117,12 @@ fn admit(
     method: Option<&Method>,
     request: &mut Request<Body>,
 ) -> Result<Arc<Permit>, Failure> {
+    let is_http2 = port == PortKind::Grpc;
+    if is_http2 {
+        check_headers(request.headers())?;
+    }
     let path = request.uri().path();
-    let is_grpc = port == PortKind::Grpc;
+    let is_grpc = is_http2 || port == PortKind::WebSocket;
     let is_health = is_grpc && path.starts_with(HEALTH);
     let is_stream = is_grpc
         && match method {
@@ -144,6 +163,10 @@ fn admit(
     let body = std::mem::take(request.body_mut());
     *request.body_mut() = match known {
         Some(caller) if is_stream => match gateway.pacer(caller) {
+            Some(pacer) if is_http2 => {
+                let body = Body::new(BacklogBody::new(body, permit.clone()));
+                Body::new(PacedBody::new(body, pacer))
+            }
             Some(pacer) => Body::new(PacedBody::new(body, pacer)),
             None => body,
         },
@@ -151,7 +174,9 @@ fn admit(
             let (bytes_max, framing_bytes) = match (port, known) {
                 (PortKind::Probes, _) => (usize::MAX, 0),
                 (_, None) => (SMALL_REQUEST_BYTES_MAX, PREFIX_BYTES),
-                (PortKind::Grpc, Some(_)) => (REQUEST_BYTES_MAX, PREFIX_BYTES),
+                (PortKind::Grpc | PortKind::WebSocket, Some(_)) => {
+                    (REQUEST_BYTES_MAX, PREFIX_BYTES)
+                }
                 (PortKind::Web, Some(_)) => (JSON_BYTES_MAX, 0),
             };
             let limit = BodyLimit {
@@ -214,5 +239,22 @@ where
             let charged = |body| Body::new(ResponseBody::new(body, permit, may_reject));
             Ok(call.await?.map(paced).map(charged))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn repeated_headers_count_against_limit() {
+        let mut headers = HeaderMap::new();
+        for _ in 0..=HEADERS_MAX {
+            assert_eq!(check_headers(&headers), Ok(()));
+            headers.append("x", HeaderValue::from_static("v"));
+        }
+        assert!(check_headers(&headers).is_err());
     }
 }

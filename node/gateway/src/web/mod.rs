@@ -7,6 +7,7 @@
 mod calls;
 pub(crate) mod contract;
 mod errors;
+mod fragments;
 mod frames;
 mod health;
 mod origins;

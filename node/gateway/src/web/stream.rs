@@ -39,7 +39,9 @@ use tower_service::Service as _;
 use crate::guard::{self, Guard, PortKind};
 use crate::pacer::Pacer;
 use crate::request_size::count_json_values;
+use crate::socket::LimitedSocket;
 use crate::web::contract::{Contract, Encoding, frame_from_json, to_json};
+use crate::web::fragments::FragmentLimit;
 use crate::web::{Web, calls, errors, frames};
 use carillon_base::error::{Failure, Reason, reason, stream_error};
 use carillon_base::limits::FRAME_BYTES_MAX;
@@ -130,8 +132,8 @@ pub(super) async fn connect(
         };
         let gateway = web.chat.gateway();
         let caller = guard::caller(&web.security, &call);
-        let pacer = caller.ok().and_then(|caller| gateway.pacer(&caller));
-        let mut chat = Guard::new(gateway.clone(), PortKind::Grpc, web.chat.clone());
+        let pacer = || gateway.pacer(caller.as_ref().ok()?);
+        let mut chat = Guard::new(gateway.clone(), PortKind::WebSocket, web.chat.clone());
         let Ok(answer) = chat.call(call).await;
         let bytes_max = match answer.headers().contains_key(Status::GRPC_STATUS) {
             true => REJECTED_MESSAGE_BYTES_MAX,
@@ -142,12 +144,15 @@ pub(super) async fn connect(
             .write_buffer_size(BUFFER_BYTES)
             .max_message_size(Some(bytes_max))
             .max_frame_size(Some(bytes_max));
-        let io = TokioIo::new(upgraded);
+        let io = LimitedSocket {
+            socket: TokioIo::new(upgraded),
+            limit: FragmentLimit::new(pacer()),
+        };
         let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
         relay(
             socket,
             encoding.unwrap_or(Encoding::Json),
-            (incoming, pacer),
+            (incoming, pacer()),
             answer,
             &web.contract,
         )

@@ -1,0 +1,133 @@
+//! Paces the fragments of WebSocket messages. The library returns only whole messages, and a message
+//! may have any number of empty fragments.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::time::{Sleep, sleep_until};
+
+use crate::pacer::Pacer;
+use crate::socket::ReadLimit;
+
+/// The longest header of a frame: two bytes, a length of eight, and a mask of four.
+const HEADER_BYTES_MAX: usize = 14;
+
+/// Finds the frames in the bytes of a WebSocket.
+#[derive(Default)]
+struct FragmentCounter {
+    header: [u8; HEADER_BYTES_MAX],
+    /// The bytes of `header` that have arrived.
+    header_bytes: usize,
+    /// The bytes of the current payload that have not arrived.
+    missing_bytes: u64,
+}
+
+impl FragmentCounter {
+    /// Returns the number of frames in these next bytes that do not end a message.
+    fn count(&mut self, mut bytes: &[u8]) -> usize {
+        let mut fragments = 0;
+        loop {
+            let skipped = self.missing_bytes.min(bytes.len() as u64);
+            self.missing_bytes -= skipped;
+            let Some((next, rest)) = bytes[skipped as usize..].split_first() else {
+                return fragments;
+            };
+            bytes = rest;
+            self.header[self.header_bytes] = *next;
+            self.header_bytes += 1;
+            if let Some((is_final, length)) = parse_header(&self.header[..self.header_bytes]) {
+                fragments += usize::from(!is_final);
+                (self.header_bytes, self.missing_bytes) = (0, length);
+            }
+        }
+    }
+}
+
+/// Whether a frame ends its message, and the size of its payload. `None` if the header is
+/// incomplete. <https://www.rfc-editor.org/rfc/rfc6455#section-5.2>
+fn parse_header(header: &[u8]) -> Option<(bool, u64)> {
+    let (&[first, second], rest) = header.split_first_chunk()?;
+    let (is_final, is_masked) = (first & 0x80 != 0, second & 0x80 != 0);
+    let rest = &rest[..rest.len().checked_sub(if is_masked { 4 } else { 0 })?];
+    let length = match second & 0x7f {
+        126 => u16::from_be_bytes(*rest.first_chunk()?).into(),
+        127 => u64::from_be_bytes(*rest.first_chunk()?),
+        length => length.into(),
+    };
+    Some((is_final, length))
+}
+
+/// Charges each fragment as a frame, and pauses the socket while the user is in debt.
+pub(super) struct FragmentLimit {
+    pacer: Option<Pacer>,
+    counter: FragmentCounter,
+    pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl FragmentLimit {
+    pub fn new(pacer: Option<Pacer>) -> Self {
+        Self {
+            pacer,
+            counter: FragmentCounter::default(),
+            pause: None,
+        }
+    }
+}
+
+impl ReadLimit for FragmentLimit {
+    fn poll_allowed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.as_mut().poll(cx));
+            self.pause = None;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn on_read(&mut self, bytes: &[u8]) {
+        if let Some(pacer) = &mut self.pacer {
+            let until = pacer.charge(self.counter.count(bytes), 0);
+            self.pause = until.map(|until| Box::pin(sleep_until(until)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::socket::LimitedSocket;
+
+    const EMPTY_FRAGMENT: [u8; 6] = [0, 0x80, 1, 2, 3, 4];
+
+    #[test]
+    fn fragments_are_counted_in_reads_of_any_size() {
+        let frames = [
+            vec![0x02, 0xfe, 1, 0, 1, 2, 3, 4],
+            vec![0; 256],
+            EMPTY_FRAGMENT.to_vec(),
+            vec![0x80, 0xff, 0, 0, 0, 0, 0, 0, 0, 9, 1, 2, 3, 4],
+            vec![0; 9],
+            vec![0x01, 2, 0, 0],
+        ]
+        .concat();
+        for size in 1..=frames.len() {
+            let mut counter = FragmentCounter::default();
+            let counts = frames.chunks(size).map(|read| counter.count(read));
+            assert_eq!(counts.sum::<usize>(), 3, "{size} bytes at a time");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn empty_fragments_are_read_at_rate_of_frames() {
+        let (fragments, began) = (EMPTY_FRAGMENT.repeat(3_000), Instant::now());
+        let mut socket = LimitedSocket {
+            socket: &fragments[..],
+            limit: FragmentLimit::new(Some(Pacer::with_burst(1_000))),
+        };
+        let copied = tokio::io::copy(&mut socket, &mut tokio::io::sink()).await;
+        assert_eq!(copied.ok(), Some(fragments.len() as u64));
+        assert_eq!(began.elapsed().as_secs(), 20);
+    }
+}
