@@ -279,6 +279,10 @@ fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<()
         REQUEST_KIB_PRICE,
         message.len().saturating_sub(UNCHARGED_BYTES) >> 10,
     )?;
+    // The generated server rejects a compressed message without decoding it, and says why.
+    if body.first() != Some(&0) {
+        return Ok(());
+    }
     let fields = request_size::count_fields(&method.descriptor().input(), message)?;
     prepay(FIELD_PRICE, fields)
 }
