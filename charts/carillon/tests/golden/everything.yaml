@@ -669,6 +669,16 @@ spec:
         for: 1m
         labels:
           severity: critical
+      - alert: CarillonClockJump
+        annotations:
+          description: The cluster follows them within minutes, and then deletes expiring
+            messages. If the new time is wrong, correct the clocks at once.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonClockJump.md
+          summary: most clocks of {{ $labels.job }} in {{ $labels.namespace }} have jumped
+        expr: avg by (namespace, job) (carillon_clock_skewed) > 0.5
+        for: 15s
+        labels:
+          severity: critical
       - alert: CarillonClockSkew
         annotations:
           description: The node transfers its leaders to other nodes, and runs no timers
