@@ -227,6 +227,38 @@ async fn search_finds_messages_offloaded_just_before_crash() -> Result<()> {
     finds(&al, "message 2999", &["history/2999"]).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn search_finds_messages_sent_while_the_index_could_not_be_written() -> Result<()> {
+    let cold = tempfile::tempdir()?;
+    let cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 2,
+        replication_factor: 1,
+        ..options(&cold)
+    })
+    .await?;
+    let al = api(&cluster, "al")?;
+    al.create_group(Some("team".into()), "Team", &[]).await?;
+    al.send("team", text("note before")).await?;
+    finds(&al, "note", &["team/2"]).await?;
+    let index = cluster.node(1).data_dir().join("search");
+    let aside = index.with_extension("aside");
+    std::fs::rename(&index, &aside)?;
+    al.send("team", text("note during")).await?;
+    let deadline = Instant::now() + FOUND_LIMIT;
+    while !cluster
+        .node(1)
+        .log_text()
+        .contains("cannot update search index")
+    {
+        ensure!(Instant::now() < deadline, "no write has failed");
+        sleep(POLL_INTERVAL).await;
+    }
+    std::fs::rename(&aside, &index)?;
+    al.send("team", text("note after")).await?;
+    finds(&al, "note", &["team/4", "team/3", "team/2"]).await
+}
+
 /// Executes a random action of a random user. It may be rejected.
 async fn step(rng: &mut StdRng, people: &[Api], sent: &mut Vec<(usize, &str, u64)>) {
     let (who, group) = (rng.random_range(0..PEOPLE.len()), *one(rng, &GROUPS));

@@ -10,7 +10,7 @@ use tantivy::directory::error::{LockError, OpenReadError};
 use tantivy::error::DataCorruption;
 use tantivy::indexer::{IndexWriterOptions, LogMergePolicy};
 use tantivy::query::EmptyQuery;
-use tantivy::{Directory, ReloadPolicy, TantivyError};
+use tantivy::{Directory, IndexWriter, ReloadPolicy, TantivyError};
 
 use crate::directory::{Files, InUseMarker};
 use crate::fields::Fields;
@@ -123,16 +123,9 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
         .build();
     let writer = index.writer_with_options(threads).map_err(busy)?;
     let in_use = InUseMarker::in_directory(directory);
-    // The first removal gets the number of the last commit. A merge may then consider it already
-    // applied in segments where it is not. So the first removal selects no messages.
-    writer.delete_query(Box::new(EmptyQuery))?;
     check(&index, in_use.exists())?;
     in_use.create()?;
-    let mut merging = LogMergePolicy::default();
-    merging.set_min_num_segments(MERGED_MIN);
-    merging.set_max_docs_before_merge(MERGED_MESSAGES_MAX);
-    merging.set_del_docs_ratio_before_merge(REMOVED_MAX);
-    writer.set_merge_policy(Box::new(merging));
+    configure(&writer)?;
     let reader = index.reader_builder();
     let reader = reader.reload_policy(ReloadPolicy::Manual).try_into()?;
     let writer = Writer {
@@ -206,4 +199,17 @@ fn is_damage(error: &TantivyError) -> bool {
         | TantivyError::Poisoned => false,
         _ => true,
     }
+}
+
+/// Prepares a writer that is new, or was rolled back.
+pub(crate) fn configure(writer: &IndexWriter) -> tantivy::Result<()> {
+    // The first removal gets the number of the last commit. A merge may then consider it already
+    // applied in segments where it is not. So the first removal selects no messages.
+    writer.delete_query(Box::new(EmptyQuery))?;
+    let mut merging = LogMergePolicy::default();
+    merging.set_min_num_segments(MERGED_MIN);
+    merging.set_max_docs_before_merge(MERGED_MESSAGES_MAX);
+    merging.set_del_docs_ratio_before_merge(REMOVED_MAX);
+    writer.set_merge_policy(Box::new(merging));
+    Ok(())
 }

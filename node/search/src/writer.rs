@@ -108,6 +108,22 @@ impl Writer {
         self.reload()
     }
 
+    /// Discards all changes since the last commit. Call this after an error of any other method:
+    /// until then, later commits may succeed without their messages.
+    ///
+    /// # Errors
+    /// [`SearchError::Failed`]. Call it again later.
+    pub fn roll_back(&mut self) -> Result<(), SearchError> {
+        // A writer whose rollback fails is unusable, so first try what the rollback reads.
+        self.writer.index().load_metas()?;
+        self.writer.rollback()?;
+        crate::open::configure(&self.writer)?;
+        // The next commit may need the name of a file that the failed one has left. If the disk is
+        // still full, that commit fails, and this is tried again.
+        let _ = self.writer.garbage_collect_files().wait();
+        Ok(())
+    }
+
     pub(crate) fn reload(&self) -> Result<(), SearchError> {
         self.reader.reload()?;
         let searcher = self.reader.searcher();

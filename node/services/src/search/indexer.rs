@@ -78,6 +78,8 @@ pub(super) struct Indexer {
     documents: Vec<Document>,
     /// Some changes are not committed.
     is_dirty: bool,
+    /// The writer may have lost changes, so the watermark here is ahead of the index.
+    has_write_failed: bool,
 }
 
 /// Opens the index, stores it in `opened`, and updates it until the changes end. All of this runs
@@ -116,6 +118,13 @@ pub(super) fn start(
         .map(drop)
 }
 
+fn committed_watermark(writer: &Writer) -> Result<IndexWatermark, SearchError> {
+    let watermark = writer
+        .watermark()?
+        .and_then(|bytes| IndexWatermark::decode(&bytes));
+    Ok(watermark.unwrap_or_default())
+}
+
 impl Indexer {
     fn open(
         directory: &Path,
@@ -126,15 +135,14 @@ impl Indexer {
         if let Some(why) = opened.rebuild_reason {
             tracing::warn!(reason = why, "rebuilding search index");
         }
-        let watermark = opened.writer.watermark()?;
-        let watermark = watermark.and_then(|bytes| IndexWatermark::decode(&bytes));
         let indexer = Self {
             sources,
+            watermark: committed_watermark(&opened.writer)?,
             writer: opened.writer,
-            watermark: watermark.unwrap_or_default(),
             caught_up: BTreeMap::new(),
             documents: Vec::new(),
             is_dirty: false,
+            has_write_failed: false,
         };
         Ok((indexer, opened.index))
     }
@@ -144,6 +152,7 @@ impl Indexer {
             let idle = match self.pass(runtime) {
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
+                    self.has_write_failed |= error.is::<SearchError>();
                     let error = format!("{error:#}");
                     tracing::warn!(error, "cannot update search index; will retry");
                     self.caught_up.clear();
@@ -159,12 +168,24 @@ impl Indexer {
         }
     }
 
+    /// Returns to the last commit. The pass then reads the messages since then again.
+    fn roll_back(&mut self) -> Result<(), SearchError> {
+        self.writer.roll_back()?;
+        self.watermark = committed_watermark(&self.writer)?;
+        self.documents.clear();
+        (self.is_dirty, self.has_write_failed) = (false, false);
+        Ok(())
+    }
+
     fn pass(&mut self, runtime: &Handle) -> anyhow::Result<()> {
         // Take the changes before reading, so that all recorded entries are readable.
         let ChangeSet {
             conversations: changed,
             is_overfull,
         } = self.sources.changes.take();
+        if self.has_write_failed {
+            self.roll_back()?;
+        }
         if is_overfull {
             self.caught_up.clear();
         }
