@@ -389,3 +389,8 @@ pub(crate) trait Apply: TypedCommand + Sized {
         }
     }
 }
+
+/// The number of users, at most `u32::MAX`.
+fn count(users: usize) -> u32 {
+    u32::try_from(users).unwrap_or(u32::MAX)
+}

@@ -53,6 +53,7 @@ mod direct_sends;
 mod emoji;
 mod ephemeral;
 mod features;
+mod frame_decoder;
 mod frames;
 pub mod fuzzing;
 pub mod guard;

@@ -18,6 +18,7 @@ mod open;
 mod parse;
 mod plan;
 mod query;
+mod scope;
 mod search;
 mod segment;
 mod tokenizer;
@@ -35,9 +36,9 @@ pub use self::query::{
     ContentKind, PREFIX_CHARACTERS_MIN, QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX,
     Query, QueryLimitError,
 };
+pub use self::scope::Scope;
 pub use self::search::{
-    HITS_MAX, Hit, Index, Order, PREFIX_WORDS_MAX, Page, Scope, SearchResults,
-    TOP_CONVERSATIONS_MAX,
+    HITS_MAX, Hit, Index, Order, PREFIX_WORDS_MAX, Page, SearchResults, TOP_CONVERSATIONS_MAX,
 };
 pub use self::words::{WORD_BYTES_MAX, Word, words};
 pub use self::writer::Writer;

@@ -8,14 +8,13 @@ use std::sync::Arc;
 use tantivy::directory::MmapDirectory;
 use tantivy::directory::error::{LockError, OpenReadError};
 use tantivy::error::DataCorruption;
-use tantivy::indexer::{IndexWriterOptions, LogMergePolicy};
-use tantivy::query::EmptyQuery;
-use tantivy::{Directory, IndexWriter, ReloadPolicy, TantivyError};
+use tantivy::indexer::IndexWriterOptions;
+use tantivy::{Directory, ReloadPolicy, TantivyError};
 
 use crate::directory::{Files, InUseMarker};
 use crate::fields::Fields;
 use crate::segment::Segments;
-use crate::writer::watermark;
+use crate::writer::{configure, watermark};
 use crate::{Index, SearchError, Writer};
 
 /// Resource limits of the index.
@@ -55,14 +54,6 @@ pub struct OpenIndex {
     /// messages again, as with an empty directory.
     pub rebuild_reason: Option<String>,
 }
-
-/// Number of segments of similar size that are merged into one.
-const MERGED_MIN: usize = 8;
-/// Number of messages above which a segment is no longer merged. Merging larger ones takes long and
-/// needs 16 bytes of memory for each message.
-const MERGED_MESSAGES_MAX: usize = 2_000_000;
-/// Fraction of removed messages above which a segment is rewritten.
-const REMOVED_MAX: f32 = 0.3;
 
 /// Opens the index in a directory that must contain nothing else. A damaged index, or one in
 /// another format, is deleted and created again. After a crash this reads the whole index to check
@@ -199,17 +190,4 @@ fn is_damage(error: &TantivyError) -> bool {
         | TantivyError::Poisoned => false,
         _ => true,
     }
-}
-
-/// Prepares a writer that is new, or was rolled back.
-pub(crate) fn configure(writer: &IndexWriter) -> tantivy::Result<()> {
-    // The first removal gets the number of the last commit. A merge may then consider it already
-    // applied in segments where it is not. So the first removal selects no messages.
-    writer.delete_query(Box::new(EmptyQuery))?;
-    let mut merging = LogMergePolicy::default();
-    merging.set_min_num_segments(MERGED_MIN);
-    merging.set_max_docs_before_merge(MERGED_MESSAGES_MAX);
-    merging.set_del_docs_ratio_before_merge(REMOVED_MAX);
-    writer.set_merge_policy(Box::new(merging));
-    Ok(())
 }

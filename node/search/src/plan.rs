@@ -16,7 +16,7 @@ use tantivy::{DocId, Searcher, SegmentReader, Term};
 use crate::doc_ranges::{DocRangeQuery, DocSelector, Selection};
 use crate::fields::{Fields, SENT, Tag};
 use crate::query::{Condition, Phrase};
-use crate::search::Scope;
+use crate::scope::Scope;
 use crate::segment::{Segments, hash};
 use crate::words::Word;
 

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use tantivy::indexer::LogMergePolicy;
+use tantivy::query::EmptyQuery;
 use tantivy::{IndexReader, IndexWriter, TantivyDocument};
 
 use crate::directory::{CloseGuard, InUseMarker};
@@ -12,6 +14,14 @@ use crate::doc_ranges::{DocRangeQuery, DocSelector};
 use crate::fields::Fields;
 use crate::segment::{Segments, hash};
 use crate::{Document, SearchError, SlotRange};
+
+/// Number of segments of similar size that are merged into one.
+const MERGED_MIN: usize = 8;
+/// Number of messages above which a segment is no longer merged. Merging larger ones takes long and
+/// needs 16 bytes of memory for each message.
+const MERGED_MESSAGES_MAX: usize = 2_000_000;
+/// Fraction of removed messages above which a segment is rewritten.
+const REMOVED_MAX: f32 = 0.3;
 
 /// Changes the index. Changes are visible to searches after [`Writer::commit`]. Dropping the writer
 /// discards uncommitted changes.
@@ -117,7 +127,7 @@ impl Writer {
         // A writer whose rollback fails is unusable, so first try what the rollback reads.
         self.writer.index().load_metas()?;
         self.writer.rollback()?;
-        crate::open::configure(&self.writer)?;
+        configure(&self.writer)?;
         // The next commit may need the name of a file that the failed one has left. If the disk is
         // still full, that commit fails, and this is tried again.
         let _ = self.writer.garbage_collect_files().wait();
@@ -148,6 +158,19 @@ impl Writer {
         drop(self.closes);
         Ok(merged?)
     }
+}
+
+/// Prepares a writer that is new, or was rolled back.
+pub(crate) fn configure(writer: &IndexWriter) -> tantivy::Result<()> {
+    // The first removal gets the number of the last commit. A merge may then consider it already
+    // applied in segments where it is not. So the first removal selects no messages.
+    writer.delete_query(Box::new(EmptyQuery))?;
+    let mut merging = LogMergePolicy::default();
+    merging.set_min_num_segments(MERGED_MIN);
+    merging.set_max_docs_before_merge(MERGED_MESSAGES_MAX);
+    merging.set_del_docs_ratio_before_merge(REMOVED_MAX);
+    writer.set_merge_policy(Box::new(merging));
+    Ok(())
 }
 
 /// The format of the index. An index with another format is rebuilt. Increase it whenever

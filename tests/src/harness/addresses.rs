@@ -3,22 +3,18 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::RangeInclusive;
-use std::sync::{LazyLock, Mutex};
+use std::sync::Mutex;
 
 use anyhow::{Result, bail};
 use rand::Rng as _;
 
-use super::network::Network;
+use super::network::{LOOPBACK, Network};
 
 /// Range of the nodes' ports. It is below the range that Linux uses for outgoing connections
 /// (32,768 and up), so no client can take the port of a node that is down.
 const PORTS: std::ops::Range<u16> = 12_000..32_000;
 /// Ports that nodes have already. No port is used twice, because its node may just be down.
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-/// The loopback address of this process's nodes. Other test processes use other addresses, so they
-/// cannot take the port of a node that is down. It is outside of the range of a [`Network`].
-pub static LOOPBACK: LazyLock<Ipv4Addr> =
-    LazyLock::new(|| Ipv4Addr::new(127, rand::rng().random_range(78..255), rand::random(), 1));
 /// Maximum number of attempts to find a free port.
 const PORT_TRIES_MAX: u32 = 1_000;
 

@@ -25,12 +25,12 @@ use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
 use std::panic;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use anyhow::{Context as _, Result, bail};
+use rand::Rng as _;
 
-use super::addresses::LOOPBACK;
 use super::os;
 
 /// Maximum number of nodes in a network. A node's id is part of its address.
@@ -39,6 +39,10 @@ const NODES_MAX: u64 = 250;
 const HUB: Ipv4Addr = Ipv4Addr::new(127, 77, 0, 1);
 /// The range of all addresses in a network.
 const ALL: &str = "127.77.0.0/16";
+/// The loopback address of this process's nodes. Other test processes use other addresses, so they
+/// cannot take the port of a node that is down. It is outside of the range of a [`Network`].
+pub static LOOPBACK: LazyLock<Ipv4Addr> =
+    LazyLock::new(|| Ipv4Addr::new(127, rand::rng().random_range(78..255), rand::random(), 1));
 /// Priority of the rules that drop packets: after the local table, before the main one.
 const RULE_PREFERENCE: u32 = 100;
 

@@ -19,7 +19,7 @@ use rcgen::{
 use serde_json::{Value, json};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
-use super::addresses::LOOPBACK;
+use super::network::LOOPBACK;
 
 /// The cluster's name in `node.toml`.
 const CLUSTER: &str = "test";

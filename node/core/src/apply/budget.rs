@@ -4,8 +4,8 @@
 //! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
 //! groups in a week.
 
-use super::members::{count, distinct};
-use super::{Apply, ApplyContext};
+use super::members::distinct;
+use super::{Apply, ApplyContext, count};
 use crate::command::{CountInvitations, SpendContactBudget};
 use crate::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
 use crate::error::CommandError;

@@ -4,10 +4,10 @@
 //! none. Invariant: a group with members has exactly one owner.
 
 use super::invitations::{self, Invitees};
-use super::members::{count, distinct, remove_departed, within_limit};
+use super::members::{distinct, remove_departed, within_limit};
 use super::open_group::{OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, large, retention};
+use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, large, retention};
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};

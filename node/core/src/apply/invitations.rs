@@ -7,10 +7,9 @@
 //! member has an invitation or a departure record; an invitation reaches its user once, and a
 //! member invites a user who does not join at most once a week.
 
-use super::members::count;
 use super::open_group::OpenGroup;
 use super::timeline::{NewEntry, append};
-use super::{Apply, ApplyContext};
+use super::{Apply, ApplyContext, count};
 use crate::command::{DeclineInvitation, SetInviteCode};
 use crate::consent::{
     Admission, Consent, INVITATIONS_MAX, InvitationChange, RECENT_INVITERS_MAX, is_recent,

@@ -11,7 +11,7 @@
 use super::invitations::{self, Invitees};
 use super::open_group::{OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX};
+use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count};
 use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
@@ -34,11 +34,6 @@ pub(super) fn distinct(mut users: Vec<UserId>) -> Vec<UserId> {
     users.sort_unstable();
     users.dedup();
     users
-}
-
-/// The number of users, at most `u32::MAX`.
-pub(super) fn count(users: usize) -> u32 {
-    u32::try_from(users).unwrap_or(u32::MAX)
 }
 
 pub(super) fn within_limit(actual: u32, max: u32) -> Result<(), CommandError> {
