@@ -129,7 +129,7 @@ impl Writer {
         self.writer.rollback()?;
         configure(&self.writer)?;
         // The next commit may need the name of a file that the failed one has left. If the disk is
-        // still full, that commit fails, and this is tried again.
+        // still full, that commit fails, and this is retried.
         let _ = self.writer.garbage_collect_files().wait();
         Ok(())
     }

@@ -368,7 +368,7 @@ fn keep_out(
     cx.save(view, &keys.head(), head);
 }
 
-/// When a user who is removed now may join again; none if the group admits nobody on their own.
+/// When a user who is removed now may join again; none if the group admits no user on their own.
 fn removed_until(rules: GroupRules, now: TimestampMs) -> Option<TimestampMs> {
     (rules.join_rule != JoinRule::Invite).then_some(TimestampMs(now.0 + REJOIN_AFTER_MS))
 }

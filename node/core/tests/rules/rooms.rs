@@ -293,7 +293,7 @@ fn room_bans_a_limited_number_of_visitors() {
     let full = rejected(CommandError::BansLimit { max: BANS_MAX });
     assert_eq!(chat.remove(ROOM, "al", &["cy"]), full);
     assert_eq!(changed(&chat.remove(ROOM, "al", &["v0"])), 0);
-    // Each way to lift a ban makes room for another.
+    // Each way to lift a ban allows another.
     chat.mute_in_room("v0", 0);
     chat.add(ROOM, "al", users(&["v1"]));
     assert_eq!(changed(&chat.remove(ROOM, "al", &["cy", "di"])), 2);
