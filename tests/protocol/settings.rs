@@ -159,8 +159,11 @@ async fn sender_of_direct_message_learns_its_delivery() -> Result<()> {
     let cast = Cast::new().await?;
     let (alice, bob, direct) = cast.pair();
     let mut alices = Watcher::open(&cast, 2, &alice, &direct).await?;
-    cast.say(&alice, &direct, "m1", "by Sync").await?;
-    cast.inbox(&bob, 1).await?;
+    // `Sync` usually waits when the message arrives. That must not cause a second event.
+    tokio::try_join!(
+        cast.inbox(&bob, 1),
+        cast.say(&alice, &direct, "m1", "by Sync")
+    )?;
     assert_eq!(alices.event().await?, (bob.clone(), Kind::DeliveredSeq(1)));
     let (mut phone, _) = cast.open(3, &bob, "phone").await?;
     cast.say(&alice, &direct, "m2", "by stream").await?;

@@ -109,7 +109,7 @@ pub use crate::metrics::GatewayMetrics;
 use crate::presence::Watches;
 use crate::pushes::Pushes;
 use crate::rate_limiter::RateLimiter;
-use crate::registry::{Listener, Registry};
+use crate::registry::{Listener, PushResult, Registry};
 pub use crate::resolve::{Reader, ResolvedMessages};
 pub use crate::service::{
     AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
@@ -565,9 +565,11 @@ impl Gateway {
                 kind,
                 subject,
             };
-            let is_here = self.registry.push(target.user, &entry, &mut wakers);
+            let result = self.registry.push(target.user, &entry, &mut wakers);
+            let is_here = result != PushResult::NoListener;
             users += usize::from(is_here);
-            if is_here
+            // `Sync` reports the messages that it returns.
+            if result == PushResult::Queued
                 && envelope.is_watched
                 && let Ok(user) = UserId::parse(Bytes::copy_from_slice(target.user))
                 && let Ok(message) = v1::Message::decode(subject)

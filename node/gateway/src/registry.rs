@@ -78,6 +78,18 @@ impl InboxWaiter {
 
 type Stripe = HashMap<Bytes, Vec<Listener>>;
 
+/// What happened to an inbox entry that was pushed to a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PushResult {
+    /// The user has no listener on this node.
+    NoListener,
+    /// The listeners are waiting calls, which read the entry themselves, or streams that dropped
+    /// it.
+    NotQueued,
+    /// A stream will send the entry.
+    Queued,
+}
+
 /// The streams and waiting calls of this node, by user.
 pub(super) struct Registry {
     stripes: Box<[Mutex<Stripe>]>,
@@ -176,22 +188,23 @@ impl Registry {
             .contains_key(user.as_bytes())
     }
 
-    /// Pushes an entry to all listeners of the user. Returns false if there are none. Adds the
-    /// wakers that must be woken to send it.
-    pub fn push(&self, user: &[u8], entry: &Entry<'_>, wakers: &mut Vec<Waker>) -> bool {
+    /// Pushes an entry to all listeners of the user. Adds the wakers that must be woken to send it.
+    pub fn push(&self, user: &[u8], entry: &Entry<'_>, wakers: &mut Vec<Waker>) -> PushResult {
         let stripe = self.stripe(user).lock();
         let Some(listeners) = stripe.get(user) else {
-            return false;
+            return PushResult::NoListener;
         };
+        let mut is_queued = false;
         for listener in listeners {
             match listener {
-                Listener::Session { session, .. } => {
-                    wakers.extend(session.push(entry));
-                }
+                Listener::Session { session, .. } => is_queued |= session.push(entry, wakers),
                 Listener::InboxWaiter(waiter) => waiter.advance(entry.inbox_seq),
             }
         }
-        true
+        match is_queued {
+            true => PushResult::Queued,
+            false => PushResult::NotQueued,
+        }
     }
 
     /// Pushes a message of a large group, as a complete frame, to the streams of a user. Those of a
@@ -300,13 +313,14 @@ mod tests {
             kind: EntryKind::Message,
             subject: b"",
         };
-        assert!(!registry.push(b"alice", &entry, &mut Vec::new()));
+        let push = || registry.push(b"alice", &entry, &mut Vec::new());
+        assert_eq!(push(), PushResult::NoListener);
         add(&registry, &alice, &one);
         add(&registry, &alice, &two);
         let third = registry.add(&alice, waiter(), LISTENERS_MAX);
         let failure = third.err().expect("the user has too many listeners");
         assert_eq!(failure.reason, Reason::RateLimited);
-        assert!(registry.push(b"alice", &entry, &mut Vec::new()));
+        assert_eq!(push(), PushResult::NotQueued);
         assert!(!registry.remove(&alice, &one), "another listener is left");
         assert!(!registry.remove(&alice, &one), "only once");
         assert!(registry.contains(&alice));

@@ -152,13 +152,13 @@ impl Session {
         result
     }
 
-    /// Queues a committed inbox entry. Returns the waker that must be woken to send it.
-    #[must_use]
-    pub fn push(&self, entry: &Entry<'_>) -> Option<Waker> {
-        let (outcome, body) = {
+    /// Queues a committed inbox entry. Returns false if the stream drops it. Adds the waker that
+    /// must be woken to send it.
+    pub fn push(&self, entry: &Entry<'_>, wakers: &mut Vec<Waker>) -> bool {
+        let outcome = {
             let mut inner = self.inner.lock();
-            let outcome = inner.queue.push(entry);
-            (outcome, inner.body.take())
+            wakers.extend(inner.body.take());
+            inner.queue.push(entry)
         };
         match outcome {
             PushOutcome::Delivered => {
@@ -171,7 +171,7 @@ impl Session {
             PushOutcome::Overflowed => self.metrics.resync(ResyncReason::SlowConsumer),
             PushOutcome::DeliveredForOlder | PushOutcome::Dropped => {}
         }
-        body
+        !matches!(outcome, PushOutcome::Overflowed | PushOutcome::Dropped)
     }
 
     /// Queues a message of a large group or a room, as a complete frame. Returns the waker that
