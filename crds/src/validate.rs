@@ -224,6 +224,17 @@ fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) 
         "must be from 1 to 5Gi",
     );
     check(
+        media
+            .max_upload_size_per_day
+            .as_ref()
+            .is_none_or(|per_day| {
+                quantity::bytes(per_day)
+                    .is_some_and(|per_day| per_day == 0 || Some(per_day) >= size)
+            }),
+        "spec.media.maxUploadSizePerDay",
+        "must be 0, or at least maxUploadSize",
+    );
+    check(
         !media.url_ttl.is_negative()
             && (URL_TTL_MIN..=URL_TTL_MAX).contains(&Duration::from(media.url_ttl)),
         "spec.media.urlTtl",

@@ -150,6 +150,13 @@ fn cel_and_rust_rules_reject_the_same_objects() {
         (
             vec![(
                 "spec/media",
+                json!({"store": "s3://chat", "maxUploadSizePerDay": "99Mi"}),
+            )],
+            "spec.media.maxUploadSizePerDay must be",
+        ),
+        (
+            vec![(
+                "spec/media",
                 json!({"store": "s3://chat", "urlTtl": "169h", "orphanTtl": "200h"}),
             )],
             "spec.media.urlTtl must be",
@@ -354,7 +361,7 @@ fn accepts_changes_of_mutable_fields() {
         ),
         (
             "spec/media",
-            json!({"store": "s3://chat/media", "maxUploadSize": "5Gi", "retention": "8760h"}),
+            json!({"store": "s3://chat/media", "maxUploadSize": "5Gi", "maxUploadSizePerDay": "0", "retention": "8760h"}),
         ),
         (
             "spec/cold",

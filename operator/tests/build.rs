@@ -53,6 +53,7 @@ fn cluster(change: impl Fn(&mut Value)) -> CarillonCluster {
                 "endpoint": "http://minio.storage.svc:9000",
                 "secret": {"name": "bucket"},
                 "maxUploadSize": "1Gi",
+                "maxUploadSizePerDay": "1536Mi",
                 "types": ["image/*"],
                 "retention": "8760h"
             },
@@ -376,6 +377,7 @@ fn nodes_get_media_store_settings() {
     let wanted = toml::toml! {
         store = "s3://chat/media"
         upload_bytes_max = 1_073_741_824
+        upload_bytes_per_day = 1_610_612_736
         types = ["image/*"]
         url_ttl = "900s"
         orphan_ttl = "86400s"

@@ -16,6 +16,7 @@ use tonic::Code;
 /// Long enough to use a URL, short enough to wait until it has expired.
 const URL_TTL: Duration = Duration::from_secs(8);
 const FILE_BYTES_MAX: u64 = 100;
+const BYTES_PER_DAY: u64 = 2 * FILE_BYTES_MAX;
 const HTTP_LIMIT: Duration = Duration::from_secs(10);
 const PICTURE: &str = "image/png";
 
@@ -26,7 +27,7 @@ async fn cluster() -> Result<(Cluster, TempDir)> {
         shards: 4,
         extra_config: format!(
             "\n[media]\nstore = \"file://{}\"\nurl_ttl = \"{}s\"\nupload_bytes_max = {FILE_BYTES_MAX}\n\
-             types = [\"image/*\"]\n",
+             upload_bytes_per_day = {BYTES_PER_DAY}\ntypes = [\"image/*\"]\n",
             directory.path().display(),
             URL_TTL.as_secs(),
         ),
@@ -158,7 +159,8 @@ async fn rejects_invalid_files_with_reason() -> Result<()> {
     assert_rejected(sent, Code::FailedPrecondition, "MEDIA_NOT_FOUND");
 
     let too_long = "x".repeat(FILE_BYTES_MAX as usize + 1);
-    assert_eq!(put(&upload.upload_url, &too_long).await?, 413);
+    assert_eq!(put(&upload.upload_url, &too_long).await?, 403);
+    assert_eq!(put(&upload.upload_url, "larger").await?, 403);
     let forged = upload.upload_url.replace("/new/", "/kept/");
     assert_eq!(put(&forged, "hello").await?, 403);
     assert_eq!(get(&upload.upload_url).await?.0, 403);
@@ -176,5 +178,27 @@ async fn rejects_invalid_files_with_reason() -> Result<()> {
     // Files on other servers are not checked.
     let elsewhere = to_bob("m2", picture("https://example.com/a.png", 6));
     ann.send_message(as_user("ann", elsewhere)).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn budget_of_uploads_holds_on_all_nodes() -> Result<()> {
+    let (cluster, _directory) = cluster().await?;
+    let create = async |node, user, size_bytes| {
+        let request = v1::CreateUploadRequest {
+            mime_type: PICTURE.to_owned(),
+            size_bytes,
+        };
+        let mut chat = chat(&cluster, node)?;
+        anyhow::Ok(chat.create_upload(as_user(user, request)).await)
+    };
+    create(1, "ann", FILE_BYTES_MAX).await??;
+    // A rejected file spends nothing.
+    let too_large = create(2, "ann", FILE_BYTES_MAX + 1).await?;
+    assert_rejected(too_large, Code::InvalidArgument, "TOO_LARGE");
+    create(2, "ann", FILE_BYTES_MAX).await??;
+    let spent = create(3, "ann", 1).await?;
+    assert_rejected(spent, Code::ResourceExhausted, "QUOTA_REACHED");
+    create(3, "bob", FILE_BYTES_MAX).await??;
     Ok(())
 }

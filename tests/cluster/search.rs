@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::proto as v1;
 use carillon_client::{Api, BackendClient, Credentials, Range, text};
-use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::harness::{Cluster, ClusterOptions, http_get};
 use carillon_tests::load::seed;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -18,6 +18,8 @@ use super::tiers::{self, api, wait_offloaded};
 
 /// The target is two seconds. A busy machine may need longer.
 const FOUND_LIMIT: Duration = Duration::from_secs(20);
+/// The lag of an index above which searches are incomplete.
+const REPORTED_LAG: Duration = Duration::from_secs(10);
 const START_LIMIT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PEOPLE: [&str; 4] = ["ann", "bea", "cem", "dov"];
@@ -257,6 +259,42 @@ async fn search_finds_messages_sent_while_the_index_could_not_be_written() -> Re
     std::fs::rename(&aside, &index)?;
     al.send("team", text("note after")).await?;
     finds(&al, "note", &["team/4", "team/3", "team/2"]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_is_incomplete_while_the_index_lags() -> Result<()> {
+    let cold = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        replication_factor: 1,
+        ..options(&cold)
+    })
+    .await?;
+    let al = api(&cluster, "al")?;
+    al.create_group(Some("team".into()), "Team", &[]).await?;
+    let answers = async |hits: usize, incomplete: bool| {
+        let deadline = Instant::now() + REPORTED_LAG + FOUND_LIMIT;
+        loop {
+            let found = page(&al, "note", "", 1).await?;
+            if (found.hits.len(), found.incomplete) == (hits, incomplete) {
+                return Ok(());
+            }
+            ensure!(Instant::now() < deadline, "{found:?}");
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    kill_all(&mut cluster, false, "search.commit=error").await?;
+    al.send("team", text("note")).await?;
+    answers(0, true).await?;
+    let http = &cluster.node(1).addresses().http;
+    let (_, metrics) = http_get(http, "/metrics", FOUND_LIMIT).await?;
+    let mut lines = metrics.lines();
+    let lag_s = lines.find_map(|line| line.strip_prefix("carillon_search_index_lag_seconds "));
+    let lag_s: f64 = lag_s.context("the metric is missing")?.parse()?;
+    assert!(lag_s >= REPORTED_LAG.as_secs_f64(), "{lag_s}");
+    kill_all(&mut cluster, false, "").await?;
+    answers(1, false).await
 }
 
 /// Executes a random action of a random user. It may be rejected.

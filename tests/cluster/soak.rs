@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use carillon_tests::bucket::{BUCKET, Bucket};
-use carillon_tests::harness::{Clocks, Cluster, ClusterOptions, Network, SmallDisk};
+use carillon_tests::harness::{Clocks, Cluster, ClusterOptions, HUB, Network, SmallDisk};
 use carillon_tests::history::History;
 use carillon_tests::load::LoadOptions;
 use carillon_tests::scenario::Scenario;
@@ -90,7 +90,7 @@ fn options(plan: &Plan, network: Network, bucket: &Bucket) -> ClusterOptions {
 
 async fn run(mut scenario: Scenario, plan: &Plan, network: &Network) -> Result<()> {
     let seed = scenario.load.seed;
-    let bucket = Bucket::start_at(&format!("{}:0", Network::HUB), Duration::ZERO).await?;
+    let bucket = Bucket::start_at(&format!("{HUB}:0"), Duration::ZERO).await?;
     scenario.limit = RUN_LIMIT;
     scenario.cluster = options(plan, network.clone(), &bucket);
     if !plan.has_heavy_load {

@@ -178,6 +178,15 @@ groups:
           summary: 'the disk of {{ $labels.pod }} in {{ $labels.namespace }} is nearly full'
           description: The node rejects messages until it has free space, and transfers its leaders to other nodes.
           runbook_url: docs/runbooks/CarillonDiskPressure.md
+      - alert: CarillonSearchIndexLagging
+        expr: carillon_search_index_lag_seconds > 60
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the search index of {{ $labels.pod }} in {{ $labels.namespace }} lags by {{ $value | humanizeDuration }}'
+          description: Searches in the shards that this node leads miss messages, and report that they are incomplete.
+          runbook_url: docs/runbooks/CarillonSearchIndexLagging.md
       - alert: CarillonClockJump
         expr: avg by (namespace, job) (carillon_clock_skewed) > 0.5
         for: 15s

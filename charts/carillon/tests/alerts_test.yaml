@@ -555,6 +555,24 @@ tests:
               description: If all nodes were lost now, the changes of this period would be lost too.
               runbook_url: docs/runbooks/CarillonArchiveLagging.md
 
+  - name: one search index lags; another one lagged for a moment
+    interval: 30s
+    input_series:
+      - series: carillon_search_index_lag_seconds{namespace="n", job="a", pod="a-1"}
+        values: 0+30x40
+      - series: carillon_search_index_lag_seconds{namespace="n", job="a", pod="a-2"}
+        values: 0+30x9 0x30
+    alert_rule_test:
+      - {eval_time: 5m, alertname: CarillonSearchIndexLagging}
+      - eval_time: 15m
+        alertname: CarillonSearchIndexLagging
+        exp_alerts:
+          - exp_labels: {namespace: n, job: a, pod: a-1, severity: warning}
+            exp_annotations:
+              summary: the search index of a-1 in n lags by 15m 0s
+              description: Searches in the shards that this node leads miss messages, and report that they are incomplete.
+              runbook_url: docs/runbooks/CarillonSearchIndexLagging.md
+
   - name: one standby lags; another one lagged for a moment
     interval: 30s
     input_series:

@@ -13,7 +13,8 @@ use crate::quantity::SIZE_PATTERN;
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(
     validation = Rule::new("duration(self.orphanTtl) >= duration(self.urlTtl)").message("spec.media.orphanTtl must be at least spec.media.urlTtl: a client may send a file until its URL expires"),
-    validation = Rule::new("!has(self.retention) || duration(self.retention) >= duration(self.orphanTtl)").message("spec.media.retention must be at least spec.media.orphanTtl; leave it unset to keep files without limit")
+    validation = Rule::new("!has(self.retention) || duration(self.retention) >= duration(self.orphanTtl)").message("spec.media.retention must be at least spec.media.orphanTtl; leave it unset to keep files without limit"),
+    validation = Rule::new("!has(self.maxUploadSizePerDay) || quantity(self.maxUploadSizePerDay).compareTo(quantity('0')) == 0 || quantity(self.maxUploadSizePerDay).compareTo(quantity(self.maxUploadSize)) >= 0").message("spec.media.maxUploadSizePerDay must be 0, or at least maxUploadSize")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Media {
@@ -41,6 +42,11 @@ pub struct Media {
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('5Gi')) <= 0").message("spec.media.maxUploadSize must be from 1 to 5Gi"))]
     pub max_upload_size: String,
+    /// Maximum size of all files that a user uploads in a day: at least maxUploadSize, or 0 for no
+    /// limit. If unset: 20 times maxUploadSize.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
+    pub max_upload_size_per_day: Option<String>,
     /// Allowed MIME types, such as application/pdf or image/*. If unset: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(

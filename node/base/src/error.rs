@@ -332,6 +332,10 @@ impl From<CommandError> for Failure {
             CommandError::NewContactsLimit { max, until } => {
                 full("new_contacts_per_day", max).with("until_ms", until)
             }
+            CommandError::UploadsLimit { max, until } => of(Reason::QuotaReached)
+                .with("limit", "upload_bytes_per_day")
+                .with("max", max)
+                .with("until_ms", until),
             CommandError::InvitedTooOften { user, max, until } => full("invitations_per_week", max)
                 .with("user_id", user)
                 .with("until_ms", until),

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use carillon_client::ClientError;
 
 use crate::arguments::Output;
+use crate::format::format_time;
 
 /// Part of the HTTP/2 library's error when a node answers an unencrypted connection with TLS.
 const TLS_ANSWER: &str = "frame with invalid size";
@@ -120,6 +121,10 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
         ClientError::Rejected(rejection) if rejection.code == tonic::Code::Unimplemented => {
             "use another port of the nodes: listen.client for chat commands, and listen.admin, if \
              it is configured, for admin commands"
+        }
+        ClientError::LimitExceeded { api_error, .. } => {
+            let until_ms = api_error.metadata.get("until_ms")?.parse().ok()?;
+            return Some(format!("try again after {}", format_time(until_ms)));
         }
         ClientError::Config(_) => {
             "check --endpoint, --ca, --certificate, --key and --token-file, and the variables that \

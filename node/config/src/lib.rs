@@ -51,7 +51,7 @@ pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
-pub use crate::media::MediaConfig;
+pub use crate::media::{MediaConfig, UploadBudget};
 pub use crate::raft::RaftConfig;
 pub use crate::restore::RestoreConfig;
 pub use crate::search::SearchConfig;

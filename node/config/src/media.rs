@@ -3,12 +3,18 @@
 use std::path::Path;
 use std::time::Duration;
 
+use carillon_auth::caller::Caller;
 use serde::Deserialize;
 
 use crate::{ConfigError, Mode, address};
 
 /// Maximum size of one upload request, and of one copy, in S3.
 const UPLOAD_BYTES_MAX: u64 = 5 << 30;
+/// The default of `upload_bytes_per_day`, in files of the maximum size.
+const LARGEST_FILES_PER_DAY: u64 = 20;
+/// A file counts for at least this fraction of `upload_bytes_per_day`, so that the number of a
+/// user's files has a limit, too.
+const FILES_PER_DAY_MAX: u64 = 10_000;
 /// Maximum lifetime of a signed URL in S3.
 const URL_TTL_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 const URL_TTL_MIN: Duration = Duration::from_secs(1);
@@ -23,6 +29,10 @@ pub struct MediaConfig {
     /// Maximum size of a file, in bytes. Default: 104857600.
     #[serde(default = "default_upload_bytes_max")]
     pub upload_bytes_max: u64,
+    /// Maximum size of all files that a user uploads in a day, in bytes; 0: no limit. Default: 20
+    /// times `upload_bytes_max`, and no limit for callers without authentication.
+    #[serde(default)]
+    pub upload_bytes_per_day: Option<u64>,
     /// Allowed MIME types, for example `application/pdf` or `image/*`. Default: all.
     #[serde(default)]
     pub types: Vec<String>,
@@ -36,6 +46,20 @@ pub struct MediaConfig {
     /// Default: no limit.
     #[serde(default, with = "humantime_serde::option")]
     pub retention: Option<Duration>,
+}
+
+/// What a user may upload in a day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadBudget {
+    /// The size of all files together, in bytes.
+    pub bytes_per_day: u64,
+}
+
+impl UploadBudget {
+    /// The part of the budget that a file takes, in bytes.
+    pub fn price_bytes(self, size_bytes: u64) -> u64 {
+        size_bytes.max(self.bytes_per_day / FILES_PER_DAY_MAX)
+    }
 }
 
 fn default_upload_bytes_max() -> u64 {
@@ -54,6 +78,17 @@ impl MediaConfig {
     /// The directory with the files, if the store is one.
     pub fn directory(&self) -> Option<&Path> {
         address::directory(&self.store)
+    }
+
+    /// The budget of a caller; `None`: no limit. Application backends have none.
+    pub fn budget(&self, caller: &Caller) -> Option<UploadBudget> {
+        let usual = LARGEST_FILES_PER_DAY * self.upload_bytes_max;
+        let bytes_per_day = match caller {
+            Caller::User(_) => self.upload_bytes_per_day.unwrap_or(usual),
+            Caller::Anyone => self.upload_bytes_per_day?,
+            Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
+        };
+        (bytes_per_day > 0).then_some(UploadBudget { bytes_per_day })
     }
 
     pub(super) fn validate(&self, mode: Mode) -> Result<(), ConfigError> {
@@ -84,6 +119,14 @@ impl MediaConfig {
                 self.upload_bytes_max
             );
             return invalid("media.upload_bytes_max", problem);
+        }
+        if let Some(per_day) = self.upload_bytes_per_day
+            && (1..self.upload_bytes_max).contains(&per_day)
+        {
+            let problem = format!(
+                "is {per_day}, less than media.upload_bytes_max; raise it, or use 0 for no limit"
+            );
+            return invalid("media.upload_bytes_per_day", problem);
         }
         if let Some(wrong) = self.types.iter().find(|one| !one.contains('/')) {
             let problem = format!("has {wrong:?}, must be like image/png or image/*");
@@ -133,6 +176,10 @@ mod tests {
                 format!("{bucket}\nupload_bytes_max = 0"),
                 "media.upload_bytes_max",
             ),
+            (
+                format!("{bucket}\nupload_bytes_per_day = 5"),
+                "media.upload_bytes_per_day",
+            ),
             (format!("{bucket}\ntypes = [\"image\"]"), "media.types"),
             (format!("{bucket}\nurl_ttl = \"8d\""), "media.url_ttl"),
             (format!("{bucket}\norphan_ttl = \"1m\""), "media.orphan_ttl"),
@@ -144,5 +191,26 @@ mod tests {
         }
         let relative = check(r#"store = "file://media""#, Mode::Development);
         assert!(relative.is_err());
+    }
+
+    #[test]
+    fn budget_applies_in_development_mode_only_when_configured() {
+        let budget = |more: &str, caller| {
+            let text = format!("store = 's3://chat'\n{more}");
+            let config: MediaConfig = toml::from_str(&text).expect("valid TOML");
+            config.budget(&caller).map(|budget| budget.bytes_per_day)
+        };
+        assert_eq!(budget("", Caller::Anyone), None);
+        assert_eq!(budget("upload_bytes_per_day = 0", Caller::Anyone), None);
+        assert_eq!(budget("upload_bytes_per_day = 7", Caller::Anyone), Some(7));
+        assert_eq!(budget("upload_bytes_per_day = 7", Caller::Local), None);
+    }
+
+    #[test]
+    fn small_files_cannot_exceed_the_daily_number_of_files() {
+        let budget = UploadBudget {
+            bytes_per_day: 9 * FILES_PER_DAY_MAX,
+        };
+        assert_eq!([1, 9, 10].map(|size| budget.price_bytes(size)), [9, 9, 10]);
     }
 }

@@ -37,7 +37,8 @@ pub use self::shards::{
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
     CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden,
-    SpendContactBudget, UpdateBlocker, UpdateContact, UpdateConversationState, UpdateDevice,
+    SpendContactBudget, SpendUploadBudget, UpdateBlocker, UpdateContact, UpdateConversationState,
+    UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::ids::{Slot, SlotRange};
@@ -220,6 +221,7 @@ commands! {
         53 CountInvitations(user) -> ();
         54 DeclineInvitation(conversation) -> ();
         55 EraseConsentRecords(owner) -> ();
+        56 SpendUploadBudget(user) -> ();
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

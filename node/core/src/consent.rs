@@ -15,7 +15,7 @@ use crate::text::Text;
 pub const INVITATIONS_MAX: u32 = 1_000;
 /// The maximum length of an invite code, in bytes.
 pub const INVITE_CODE_BYTES_MAX: usize = 64;
-/// The time for which a budget of new contacts lasts from its first use, in milliseconds: one day.
+/// The time for which a budget of a user lasts from its first use, in milliseconds: one day.
 pub const BUDGET_PERIOD_MS: i64 = 24 * 60 * 60 * 1000;
 /// The time for which a contact request or an invitation limits further ones to the same user, in
 /// milliseconds: one week.

@@ -255,6 +255,17 @@ pub enum CommandError {
         /// When another invitation is possible.
         until: TimestampMs,
     },
+    /// The caller's budget of uploads is too small.
+    #[error(
+        "the caller would upload more than {max} bytes in a day; send a smaller file, or try again later"
+    )]
+    #[codec(tag = 54)]
+    UploadsLimit {
+        /// The limit, in bytes.
+        max: u64,
+        /// When the budget is whole again.
+        until: TimestampMs,
+    },
     /// The room would have too many bans.
     #[error("the room would have more than {max} banned users; lift some bans, or mute the user")]
     #[codec(tag = 60)]

@@ -145,6 +145,8 @@ pub const CONTACTED: u8 = 47;
 pub const BLOCKER: u8 = 48;
 /// The users whom a user blocks: [`crate::records::BlockedUsers`].
 pub const BLOCKED: u8 = 49;
+/// A user's budget of uploads: [`crate::records::UploadBudgetRecord`].
+pub const UPLOAD_BUDGET: u8 = 50;
 
 /// The maximum length of a key, in bytes: that of a reaction.
 pub const KEY_BYTES_MAX: usize =

@@ -40,7 +40,7 @@ pub use self::inbox::{
 pub use self::offloaded::OffloadedRangeRecord;
 pub use self::support::SupportRecord;
 pub use self::timers::{JoinRecord, ScheduledRecord};
-pub use self::users::UserRecord;
+pub use self::users::{UploadBudgetRecord, UserRecord};
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::user_settings::UserSettings;
@@ -88,6 +88,7 @@ records! {
     SeqBlock: "message block",
     ShardClock: "shard clock",
     SupportRecord: "support",
+    UploadBudgetRecord: "budget of uploads",
     UserRecord: "user",
     UserSettings: "user settings",
     WebhookRecord: "webhook marker",

@@ -234,6 +234,10 @@ fn media(media: &Media) -> Value {
     if let Some(bytes) = quantity::bytes(&media.max_upload_size) {
         table["upload_bytes_max"] = json!(bytes);
     }
+    let per_day = media.max_upload_size_per_day.as_deref();
+    if let Some(bytes) = per_day.and_then(quantity::bytes) {
+        table["upload_bytes_per_day"] = json!(bytes);
+    }
     if let Some(retention) = media.retention {
         table["retention"] = json!(retention.to_string());
     }

@@ -37,7 +37,11 @@ const IMPORTED_AT_MS: i64 = 1_600_000_000_000;
 /// Number of messages that the final check searches for.
 const SEARCHES: usize = 20;
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
-/// Time limit for a call with its retries, and until a change is pushed or found.
+/// Time limit until a search finds a message, while it reports no lag.
+const SEARCH_LIMIT: Duration = Duration::from_secs(30);
+/// The same with lag. The indexers have a low priority, and a busy machine leaves them little time.
+const INDEX_LAG_LIMIT: Duration = Duration::from_secs(600);
+/// Time limit for a call with its retries, and until a change is pushed.
 const CALL_LIMIT: Duration = Duration::from_secs(150);
 
 /// A conversation and a `seq`.
@@ -352,19 +356,25 @@ async fn wait_found(reader: &Api, word: &str, position: &Position) -> Result<()>
         query: word.to_owned(),
         ..v1::SearchRequest::default()
     };
-    let deadline = Instant::now() + CALL_LIMIT;
+    let began = Instant::now();
+    let mut lag_seen = began;
     loop {
-        let hits = retried("search", async || reader.search(request.clone()).await)
-            .await?
-            .hits;
-        let found = hits.into_iter().filter_map(|hit| hit.message);
+        let response = retried("search", async || reader.search(request.clone()).await).await?;
+        let found = response.hits.into_iter().filter_map(|hit| hit.message);
         let found: Vec<Position> = found.map(|one| (one.conversation_id, one.seq)).collect();
+        if response.incomplete {
+            lag_seen = Instant::now();
+        }
         if found == std::slice::from_ref(position) {
+            if lag_seen > began {
+                println!("a lagging index found {word} after {:?}", began.elapsed());
+            }
             return Ok(());
         }
         ensure!(
-            Instant::now() < deadline,
-            "a search for {word} finds {found:?}, not {position:?}"
+            lag_seen.elapsed() < SEARCH_LIMIT && began.elapsed() < INDEX_LAG_LIMIT,
+            "a search for {word} finds {found:?}, not {position:?}; incomplete: {}",
+            response.incomplete
         );
         sleep(STEP_INTERVAL).await;
     }

@@ -32,7 +32,7 @@ pub use clocks::{ClockFault, Clocks};
 pub use config::{ClusterOptions, NodeOptions, SmallDisk};
 pub use disk::{fill_disk_except, may_mount};
 pub use http::{get as http_get, put as http_put};
-pub use network::Network;
+pub use network::{HUB, Network};
 pub use os::{Signal, raise_open_files};
 pub use process::Process;
 pub use secured::{CertificateAuthority, ClusterCredentials, IssuedCertificate, since_epoch};

@@ -35,8 +35,8 @@ use super::os;
 
 /// Maximum number of nodes in a network. A node's id is part of its address.
 const NODES_MAX: u64 = 250;
-/// The address of the hub and of the clients.
-const HUB: Ipv4Addr = Ipv4Addr::new(127, 77, 0, 1);
+/// The address of the hub and of the clients. All nodes reach the servers of a test there.
+pub const HUB: Ipv4Addr = Ipv4Addr::new(127, 77, 0, 1);
 /// The range of all addresses in a network.
 const ALL: &str = "127.77.0.0/16";
 /// The loopback address of this process's nodes. Other test processes use other addresses, so they
@@ -98,9 +98,6 @@ struct Inner {
 }
 
 impl Network {
-    /// The address at which all nodes reach servers of the test.
-    pub const HUB: Ipv4Addr = HUB;
-
     /// Returns why this machine does not support such networks, or `None`. It tries in a temporary
     /// namespace.
     pub fn impossible() -> Option<String> {

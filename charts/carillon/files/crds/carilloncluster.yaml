@@ -459,6 +459,14 @@ spec:
                     x-kubernetes-validations:
                     - message: spec.media.maxUploadSize must be from 1 to 5Gi
                       rule: quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('5Gi')) <= 0
+                  maxUploadSizePerDay:
+                    description: |-
+                      Maximum size of all files that a user uploads in a day: at least maxUploadSize, or 0 for no
+                      limit. If unset: 20 times maxUploadSize.
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
                   orphanTtl:
                     default: 86400s
                     description: Time after which a file is deleted that no message refers to.
@@ -524,6 +532,8 @@ spec:
                   rule: duration(self.orphanTtl) >= duration(self.urlTtl)
                 - message: spec.media.retention must be at least spec.media.orphanTtl; leave it unset to keep files without limit
                   rule: '!has(self.retention) || duration(self.retention) >= duration(self.orphanTtl)'
+                - message: spec.media.maxUploadSizePerDay must be 0, or at least maxUploadSize
+                  rule: '!has(self.maxUploadSizePerDay) || quantity(self.maxUploadSizePerDay).compareTo(quantity(''0'')) == 0 || quantity(self.maxUploadSizePerDay).compareTo(quantity(self.maxUploadSize)) >= 0'
               monitoring:
                 default:
                   enabled: true

@@ -669,6 +669,17 @@ spec:
         for: 1m
         labels:
           severity: critical
+      - alert: CarillonSearchIndexLagging
+        annotations:
+          description: Searches in the shards that this node leads miss messages, and
+            report that they are incomplete.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonSearchIndexLagging.md
+          summary: the search index of {{ $labels.pod }} in {{ $labels.namespace }} lags
+            by {{ $value | humanizeDuration }}
+        expr: carillon_search_index_lag_seconds > 60
+        for: 10m
+        labels:
+          severity: warning
       - alert: CarillonClockJump
         annotations:
           description: The cluster follows them within minutes, and then deletes expiring

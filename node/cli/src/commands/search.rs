@@ -94,8 +94,8 @@ pub async fn run(
     }
     if found.incomplete {
         output::line(
-            "The search timed out, so results may be missing. Use more specific words or \
-                      filters.",
+            "Results may be missing: the search timed out, or its index lags. Use more specific \
+             words or filters, or try again later.",
         )?;
     }
     Ok(())

@@ -1,18 +1,54 @@
-//! A user's budget of new contacts.
+//! A user's budgets of new contacts and of uploads.
 //!
 //! Invariants: within one period, a user contacts at most as many strangers as the budget allows.
 //! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
-//! groups in a week.
+//! groups in a week. Within one period, a user's uploads have at most the size of the budget.
 
 use super::members::distinct;
 use super::{Apply, ApplyContext, count};
-use crate::command::{CountInvitations, SpendContactBudget};
+use crate::command::{CountInvitations, SpendContactBudget, SpendUploadBudget};
 use crate::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs};
 use crate::keys::UserKeys;
-use crate::records::{BudgetRecord, ContactedRecord, RecentGroup};
+use crate::records::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
 use crate::view::{View, load, load_plain};
+
+/// Whether the period that began at `since` still lasts. The clock of a new leader may be behind
+/// that of the old one.
+fn is_current(since: TimestampMs, now: TimestampMs) -> bool {
+    now.0.abs_diff(since.0) < BUDGET_PERIOD_MS as u64
+}
+
+fn period_end(since: TimestampMs) -> TimestampMs {
+    TimestampMs(since.0.saturating_add(BUDGET_PERIOD_MS))
+}
+
+impl Apply for SpendUploadBudget {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let key = UserKeys::new(&self.user).upload_budget();
+        let before = load_plain::<UploadBudgetRecord>(view, &key);
+        let before = before.filter(|budget| is_current(budget.since, cx.at));
+        if before.is_some_and(|budget| budget.last_upload == self.upload) {
+            return Ok(());
+        }
+        let (since, spent_bytes) =
+            before.map_or((cx.at, 0), |budget| (budget.since, budget.spent_bytes));
+        let budget = UploadBudgetRecord {
+            since,
+            spent_bytes: spent_bytes.saturating_add(self.size_bytes),
+            last_upload: self.upload,
+        };
+        if budget.spent_bytes > self.upload_bytes_per_day {
+            return Err(CommandError::UploadsLimit {
+                max: self.upload_bytes_per_day,
+                until: period_end(since),
+            });
+        }
+        cx.save(view, &key, &budget);
+        Ok(())
+    }
+}
 
 impl Apply for SpendContactBudget {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
@@ -28,10 +64,8 @@ impl Apply for SpendContactBudget {
         if strangers.is_empty() {
             return Ok(());
         }
-        // The clock of a new leader may be behind that of the old one.
-        let is_current =
-            |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
-        let budget = load_plain::<BudgetRecord>(view, &keys.budget()).filter(is_current);
+        let budget = load_plain::<BudgetRecord>(view, &keys.budget());
+        let budget = budget.filter(|budget| is_current(budget.since, cx.at));
         let mut budget = budget.unwrap_or(BudgetRecord {
             since: cx.at,
             spent: 0,
@@ -40,7 +74,7 @@ impl Apply for SpendContactBudget {
         if budget.spent > self.new_contacts_per_day {
             return Err(CommandError::NewContactsLimit {
                 max: self.new_contacts_per_day,
-                until: TimestampMs(budget.since.0.saturating_add(BUDGET_PERIOD_MS)),
+                until: period_end(budget.since),
             });
         }
         cx.save(view, &keys.budget(), &budget);

@@ -133,7 +133,12 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
         ControlFlow::Continue(())
     });
     deleted_keys.iter().for_each(|key| view.delete(key));
-    for key in [keys.settings(), keys.budget(), keys.blocked()] {
+    for key in [
+        keys.settings(),
+        keys.budget(),
+        keys.upload_budget(),
+        keys.blocked(),
+    ] {
         view.delete(&key);
     }
     let before = read::user(view, &user);

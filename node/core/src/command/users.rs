@@ -151,6 +151,20 @@ pub struct SpendContactBudget {
     pub new_contacts_per_day: u32,
 }
 
+/// Counts a file against a user's budget of uploads. A retry spends nothing, unless another upload
+/// of the user came between.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct SpendUploadBudget {
+    /// The user who uploads the file.
+    pub user: UserId,
+    /// The id of the file.
+    pub upload: u128,
+    /// The size for which the file counts, in bytes.
+    pub size_bytes: u64,
+    /// The budget.
+    pub upload_bytes_per_day: u64,
+}
+
 /// Counts a group among those to which a user invites each of some others. Each group counts once,
 /// so a retry changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

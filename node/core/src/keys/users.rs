@@ -3,7 +3,7 @@
 use super::{
     BLOCKED, BLOCKER, BUDGET, CONTACT, CONTACTED, CONVERSATION_ROW, CURSOR, DEVICE, DISCOUNTED,
     DRAFT, EXPIRED, EXPIRED_UNREAD, INBOX, INBOX_HEAD, Key, KeyRange, LARGE, MENTIONED, SCHEDULED,
-    USER, USER_SETTINGS, WEBHOOK_INBOX, timer,
+    UPLOAD_BUDGET, USER, USER_SETTINGS, WEBHOOK_INBOX, timer,
 };
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Slot, TimestampMs, UserId};
 use crate::timers::Timer;
@@ -165,6 +165,11 @@ impl<'a> UserKeys<'a> {
     /// The key of the budget of new contacts.
     pub fn budget(&self) -> Key {
         Key::new(self.slot, BUDGET, self.id)
+    }
+
+    /// The key of the budget of uploads.
+    pub fn upload_budget(&self) -> Key {
+        Key::new(self.slot, UPLOAD_BUDGET, self.id)
     }
 
     /// The key that marks another user on whom the user has spent budget.

@@ -28,5 +28,6 @@ mod support;
 mod timeline;
 mod timers;
 mod unread;
+mod uploads;
 mod users;
 mod webhooks;

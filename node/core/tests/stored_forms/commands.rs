@@ -142,6 +142,12 @@ fn group_commands() -> Vec<Command> {
             others: vec![id("bob")],
             new_contacts_per_day: 300,
         }),
+        Command::from(SpendUploadBudget {
+            user: id("ann"),
+            upload: 7,
+            size_bytes: 300,
+            upload_bytes_per_day: 400,
+        }),
         Command::from(CountInvitations {
             user: id("ann"),
             group: id("team"),

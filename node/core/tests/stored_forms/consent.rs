@@ -4,7 +4,7 @@ use carillon_core::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
     BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
-    InvitationRecord, Offer, RecentGroup, RecentInviter,
+    InvitationRecord, Offer, RecentGroup, RecentInviter, UploadBudgetRecord,
 };
 use carillon_core::user_settings::UserSettings;
 
@@ -48,6 +48,11 @@ pub fn add(forms: &mut Forms) {
     forms.add(&BudgetRecord {
         since: TimestampMs(400),
         spent: 300,
+    });
+    forms.add(&UploadBudgetRecord {
+        since: TimestampMs(400),
+        spent_bytes: 300,
+        last_upload: 7,
     });
     forms.add(&BlockedUsers {
         named: vec![id("bob")],

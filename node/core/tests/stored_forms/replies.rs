@@ -147,6 +147,10 @@ fn errors() -> Vec<CommandError> {
             max,
             until: TimestampMs(400),
         },
+        CommandError::UploadsLimit {
+            max: 300,
+            until: TimestampMs(400),
+        },
         CommandError::InvitedTooOften {
             user: id("ann"),
             max,

@@ -1,5 +1,6 @@
 //! `CreateUpload` and `GetMediaUrls`. Clients transfer the files directly to and from the store.
 
+use carillon_core::command::SpendUploadBudget;
 use carillon_proto::v1;
 
 use crate::unary::Call;
@@ -14,6 +15,17 @@ impl Call {
     ) -> Result<v1::CreateUploadResponse, Failure> {
         let media = self.gateway.media()?;
         let upload = media.create(&request.mime_type, request.size_bytes).await?;
+        if let Some(budget) = media.config().budget(&self.caller) {
+            let spend = SpendUploadBudget {
+                user: self.user.clone(),
+                upload: upload.id.0,
+                size_bytes: budget.price_bytes(request.size_bytes),
+                upload_bytes_per_day: budget.bytes_per_day,
+            };
+            self.gateway.execute(&spend, self.deadline).await?;
+        }
+        // The URL is also signed for `content-length`. HTTP clients set it themselves, and browsers
+        // do not let a page set it.
         let headers = [("content-type".to_owned(), request.mime_type)];
         Ok(v1::CreateUploadResponse {
             url: upload.id.to_string(),

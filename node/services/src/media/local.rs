@@ -2,8 +2,8 @@
 //! with URLs that they sign as S3 does.
 //!
 //! All nodes of a cluster share the directory, which also contains the signing key. The signature
-//! covers the method, the path, the expiry time and the content type, so a URL gives access to one
-//! file only.
+//! covers the method, the path, the expiry time, and the content's type and length, so a URL gives
+//! access to one file only.
 
 use std::fmt::Display;
 use std::fs;
@@ -24,7 +24,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::StreamExt as _;
 use http::header::{self, CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, HeaderName, Method, StatusCode};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
@@ -44,7 +44,6 @@ pub struct LocalFiles {
     key: hmac::Key,
     /// The address at which this node serves the files.
     http: SocketAddr,
-    upload_bytes_max: u64,
 }
 
 /// The status and text of a rejected request.
@@ -52,18 +51,13 @@ type Rejection = (StatusCode, String);
 
 impl LocalFiles {
     /// Opens the store. Creates the directory if it is missing.
-    pub fn open(
-        directory: &std::path::Path,
-        http: SocketAddr,
-        upload_bytes_max: u64,
-    ) -> anyhow::Result<Arc<Self>> {
+    pub fn open(directory: &std::path::Path, http: SocketAddr) -> anyhow::Result<Arc<Self>> {
         let opened = || format!("the directory {}", directory.display());
         fs::create_dir_all(directory).with_context(opened)?;
         Ok(Arc::new(Self {
             files: Arc::new(LocalFileSystem::new_with_prefix(directory)?),
             key: key(directory).with_context(opened)?,
             http,
-            upload_bytes_max,
         }))
     }
 
@@ -77,12 +71,12 @@ impl LocalFiles {
         &self,
         method: &Method,
         (expires_at_ms, signature, path): (i64, String, String),
-        content_type: &str,
+        headers: &HeaderMap,
     ) -> Result<Path, Rejection> {
-        let text = signed_text(method, &path, expires_at_ms, content_type);
+        let text = signed_text(method, &path, expires_at_ms, headers);
         let signature = URL_SAFE_NO_PAD.decode(signature).unwrap_or_default();
         let why = if hmac::verify(&self.key, text.as_bytes(), &signature).is_err() {
-            "the URL is not signed for this request"
+            "the URL is not signed for this request; a file must have the type and the size of its CreateUpload"
         } else if expires_at_ms < clock::now().0 {
             "the URL has expired"
         } else {
@@ -113,8 +107,12 @@ impl Signer for LocalFiles {
         options: &SignedUrlOptions,
     ) -> object_store::Result<Url> {
         let expires_at_ms = clock::after(expires_in).0;
-        let content_type = content_type(&options.signed_headers);
-        let text = signed_text(&method, path.as_ref(), expires_at_ms, content_type);
+        let text = signed_text(
+            &method,
+            path.as_ref(),
+            expires_at_ms,
+            &options.signed_headers,
+        );
         let signature = URL_SAFE_NO_PAD.encode(hmac::sign(&self.key, text.as_bytes()));
         let http = self.http;
         let url = format!("http://{http}/media/{expires_at_ms}/{signature}/{path}");
@@ -125,12 +123,14 @@ impl Signer for LocalFiles {
     }
 }
 
-fn signed_text(method: &Method, path: &str, expires_at_ms: i64, content_type: &str) -> String {
-    format!("{method}\n{path}\n{expires_at_ms}\n{content_type}")
+fn signed_text(method: &Method, path: &str, expires_at_ms: i64, headers: &HeaderMap) -> String {
+    let [kind, length] = [CONTENT_TYPE, CONTENT_LENGTH].map(|name| header_text(headers, name));
+    format!("{method}\n{path}\n{expires_at_ms}\n{kind}\n{length}")
 }
 
-fn content_type(headers: &HeaderMap) -> &str {
-    let value = headers.get(CONTENT_TYPE);
+/// The value of a header; empty if it is missing.
+fn header_text(headers: &HeaderMap, name: HeaderName) -> &str {
+    let value = headers.get(name);
     value
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default()
@@ -177,7 +177,7 @@ async fn read(
     State(local): State<Arc<LocalFiles>>,
     Parts(signed): Parts<(i64, String, String)>,
 ) -> Result<Response, Rejection> {
-    let path = local.check(&Method::GET, signed, "")?;
+    let path = local.check(&Method::GET, signed, &HeaderMap::new())?;
     let file = local.files.get(&path).await.map_err(failed)?;
     let headers = [
         (CONTENT_TYPE, "application/octet-stream".to_owned()),
@@ -194,18 +194,17 @@ async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(), Rejection> {
-    let path = local.check(&Method::PUT, signed, content_type(&headers))?;
+    let path = local.check(&Method::PUT, signed, &headers)?;
+    let signed_bytes: u64 = header_text(&headers, CONTENT_LENGTH).parse().unwrap_or(0);
     let mut file = WriteMultipart::new(local.files.put_multipart(&path).await.map_err(failed)?);
     let mut pieces = body.into_data_stream();
     let mut size_bytes = 0;
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|error| (StatusCode::BAD_REQUEST, to_text(error)))?;
         size_bytes += piece.len() as u64;
-        if size_bytes > local.upload_bytes_max {
-            let why = format!(
-                "the file is larger than upload_bytes_max ({} bytes)",
-                local.upload_bytes_max
-            );
+        // A chunked body can be longer than its header says.
+        if size_bytes > signed_bytes {
+            let why = format!("the file is larger than its content-length ({signed_bytes} bytes)");
             return Err((StatusCode::PAYLOAD_TOO_LARGE, to_text(why)));
         }
         let room = file.wait_for_capacity(PIECES_WAITING_MAX);

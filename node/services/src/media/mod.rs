@@ -11,6 +11,7 @@ mod claim;
 mod collector;
 mod failure;
 mod local;
+mod s3;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use axum::Router;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Method};
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
@@ -31,6 +32,7 @@ use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
 use crate::media::local::LocalFiles;
+use crate::media::s3::S3Signer;
 use carillon_base::clock;
 use carillon_base::uploads::MediaId;
 use carillon_config::MediaConfig;
@@ -149,7 +151,7 @@ impl Media {
             metrics.failures.clone(),
         );
         if let Some(directory) = config.directory() {
-            let local = LocalFiles::open(directory, http, config.upload_bytes_max)?;
+            let local = LocalFiles::open(directory, http)?;
             return Ok(Arc::new(Self {
                 files: local.files(),
                 signer: local.clone(),
@@ -164,7 +166,7 @@ impl Media {
         let s3 = Arc::new(s3.build()?);
         Ok(Arc::new(Self {
             files: s3.clone(),
-            signer: s3,
+            signer: Arc::new(S3Signer(s3)),
             prefix,
             local: None,
             config,
@@ -172,20 +174,27 @@ impl Media {
         }))
     }
 
+    /// The configuration with which the store was opened.
+    pub fn config(&self) -> &MediaConfig {
+        &self.config
+    }
+
     /// The HTTP routes for the files of a directory; `None` for S3.
     pub fn routes(&self) -> Option<Router> {
         self.local.clone().map(local::routes)
     }
 
-    /// Creates the id and the signed URL for an upload. The client must send `mime_type` as the
-    /// content type.
+    /// Creates the id and the signed URL for an upload. The URL accepts only a request with
+    /// `mime_type` as its content type, and `size_bytes` as its content length.
     pub async fn create(&self, mime_type: &str, size_bytes: u64) -> Result<Upload, MediaError> {
         self.check_size(size_bytes)?;
         let header = HeaderValue::from_str(mime_type).ok();
         let header = header.filter(|_| self.accepts(mime_type));
         let header = header.ok_or_else(|| MediaError::Type(mime_type.to_owned()))?;
         let id = MediaId(rand::random());
-        let options = SignedUrlOptions::default().with_signed_header(CONTENT_TYPE, header);
+        let options = SignedUrlOptions::default()
+            .with_signed_header(CONTENT_TYPE, header)
+            .with_signed_header(CONTENT_LENGTH, size_bytes.into());
         let (path, ttl) = (self.path(FileState::New, id), self.config.url_ttl);
         let expires_at_ms = self.expires_at_ms();
         let url = self

@@ -45,7 +45,9 @@ impl Store {
     async fn ask(&self, method: &str, path: &str, data: &str) -> (StatusCode, String) {
         let mut routes = self.media.routes().expect("a directory is served");
         let request = Request::builder().method(method).uri(path);
-        let request = request.header(CONTENT_TYPE, "text/plain");
+        let request = request
+            .header(CONTENT_TYPE, "text/plain")
+            .header(CONTENT_LENGTH, data.len());
         let request = request.body(Body::from(data.to_owned())).expect("valid");
         let answer = routes.call(request).await.expect("it never fails");
         let status = answer.status();
@@ -219,9 +221,18 @@ async fn rejects_uploads_of_wrong_size_or_type() {
         .create("text/plain", 5)
         .await
         .expect("an upload URL");
-    let (status, _) = store.ask("PUT", upload.url.path(), "too long").await;
-    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
-    // S3 does not check the size, so the file can also arrive there.
+    for other_size in ["too long", "four"] {
+        let (status, _) = store.ask("PUT", upload.url.path(), other_size).await;
+        assert_eq!(status, StatusCode::FORBIDDEN);
+    }
+    let request = Request::put(upload.url.path())
+        .header(CONTENT_TYPE, "text/plain")
+        .header(CONTENT_LENGTH, 5);
+    let request = request.body(Body::from("too long")).expect("valid");
+    let mut routes = store.media.routes().expect("a directory is served");
+    let answer = routes.call(request).await.expect("it never fails");
+    assert_eq!(answer.status(), StatusCode::PAYLOAD_TOO_LARGE);
+    // A store may ignore the signed size.
     let path = store.media.path(FileState::New, upload.id);
     let put = store.media.files.put(&path, PutPayload::from("too long"));
     put.await.expect("written");
@@ -258,7 +269,7 @@ async fn collector_deletes_expired_and_unreferenced_files() {
 }
 
 #[tokio::test]
-async fn s3_upload_url_signs_the_content_type() {
+async fn s3_upload_url_signs_the_type_and_the_length() {
     let config: MediaConfig =
         toml::from_str("store = \"s3://chat/media\"").expect("a configuration");
     let s3 = AmazonS3Builder::new()
@@ -269,7 +280,7 @@ async fn s3_upload_url_signs_the_content_type() {
     let media = Media {
         config,
         files: s3.clone(),
-        signer: s3,
+        signer: Arc::new(S3Signer(s3)),
         prefix: Path::from("media"),
         local: None,
         metrics: Metrics::default(),
@@ -279,7 +290,7 @@ async fn s3_upload_url_signs_the_content_type() {
     let path = format!("/chat/media/new/{:032x}?", upload.id.0);
     assert!(url.contains(&path), "{url}");
     assert!(
-        url.contains("X-Amz-SignedHeaders=content-type%3Bhost"),
+        url.contains("X-Amz-SignedHeaders=content-length%3Bcontent-type%3Bhost"),
         "{url}"
     );
 }

@@ -12,16 +12,20 @@ const PENDING_MAX: usize = 100_000;
 /// Each conversation with its first new entry.
 pub(super) type Conversations = HashMap<ConversationId, Seq>;
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct PendingChanges {
     conversations: Conversations,
     /// More conversations have changed than those recorded.
     is_overfull: bool,
+    /// When the oldest of these changes was recorded.
+    recorded_since: Option<Instant>,
+    /// The age of what the indexer has taken, but not committed.
+    taken_since: Option<Instant>,
     ends: bool,
 }
 
 /// The conversations with entries that the search index has not read yet.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Changes {
     pending: Mutex<PendingChanges>,
     changed: Condvar,
@@ -38,6 +42,7 @@ impl Changes {
     /// Records new entries that are readable.
     pub fn note(&self, entries: impl Iterator<Item = (ConversationId, Seq)>) {
         let mut pending = self.pending.lock();
+        pending.recorded_since.get_or_insert_with(Instant::now);
         for (conversation, seq) in entries {
             let first = pending.conversations.entry(conversation).or_insert(seq);
             *first = seq.min(*first);
@@ -52,16 +57,35 @@ impl Changes {
 
     /// Records that conversations changed which are not listed.
     pub fn note_missed(&self) {
-        self.pending.lock().is_overfull = true;
+        let mut pending = self.pending.lock();
+        pending.recorded_since.get_or_insert_with(Instant::now);
+        pending.is_overfull = true;
+        drop(pending);
         self.changed.notify_one();
     }
 
+    /// Begins a pass of the indexer. A pass without recorded changes counts as lag, too: it may
+    /// read a whole shard.
     pub(super) fn take(&self) -> ChangeSet {
         let mut pending = self.pending.lock();
+        let since = pending.recorded_since.take().unwrap_or_else(Instant::now);
+        pending.taken_since.get_or_insert(since);
         ChangeSet {
             conversations: std::mem::take(&mut pending.conversations),
             is_overfull: std::mem::take(&mut pending.is_overfull),
         }
+    }
+
+    /// Records that searches find everything that was taken.
+    pub(super) fn confirm(&self) {
+        self.pending.lock().taken_since = None;
+    }
+
+    /// For how long the oldest change that searches cannot find has waited.
+    pub(super) fn lag(&self) -> Duration {
+        let pending = self.pending.lock();
+        let since = pending.taken_since.or(pending.recorded_since);
+        since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Waits at least `pace` and until something has changed, but at most `idle`. Returns false

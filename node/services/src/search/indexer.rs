@@ -196,13 +196,13 @@ impl Indexer {
         for reader in readers.iter().filter(|reader| reader.id() != META_SHARD) {
             let slots = reader.slots();
             here.extend(slots.slots());
-            // The changes of a shard that this one has absorbed may have been dropped.
-            let has_not_grown = |last: &ShardPosition| slots.last <= last.slots.last;
+            // The changes of slots that were in another shard meanwhile may have been dropped.
+            let has_same_slots = |last: &ShardPosition| slots == last.slots;
             let last = self
                 .caught_up
                 .get(&reader.id())
                 .copied()
-                .filter(has_not_grown);
+                .filter(has_same_slots);
             let is_new = last.is_none() || self.watermark.of(slots).is_none();
             if !is_new && !changed.keys().any(|id| slots.contains(id.slot())) {
                 // A snapshot would make the replica write its buffered changes.
@@ -223,6 +223,7 @@ impl Indexer {
             self.writer.commit(&self.watermark.encode())?;
             self.is_dirty = false;
         }
+        self.sources.changes.confirm();
         Ok(())
     }
 

@@ -22,8 +22,11 @@ use std::time::Duration;
 
 use carillon_search::{Index, Options, Page, Query, Scope, SearchError, SearchResults};
 use carillon_store::{ShardReader, Store};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::registry::Registry;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::{Registry, Unit};
 use tokio::sync::watch;
 
 use crate::cold::ColdTier;
@@ -40,6 +43,8 @@ const DIRECTORY: &str = "search";
 const SEARCHES_CONCURRENT_MAX: usize = 2;
 /// Time limit of a search. A search that reaches it reports an incomplete result.
 const SEARCH_MAX: Duration = Duration::from_millis(1_500);
+/// The lag of the index above which searches report an incomplete result.
+const LAG_MAX: Duration = Duration::from_secs(10);
 /// Time limit for closing the index. If it is exceeded, the next start checks the index.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
@@ -47,6 +52,22 @@ const CLOSE_MAX: Duration = Duration::from_secs(5);
 struct Metrics {
     indexed: Counter,
     searches: Counter,
+}
+
+/// Reports the lag at each scrape, so that it also grows while the indexer gets no processor time.
+#[derive(Debug)]
+struct LagMetric(Arc<Changes>);
+
+impl Collector for LagMetric {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> std::fmt::Result {
+        let gauge = ConstGauge::new(self.0.lag().as_secs_f64());
+        gauge.encode(encoder.encode_descriptor(
+            "search_index_lag",
+            "Time for which the oldest change has waited for the search index, in seconds",
+            Some(&Unit::Seconds),
+            gauge.metric_type(),
+        )?)
+    }
 }
 
 /// The states of the shards on this node, as the indexer reads them.
@@ -95,6 +116,7 @@ impl Search {
             ..Options::default()
         };
         let changes = Arc::<Changes>::default();
+        registry.register_collector(Box::new(LagMetric(changes.clone())));
         let (closes, closed) = watch::channel(false);
         let index = Arc::<OnceLock<Index>>::default();
         let sources = indexer::Sources {
@@ -133,7 +155,7 @@ impl Search {
         self.places.acquire(user_id).await
     }
 
-    /// Searches the index.
+    /// Searches the index. The result is not complete if the time runs out, or the index lags.
     ///
     /// # Errors
     /// If the page position is invalid, the disk fails, or the index is not open.
@@ -152,10 +174,13 @@ impl Search {
             time_max: SEARCH_MAX,
             ..page
         };
+        let is_current = self.changes.lag() <= LAG_MAX;
         let search = move || {
             // The search runs on if its caller is cancelled.
             let _place = place;
-            index.search(&query, &scope, &page)
+            let mut results = index.search(&query, &scope, &page)?;
+            results.is_complete &= is_current;
+            Ok(results)
         };
         let result = tokio::task::spawn_blocking(search).await;
         result.unwrap_or_else(|error| Err(std::io::Error::other(error).into()))
