@@ -50,6 +50,8 @@ pub(super) const JSON_KIB_PRICE: Duration = Duration::from_micros(20);
 pub(super) const CONVERSATION_PRICE: Duration = Duration::from_micros(10);
 /// The price of a row of a conversation list. Each page scans all rows of its user.
 pub(super) const ROW_PRICE: Duration = Duration::from_nanos(500);
+/// The price of adding, removing or banning a member, on all replicas.
+pub(super) const MEMBER_PRICE: Duration = Duration::from_micros(20);
 /// The price of indexing 1 KiB of text, from the speed of the index in docs/performance.md.
 const INDEXED_KIB_PRICE: Duration = Duration::from_micros(300);
 /// Size of the text of a message that is indexed for free, in bytes. The rate limits bound its sum.
@@ -270,6 +272,16 @@ fn query_price(answer: &internal::Answer) -> Duration {
 /// Adds work to the current call.
 pub(super) fn add(price: Duration) {
     with_meter(|meter| meter.add(price));
+}
+
+/// Charges work of the current call before it is done.
+///
+/// # Errors
+/// The same as [`Meter::prepay`].
+pub(super) fn prepay(price: Duration) -> Result<(), Failure> {
+    METER
+        .try_with(|meter| meter.prepay(price))
+        .unwrap_or(Ok(()))
 }
 
 /// Adds a query and its answer to the current call.

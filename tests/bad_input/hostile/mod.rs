@@ -363,3 +363,28 @@ async fn long_texts_use_up_work_and_short_ones_still_pass() -> Result<()> {
     eve.send_message(short).await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bans_of_many_users_use_up_work() -> Result<()> {
+    let _alone = ONE_AT_A_TIME.lock().await;
+    let (cluster, secured, _) = start("\n[clients]\nwork_ms_per_s = 1\n").await?;
+    let mut eve = connect(cluster.node(1).addresses(), &secured, &secured.token(EVE)?).await?;
+    let room = v1::CreateConversationRequest {
+        conversation_id: "room".to_owned(),
+        kind: v1::ConversationKind::Room.into(),
+        request_id: "first".to_owned(),
+        ..Default::default()
+    };
+    eve.create_conversation(room).await?;
+    let mut rejection = None;
+    for call in 0..10 {
+        let request = v1::RemoveMembersRequest {
+            conversation_id: "room".to_owned(),
+            member_ids: (0..500).map(|user| format!("u{call}x{user}")).collect(),
+        };
+        rejection = eve.remove_members(request).await.err().or(rejection);
+    }
+    let rejection = rejection.context("all bans were accepted")?;
+    ensure!(rejection.message().contains("work_ms_per_s"), "{rejection}");
+    Ok(())
+}

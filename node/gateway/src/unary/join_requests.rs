@@ -7,7 +7,7 @@ use carillon_proto::internal;
 use carillon_proto::v1;
 
 use crate::unary::annotations::{unwrap, wrap};
-use crate::unary::members::{named_users, within_limit};
+use crate::unary::members::{admit_members, named_users};
 use crate::unary::page_token::UserList;
 use crate::unary::{Call, page_entries};
 use carillon_base::convert::conversation;
@@ -37,7 +37,7 @@ impl Call {
     ) -> Result<v1::RejectJoinRequestsResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let users = named_users(request.user_ids)?;
-        within_limit(users.len())?;
+        admit_members(users.len())?;
         let command = RejectJoinRequests {
             conversation,
             actor: self.user.clone(),

@@ -9,6 +9,7 @@ use carillon_proto::v1;
 use crate::consent::user_ids;
 use crate::unary::page_token::{UserList, UserPageToken};
 use crate::unary::{Call, page_entries};
+use crate::work::{self, MEMBER_PRICE};
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{MEMBERS_CHANGED_MAX, PAGE_ENTRIES_DEFAULT};
@@ -20,7 +21,7 @@ impl Call {
     ) -> Result<v1::AddMembersResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let members = named_users(request.member_ids)?;
-        within_limit(members.len())?;
+        admit_members(members.len())?;
         let consent = self
             .gateway
             .ask_for_consent(
@@ -51,7 +52,7 @@ impl Call {
     ) -> Result<v1::RemoveMembersResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let members = named_users(request.member_ids)?;
-        within_limit(members.len())?;
+        admit_members(members.len())?;
         let command = RemoveMembers {
             conversation,
             actor: self.user.clone(),
@@ -105,8 +106,9 @@ pub(super) fn named_users(ids: Vec<String>) -> Result<Vec<UserId>, Failure> {
     distinct(ids)
 }
 
-/// Checks the members that one call changes. The conversation's shard checks the size of the group.
-pub(super) fn within_limit(members: usize) -> Result<(), Failure> {
+/// Checks and charges the members that one call changes. The conversation's shard checks the size of
+/// the group.
+pub(super) fn admit_members(members: usize) -> Result<(), Failure> {
     if members > MEMBERS_CHANGED_MAX {
         return Err(Failure::argument_limit(
             "members_changed_max",
@@ -114,14 +116,14 @@ pub(super) fn within_limit(members: usize) -> Result<(), Failure> {
             members as u64,
         ));
     }
-    Ok(())
+    work::prepay(work::price(MEMBER_PRICE, members))
 }
 
 /// Parses the first members of a group except its creator, sorted and without duplicates.
 pub(super) fn first_members(creator: &UserId, ids: Vec<String>) -> Result<Vec<UserId>, Failure> {
     let mut members = distinct(ids)?;
     members.retain(|member| member != creator);
-    within_limit(members.len() + 1)?;
+    admit_members(members.len() + 1)?;
     Ok(members)
 }
 
@@ -169,8 +171,8 @@ mod tests {
         first_members(&caller, ids(499)).expect("500 with the creator");
         let failure = first_members(&caller, ids(500)).expect_err("501");
         assert_eq!(of_limit(failure), metadata);
-        within_limit(500).expect("500 to add or remove");
-        assert_eq!(of_limit(within_limit(501).expect_err("501")), metadata);
+        admit_members(500).expect("500 to add or remove");
+        assert_eq!(of_limit(admit_members(501).expect_err("501")), metadata);
     }
 
     #[test]
