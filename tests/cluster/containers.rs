@@ -66,6 +66,11 @@ async fn pre_stop_hook_drains_node() -> Result<()> {
     let why = said(&rejected);
     assert!(why.contains("restart the unreachable nodes first"), "{why}");
     assert_eq!(state(&cluster, 3).await?, NodeState::Active);
+
+    // When a cluster is deleted, the other nodes do not return.
+    let rejected = cluster.beside(3, &["drain", "--timeout", "10m"]).await?;
+    let why = said(&rejected);
+    assert!(why.contains("other nodes were down for"), "{why}");
     Ok(())
 }
 

@@ -29,6 +29,18 @@ use crate::socket::Socket;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of each call.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which the hook waits for other nodes that are down. If the whole cluster is being
+/// stopped, they do not return.
+const ABSENCE_MAX: Duration = Duration::from_secs(15);
+
+/// The result of one check of the drain.
+enum Progress {
+    Done,
+    /// The drain runs, or waits for nodes that are up.
+    Blocked(String),
+    /// The drain cannot begin while other nodes are down, or the cluster does not answer.
+    WithoutPeers(String),
+}
 
 /// Drains the node and waits, at most for `timeout`.
 ///
@@ -44,15 +56,27 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     }
     let node_id = cluster.answering_node_id;
     let mut reported = String::new();
+    let mut peers_seen = Instant::now();
     loop {
-        let blockers = match step(&mut admin, node_id).await {
-            Ok(None) => {
+        // The node that must answer may be unavailable for a moment: retry.
+        let progress = step(&mut admin, node_id).await;
+        let progress =
+            progress.unwrap_or_else(|status| Progress::WithoutPeers(status.message().to_owned()));
+        let blockers = match progress {
+            Progress::Done => {
                 println!("node {node_id} is drained");
                 return Ok(());
             }
-            Ok(Some(blockers)) => blockers,
-            // The node that must answer may be unavailable for a moment: retry.
-            Err(status) => status.message().to_owned(),
+            Progress::Blocked(blockers) => {
+                peers_seen = Instant::now();
+                blockers
+            }
+            Progress::WithoutPeers(blockers) if peers_seen.elapsed() >= ABSENCE_MAX => {
+                bail!(
+                    "node {node_id} is not drained: other nodes were down for {ABSENCE_MAX:?}; last state: {blockers}"
+                );
+            }
+            Progress::WithoutPeers(blockers) => blockers,
         };
         if blockers != reported {
             println!("node {node_id}: {blockers}");
@@ -65,11 +89,8 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     }
 }
 
-/// Requests the drain unless it was requested before. Returns the blockers, or `None` when done.
-async fn step(
-    admin: &mut AdminClient<Channel>,
-    node_id: u64,
-) -> Result<Option<String>, tonic::Status> {
+/// Requests the drain unless it was requested before.
+async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress, tonic::Status> {
     let nodes = admin.list_nodes(ListNodesRequest {}).await?.into_inner();
     let own = nodes.nodes.iter().find(|node| node.node_id == node_id);
     let state = own.map_or(NodeState::Unspecified, |own| own.state());
@@ -86,7 +107,11 @@ async fn step(
         match admin.set_node_state(request).await {
             Ok(_) => {}
             Err(status) if status.code() == Code::FailedPrecondition => {
-                return Ok(Some(status.message().to_owned()));
+                let why = status.message().to_owned();
+                return Ok(match nodes.nodes.iter().all(|node| node.up) {
+                    true => Progress::Blocked(why),
+                    false => Progress::WithoutPeers(why),
+                });
             }
             Err(status) => return Err(status),
         }
@@ -98,10 +123,13 @@ async fn step(
     let drain = admin.get_drain(request).await?.into_inner();
     // A decommissioning node may also restart once it leads nothing and has no clients.
     let may_stop = drain.done || (drain.leaders_remaining == 0 && drain.sessions_remaining == 0);
-    Ok((!may_stop).then(|| match drain.blockers.is_empty() {
-        true => drain.phase().to_string(),
-        false => format!("{}: {}", drain.phase(), drain.blockers.join("; ")),
-    }))
+    Ok(match (may_stop, drain.blockers.is_empty()) {
+        (true, _) => Progress::Done,
+        (false, true) => Progress::Blocked(drain.phase().to_string()),
+        (false, false) => {
+            Progress::Blocked(format!("{}: {}", drain.phase(), drain.blockers.join("; ")))
+        }
+    })
 }
 
 async fn connect(data_dir: PathBuf) -> anyhow::Result<AdminClient<Channel>> {
