@@ -1389,6 +1389,14 @@ spec:
                   one. If no node runs: the last one.'
                 nullable: true
                 type: string
+              deletionPolicy:
+                description: What happens to the volumes when the CarillonCluster
+                  is deleted.
+                enum:
+                - Retain
+                - Delete
+                nullable: true
+                type: string
               members:
                 default: []
                 description: Members of the cluster.
@@ -1490,7 +1498,6 @@ spec:
                     - Recovering
                     - Resizing
                     - RotatingCA
-                    - Deleting
                     type: string
                 required:
                 - step
@@ -1616,7 +1623,7 @@ metadata:
 rules:
   - apiGroups: [carillon.dev]
     resources: [carillonclusters]
-    verbs: [get, list, watch, update, patch]
+    verbs: [get, list, watch]
   - apiGroups: [carillon.dev]
     resources: [carillonclusters/status]
     verbs: [get, update, patch]
@@ -1892,3 +1899,50 @@ spec:
             matchLabels:
               app.kubernetes.io/name: carillon-operator
               app.kubernetes.io/instance: carillon
+---
+# The garbage collector deletes volumes that a CarillonCluster owns. After a change to the policy Retain,
+# it owns them until the operator has released them.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: carillon-carillon-system-retain
+  labels:
+    app.kubernetes.io/name: carillon-operator
+    app.kubernetes.io/instance: carillon
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: carillon
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: kubectl
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [carillon.dev]
+        apiVersions: ["*"]
+        operations: [DELETE]
+        resources: [carillonclusters]
+  validations:
+    - expression: >-
+        oldObject.spec.deletionPolicy == 'Delete'
+        || oldObject.?status.?deletionPolicy.orValue('Retain') == 'Retain'
+        || has(oldObject.metadata.deletionTimestamp)
+        || request.?options.?propagationPolicy.orValue('') == 'Orphan'
+        || namespaceObject.status.phase == 'Terminating'
+      message: >-
+        the policy Retain is not in effect yet, so the volumes would be deleted; try again when the
+        operator has set status.deletionPolicy to Retain
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: carillon-carillon-system-retain
+  labels:
+    app.kubernetes.io/name: carillon-operator
+    app.kubernetes.io/instance: carillon
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: carillon
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/managed-by: kubectl
+spec:
+  policyName: carillon-carillon-system-retain
+  validationActions: [Deny]

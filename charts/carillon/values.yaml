@@ -25,7 +25,8 @@ namespace: ""
 crds:
   # Install and upgrade the CustomResourceDefinition with the chart. It stays when you uninstall the
   # chart, since deleting it would delete all CarillonClusters. Set this to false for a second
-  # release of the chart in the same Kubernetes cluster.
+  # release of the chart in the same Kubernetes cluster. It also installs the admission policy that
+  # protects volumes right after a change to `deletionPolicy: Retain`.
   install: true
 
 serviceAccount:

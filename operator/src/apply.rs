@@ -1,17 +1,19 @@
 //! Writes to Kubernetes: server-side apply, and deletion of exactly one object, identified by its
-//! UID.
+//! UID. No write changes an object that does not belong to the CarillonCluster.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use carillon_crds::CarillonCluster;
 use carillon_operator_plan::Uid;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, Preconditions};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
-use kube::{Api, Client, ResourceExt};
+use kube::{Api, Client, Resource, ResourceExt};
+use serde_json::json;
 
 use crate::build::kinds::{Kind, Object, WATCHED};
 use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 use crate::known::ObjectVersions;
+use crate::ownership::{self, ForeignOwner, OwnerChange, Ownership};
 
 /// The cause in the API server's error when it rejects a new object because the namespace is being
 /// deleted. There the Pods are deleted before the CarillonCluster.
@@ -20,12 +22,27 @@ const NAMESPACE_ENDS: &str = "NamespaceTerminating";
 const PRUNED_MAX: usize = 64;
 
 #[derive(Debug, thiserror::Error)]
-#[error("{action} {kind} {name}: {}", told(.source))]
-pub struct ApplyError {
-    pub action: &'static str,
-    pub kind: &'static str,
-    pub name: String,
-    pub source: Box<kube::Error>,
+pub enum ApplyError {
+    #[error("{action} {kind} {name}: {}", told(.source))]
+    Request {
+        action: &'static str,
+        kind: &'static str,
+        name: String,
+        source: Box<kube::Error>,
+    },
+    #[error(transparent)]
+    NameConflict(#[from] NameConflict),
+    #[error("the CarillonCluster has changed since it was read")]
+    OwnerChanged,
+}
+
+/// A foreign object has a name that the CarillonCluster needs.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{kind} {name} {owner}")]
+pub struct NameConflict {
+    kind: &'static str,
+    name: String,
+    owner: ForeignOwner,
 }
 
 /// The API server's message, without the parts that repeat the object.
@@ -51,7 +68,7 @@ pub fn namespace_ends(error: &kube::Error) -> bool {
 
 impl ApplyError {
     fn new(action: &'static str, kind: Kind, name: &str, source: kube::Error) -> ApplyError {
-        ApplyError {
+        ApplyError::Request {
             action,
             kind: kind.kind,
             name: name.to_owned(),
@@ -59,9 +76,17 @@ impl ApplyError {
         }
     }
 
+    /// The error of the request, if one failed.
+    pub fn request(&self) -> Option<&kube::Error> {
+        match self {
+            ApplyError::Request { source, .. } => Some(source),
+            ApplyError::NameConflict(_) | ApplyError::OwnerChanged => None,
+        }
+    }
+
     /// Whether the object was deleted or replaced in the meantime. The caller must observe again.
     pub fn is_overtaken(&self) -> bool {
-        matches!(&*self.source, kube::Error::Api(status) if matches!(status.code, 404 | 409))
+        matches!(self.request(), Some(kube::Error::Api(status)) if matches!(status.code, 404 | 409))
     }
 }
 
@@ -74,7 +99,7 @@ fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
 }
 
-/// Applies the objects that are not part of a member, and records what it wrote.
+/// Reads and writes objects for a CarillonCluster, and records what it wrote.
 #[derive(Clone)]
 pub struct Applier {
     pub client: Client,
@@ -82,11 +107,70 @@ pub struct Applier {
 }
 
 impl Applier {
+    fn api(&self, cluster: &CarillonCluster, kind: Kind) -> Api<DynamicObject> {
+        api(&self.client, &cluster.namespace().unwrap_or_default(), kind)
+    }
+
+    /// Returns the metadata of an object, if it exists.
+    ///
+    /// # Errors
+    /// [`ApplyError::NameConflict`] if the object is foreign.
+    pub async fn check(
+        &self,
+        cluster: &CarillonCluster,
+        kind: Kind,
+        name: &str,
+    ) -> Result<Option<ObjectMeta>, ApplyError> {
+        let found = self.api(cluster, kind).get_metadata_opt(name).await;
+        let found = found.map_err(|error| ApplyError::new("get", kind, name, error))?;
+        let found = found.map(|found| found.metadata);
+        if let Some(found) = &found {
+            check_ownership(cluster, kind, found)?;
+        }
+        Ok(found)
+    }
+
+    /// Confirms that the CarillonCluster is current and not being deleted. Call this after reading
+    /// an ownerless object, and before adopting it: `kubectl delete --cascade=orphan` may just have
+    /// removed its owner.
+    async fn confirm_owner(&self, cluster: &CarillonCluster) -> Result<(), ApplyError> {
+        let name = cluster.name_any();
+        let namespace = cluster.namespace().unwrap_or_default();
+        let clusters: Api<CarillonCluster> = Api::namespaced(self.client.clone(), &namespace);
+        let fresh = clusters.get_metadata_opt(&name).await;
+        let fresh = fresh.map_err(|error| ApplyError::Request {
+            action: "get",
+            kind: "CarillonCluster",
+            name,
+            source: Box::new(error),
+        })?;
+        let is_current = fresh.is_some_and(|fresh| {
+            let (fresh, read) = (fresh.metadata, cluster.meta());
+            fresh.deletion_timestamp.is_none()
+                && (&fresh.uid, fresh.generation) == (&read.uid, read.generation)
+        });
+        is_current.then_some(()).ok_or(ApplyError::OwnerChanged)
+    }
+
     /// Creates or updates an object. It sets only the fields that the operator owns.
-    pub async fn apply(&self, namespace: &str, object: &Object) -> Result<(), ApplyError> {
-        let params = PatchParams::apply(FIELD_MANAGER).force();
-        let written = api(&self.client, namespace, object.kind)
-            .patch(&object.name, &params, &Patch::Apply(&object.body))
+    pub async fn apply(
+        &self,
+        cluster: &CarillonCluster,
+        object: &Object,
+    ) -> Result<(), ApplyError> {
+        let mut params = PatchParams::apply(FIELD_MANAGER);
+        let mut body = object.body.clone();
+        if let Some(found) = self.check(cluster, object.kind, &object.name).await? {
+            if ownership::of(cluster, &found) == Ownership::Ownerless {
+                self.confirm_owner(cluster).await?;
+            }
+            // The API server rejects the change if another object has the name by now.
+            body["metadata"]["uid"] = json!(found.uid);
+            params = params.force();
+        }
+        let written = self
+            .api(cluster, object.kind)
+            .patch(&object.name, &params, &Patch::Apply(&body))
             .await
             .map_err(|error| ApplyError::new("apply", object.kind, &object.name, error))?;
         if WATCHED.contains(&object.kind) {
@@ -95,55 +179,105 @@ impl Applier {
         Ok(())
     }
 
-    /// Deletes objects of the CarillonCluster that are no longer needed.
+    /// Creates an object, unless the CarillonCluster has it already.
+    pub async fn create(
+        &self,
+        cluster: &CarillonCluster,
+        object: &Object,
+    ) -> Result<(), ApplyError> {
+        let failed = |error| ApplyError::new("create", object.kind, &object.name, error);
+        let typed: DynamicObject = serde_json::from_value(object.body.clone())
+            .map_err(|error| failed(kube::Error::SerdeError(error)))?;
+        let params = kube::api::PostParams {
+            field_manager: Some(FIELD_MANAGER.to_owned()),
+            ..Default::default()
+        };
+        match self.api(cluster, object.kind).create(&params, &typed).await {
+            Ok(_) => Ok(()),
+            Err(kube::Error::Api(status)) if status.code == 409 => {
+                let found = self.check(cluster, object.kind, &object.name).await;
+                found.map(drop)
+            }
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    /// Returns the metadata of all objects with the CarillonCluster's label, foreign ones included.
+    pub async fn labelled(
+        &self,
+        cluster: &CarillonCluster,
+        kind: Kind,
+    ) -> Result<Vec<ObjectMeta>, ApplyError> {
+        let name = cluster.name_any();
+        let params = ListParams::default().labels(&format!("{CLUSTER_LABEL}={name}"));
+        let found = self.api(cluster, kind).list_metadata(&params).await;
+        let found = found.map_err(|error| ApplyError::new("list", kind, &name, error))?;
+        Ok(found.items.into_iter().map(|one| one.metadata).collect())
+    }
+
+    /// Adds or removes the CarillonCluster as an owner. Fails if the object has changed since it
+    /// was read.
+    pub async fn change_owner(
+        &self,
+        cluster: &CarillonCluster,
+        kind: Kind,
+        object: &ObjectMeta,
+        change: OwnerChange,
+    ) -> Result<(), ApplyError> {
+        let mut owners = object.owner_references.clone().unwrap_or_default();
+        owners.retain(|owner| Some(&owner.uid) != cluster.meta().uid.as_ref());
+        if change == OwnerChange::Adopt {
+            self.confirm_owner(cluster).await?;
+            owners.extend(cluster.controller_owner_ref(&()));
+        }
+        let name = object.name.as_deref().unwrap_or_default();
+        let patch = json!({"metadata": {
+            "ownerReferences": owners,
+            "resourceVersion": object.resource_version,
+        }});
+        self.api(cluster, kind)
+            .patch_metadata(name, &PatchParams::default(), &Patch::Merge(&patch))
+            .await
+            .map_err(|error| ApplyError::new("set the owner of", kind, name, error))?;
+        Ok(())
+    }
+
+    /// Deletes objects that the CarillonCluster owns and no longer needs. Labels are no proof:
+    /// `kubectl expose` copies them.
     pub async fn prune(
         &self,
-        namespace: &str,
-        cluster: &str,
+        cluster: &CarillonCluster,
         kind: Kind,
-        kept: impl Fn(&str) -> bool,
+        is_needed: impl Fn(&str) -> bool,
     ) -> Result<(), ApplyError> {
-        let selector =
-            format!("{CLUSTER_LABEL}={cluster},app.kubernetes.io/managed-by={FIELD_MANAGER}");
-        let found = api(&self.client, namespace, kind)
-            .list_metadata(&ListParams::default().labels(&selector))
-            .await;
-        let found = found.map_err(|error| ApplyError::new("list", kind, cluster, error))?;
-        let gone: BTreeSet<(String, String)> = found
-            .items
-            .iter()
-            .map(|one| (one.name_any(), one.uid().unwrap_or_default()))
-            .filter(|(name, _)| !kept(name))
-            .take(PRUNED_MAX)
-            .collect();
-        for (name, uid) in gone {
-            self.known.drops(kind, namespace, &name);
-            delete(&self.client, namespace, kind, &name, &Uid(uid), None).await?;
+        let namespace = cluster.namespace().unwrap_or_default();
+        let mut found = self.labelled(cluster, kind).await?;
+        found.retain(|one| {
+            ownership::of(cluster, one) == Ownership::Owned
+                && !is_needed(one.name.as_deref().unwrap_or_default())
+        });
+        for one in found.into_iter().take(PRUNED_MAX) {
+            let (name, uid) = (one.name.unwrap_or_default(), one.uid.unwrap_or_default());
+            self.known.drops(kind, &namespace, &name);
+            delete(&self.client, &namespace, kind, &name, &Uid(uid), None).await?;
         }
         Ok(())
     }
 }
 
-/// Creates an object unless one of the same name exists.
-pub async fn create(client: &Client, namespace: &str, object: &Object) -> Result<(), ApplyError> {
-    let typed: DynamicObject = match serde_json::from_value(object.body.clone()) {
-        Ok(typed) => typed,
-        Err(error) => {
-            let error = kube::Error::SerdeError(error);
-            return Err(ApplyError::new("create", object.kind, &object.name, error));
-        }
-    };
-    let params = kube::api::PostParams {
-        field_manager: Some(FIELD_MANAGER.to_owned()),
-        ..Default::default()
-    };
-    match api(client, namespace, object.kind)
-        .create(&params, &typed)
-        .await
-    {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-        Err(error) => Err(ApplyError::new("create", object.kind, &object.name, error)),
+/// Fails if the object is foreign.
+pub fn check_ownership(
+    cluster: &CarillonCluster,
+    kind: Kind,
+    object: &ObjectMeta,
+) -> Result<(), ApplyError> {
+    match ownership::of(cluster, object) {
+        Ownership::Owned | Ownership::Ownerless => Ok(()),
+        Ownership::Foreign(owner) => Err(ApplyError::NameConflict(NameConflict {
+            kind: kind.kind,
+            name: object.name.clone().unwrap_or_default(),
+            owner,
+        })),
     }
 }
 
@@ -157,7 +291,7 @@ pub async fn merge(
     mut change: serde_json::Value,
 ) -> Result<(), ApplyError> {
     // The API server rejects a patch that would change the UID.
-    change["metadata"]["uid"] = serde_json::json!(uid.0);
+    change["metadata"]["uid"] = json!(uid.0);
     api(client, namespace, kind)
         .patch(name, &PatchParams::default(), &Patch::Merge(&change))
         .await

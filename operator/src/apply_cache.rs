@@ -49,6 +49,8 @@ pub(crate) struct ApplyCache {
     pub dirty: bool,
     /// UID of a CarillonCluster whose namespace is being deleted.
     pub namespace_ends: Option<String>,
+    /// UID and generation of the CarillonCluster for which all owner references were set.
+    pub owners_match: Option<(String, i64)>,
     pub credentials: Option<Credentials>,
     pub certificates: Option<CertificateStatus>,
     pub rotation: Option<PendingRotation>,

@@ -2,7 +2,7 @@
 //! bytes, so a hash shows whether anything must be applied.
 //!
 //! Invariants:
-//! * The CarillonCluster owns all objects except volume claims. They are deleted with it.
+//! * The CarillonCluster owns all objects, except the claims and the CA that it must retain.
 //! * Pods run under the restricted Pod Security standard.
 //! * [`pod::revision`] contains exactly the settings whose change needs a restart.
 
@@ -27,6 +27,8 @@ pub const WEB_PORT: u16 = 7800;
 
 /// Label with the CarillonCluster that an object belongs to.
 pub const CLUSTER_LABEL: &str = "carillon.dev/cluster";
+const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
+pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 /// Label with the member that an object belongs to.
 pub const MEMBER_LABEL: &str = "carillon.dev/member";
 pub const REVISION_ANNOTATION: &str = "carillon.dev/revision";
@@ -40,7 +42,8 @@ pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
 /// On a claim: the operator creates no further Pod for it.
 pub const RELEASED_ANNOTATION: &str = "carillon.dev/released";
-pub const FINALIZER: &str = "carillon.dev/operator";
+/// Name of the node's container. Admission webhooks may add others, also before it.
+pub const NODE_CONTAINER: &str = "node";
 pub const FIELD_MANAGER: &str = "carillon-operator";
 
 /// Input for all objects of one CarillonCluster.
@@ -58,8 +61,8 @@ impl Context<'_> {
     pub fn labels(&self) -> Value {
         json!({
             "app.kubernetes.io/name": "carillon",
-            "app.kubernetes.io/instance": self.name,
-            "app.kubernetes.io/managed-by": FIELD_MANAGER,
+            INSTANCE_LABEL: self.name,
+            MANAGED_BY_LABEL: FIELD_MANAGER,
             CLUSTER_LABEL: self.name,
         })
     }
@@ -76,6 +79,20 @@ impl Context<'_> {
             "labels": self.labels(),
             "ownerReferences": [self.owner()],
         })
+    }
+
+    /// Metadata of an object that may outlive the CarillonCluster. It has no instance label: GitOps
+    /// tools take ownerless objects with that label for their own, and prune them.
+    pub fn retainable_metadata(&self, name: &str, is_owned: bool) -> Value {
+        let mut labels = self.labels();
+        if let Value::Object(labels) = &mut labels {
+            labels.remove(INSTANCE_LABEL);
+        }
+        let mut metadata = json!({"name": name, "namespace": self.namespace, "labels": labels});
+        if is_owned {
+            metadata["ownerReferences"] = json!([self.owner()]);
+        }
+        metadata
     }
 
     fn owner(&self) -> OwnerReference {

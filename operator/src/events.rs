@@ -157,8 +157,7 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
         | Step::DeleteVolume { .. }
         | Step::MarkVolume { .. }
         | Step::ReleaseVolume { .. }
-        | Step::UpdateClusterSettings { .. }
-        | Step::RemoveFinalizer => return None,
+        | Step::UpdateClusterSettings { .. } => return None,
     };
     Some(StepEvent {
         reason,

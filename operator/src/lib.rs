@@ -7,8 +7,9 @@
 //! while this operator holds the [`lease`].
 //!
 //! Architecture invariants:
-//! * The plan, [`rotation`], [`ca`], [`build`], [`observe`], [`resolve`], [`status`], [`known`]
-//!   and [`queue`] are pure: they use no client.
+//! * The plan, [`rotation`], [`ca`], [`build`], [`observe`], [`ownership`], [`resolve`], [`status`],
+//!   [`known`] and [`queue`] are pure: they use no client.
+//! * The operator changes and uses only objects that belong to the CarillonCluster.
 //! * No essential state is in memory only. After a restart, the operator continues from what it
 //!   observes.
 //! * Carillon serves clients and repairs its shards without the operator. The operator provides
@@ -26,6 +27,7 @@ mod http_server;
 pub mod known;
 pub mod lease;
 pub mod observe;
+pub mod ownership;
 pub mod process;
 pub mod queue;
 pub mod reconcile;

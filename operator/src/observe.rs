@@ -6,17 +6,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::ResourceExt;
 
-use carillon_crds::quantity;
+use carillon_crds::{CarillonCluster, quantity};
 use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revision, Uid, Volume};
 
+use crate::build::kinds::{CLAIM, Kind, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, MEMBER_LABEL, NODE_ANNOTATION, RELEASED_ANNOTATION,
+    CLUSTER_ID_ANNOTATION, NODE_ANNOTATION, NODE_CONTAINER, RELEASED_ANNOTATION,
     REVISION_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WARM_ANNOTATION, names,
 };
 use crate::cluster::Endpoint;
+use crate::ownership::{self, Ownership};
 
 /// The taint by which an administrator confirms that nothing runs on a Kubernetes node.
 const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
@@ -59,10 +61,13 @@ impl Kubernetes {
     }
 }
 
-pub fn parse(cluster: &str, namespace: &str, zone_key: &str, objects: &Objects) -> Kubernetes {
+/// Converts the objects. Ignores Pods and claims that do not belong to the CarillonCluster.
+pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
+    let (cluster, namespace) = (&owner.name_any(), &owner.namespace().unwrap_or_default());
+    let zone_key = &owner.spec.topology.zone_key;
     let mut kubernetes = Kubernetes::default();
     for pod in &objects.pods {
-        let Some(member) = member(cluster, namespace, &**pod) else {
+        let Some(member) = member(owner, POD, &pod.metadata) else {
             continue;
         };
         if let Some(endpoint) = endpoint(namespace, &member, pod) {
@@ -75,7 +80,7 @@ pub fn parse(cluster: &str, namespace: &str, zone_key: &str, objects: &Objects) 
         kubernetes.pods.insert(member, parse_pod(pod));
     }
     for claim in &objects.claims {
-        let Some(member) = member(cluster, namespace, &**claim) else {
+        let Some(member) = member(owner, CLAIM, &claim.metadata) else {
             continue;
         };
         if claim.name_any() == names::claim(&member, Volume::Warm) {
@@ -96,13 +101,10 @@ pub fn parse(cluster: &str, namespace: &str, zone_key: &str, objects: &Objects) 
     kubernetes
 }
 
-fn member<K: ResourceExt>(cluster: &str, namespace: &str, object: &K) -> Option<MemberName> {
-    let labels = object.labels();
-    let ours = labels
-        .get(CLUSTER_LABEL)
-        .is_some_and(|label| label == cluster)
-        && object.namespace().as_deref() == Some(namespace);
-    MemberName::parse(cluster, labels.get(MEMBER_LABEL).filter(|_| ours)?)
+fn member(cluster: &CarillonCluster, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
+    let is_foreign = object.namespace != cluster.metadata.namespace
+        || matches!(ownership::of(cluster, object), Ownership::Foreign(_));
+    ownership::member(&cluster.name_any(), kind, object).filter(|_| !is_foreign)
 }
 
 fn endpoint(namespace: &str, member: &MemberName, pod: &Pod) -> Option<Endpoint> {
@@ -121,9 +123,9 @@ fn endpoint(namespace: &str, member: &MemberName, pod: &Pod) -> Option<Endpoint>
 }
 
 fn image(pod: &Pod) -> String {
-    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let mut images = containers.filter_map(|container| container.image.clone());
-    images.next().unwrap_or_default()
+    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let node = containers.find(|container| container.name == NODE_CONTAINER);
+    node.and_then(|node| node.image.clone()).unwrap_or_default()
 }
 
 /// Returns the hash at the end of the name of the configuration that the Pod mounts.
@@ -208,7 +210,7 @@ fn parse_pod(pod: &Pod) -> plan::Pod {
     let ready = condition("Ready").filter(|ready| ready.status == "True");
     let container = status
         .and_then(|status| status.container_statuses.as_ref())
-        .and_then(|all| all.first());
+        .and_then(|all| all.iter().find(|one| one.name == NODE_CONTAINER));
     let state = container.and_then(|container| container.state.as_ref());
     let waiting = state
         .and_then(|state| state.waiting.as_ref())

@@ -5,6 +5,7 @@
 //! deleted externally.
 
 mod certificates;
+mod owners;
 mod steps;
 
 use std::collections::{BTreeSet, HashMap};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use carillon_crds::cluster::TlsMode;
 use carillon_crds::validate::validate;
 use carillon_crds::{CarillonCluster, CarillonClusterStatus};
-use carillon_operator_plan::{MemberName, ObservedState, Plan, Step, plan};
+use carillon_operator_plan::{MemberName, ObservedState, Plan, plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -22,12 +23,12 @@ use kube::core::Resource;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 
-use crate::apply::{self, Applier, ApplyError};
+use crate::apply::{self, Applier, ApplyError, NameConflict};
 use crate::apply_cache::ApplyCache;
 use crate::build::config::{self, NodeFiles};
-use crate::build::kinds::POD_MONITOR;
+use crate::build::kinds::{Object, POD_MONITOR};
 use crate::build::objects::{self, ObjectInputs};
-use crate::build::{Context, FIELD_MANAGER, FINALIZER};
+use crate::build::{Context, FIELD_MANAGER};
 use crate::cluster::{Admin, AdminError, ClusterReport, Connect, MemberAddresses};
 use crate::discovery::Discovery;
 use crate::events::Events;
@@ -37,7 +38,7 @@ use crate::observe::{self, Kubernetes, Objects};
 use crate::queue::Key;
 use crate::resolve::{self, Target};
 use crate::secrets::{self, SecretsError};
-use crate::status::{self, Facts};
+use crate::status::{self, Facts, Failure};
 
 /// Interval between reconciliations without and with open work.
 const IDLE: Duration = Duration::from_secs(30);
@@ -67,6 +68,12 @@ impl From<kube::Error> for ReconcileError {
     }
 }
 
+impl From<NameConflict> for ReconcileError {
+    fn from(conflict: NameConflict) -> ReconcileError {
+        ReconcileError::Apply(conflict.into())
+    }
+}
+
 impl ReconcileError {
     /// Whether the error means that the namespace is being deleted, so that no object can be
     /// created.
@@ -76,9 +83,27 @@ impl ReconcileError {
                 apply::namespace_ends(error)
             }
             ReconcileError::Apply(error) | ReconcileError::Secrets(SecretsError::Apply(error)) => {
-                apply::namespace_ends(&error.source)
+                error.request().is_some_and(apply::namespace_ends)
             }
             _ => false,
+        }
+    }
+
+    fn is_name_conflict(&self) -> bool {
+        matches!(
+            self,
+            ReconcileError::Apply(ApplyError::NameConflict(_))
+                | ReconcileError::Secrets(SecretsError::Apply(ApplyError::NameConflict(_)))
+        )
+    }
+
+    fn failure(&self) -> Failure {
+        Failure {
+            reason: match self.is_name_conflict() {
+                true => "NameConflict",
+                false => "ReconcileFailed",
+            },
+            message: self.to_string(),
         }
     }
 }
@@ -174,22 +199,19 @@ impl<C: Connect> Reconciler<C> {
         let namespace = cluster.namespace().unwrap_or_default();
         let cache = self.cache(&namespace, &name);
         let mut cache = cache.lock().await;
-        let deleting = cluster.meta().deletion_timestamp.is_some();
-        if deleting && !cluster.finalizers().iter().any(|one| one == FINALIZER) {
+        // The garbage collector does the deletion.
+        if cluster.meta().deletion_timestamp.is_some() {
             return Ok(IDLE);
         }
         let broken = validate(cluster);
-        if !deleting && !broken.is_empty() {
+        if !broken.is_empty() {
             let broken: Vec<String> = broken.iter().map(ToString::to_string).collect();
             self.report_invalid_spec(cluster, &broken.join("; "))
                 .await?;
             return Ok(IDLE);
         }
-        if !deleting {
-            self.add_finalizer(cluster, &namespace).await?;
-        }
         // The CarillonCluster is about to be deleted, too. A watch reports that.
-        if !deleting && cache.namespace_ends.is_some() && cache.namespace_ends == cluster.uid() {
+        if cache.namespace_ends.is_some() && cache.namespace_ends == cluster.uid() {
             return Ok(IDLE);
         }
         cache.dirty |= self.take_dirty(&(namespace.clone(), name.clone()));
@@ -201,7 +223,7 @@ impl<C: Connect> Reconciler<C> {
         let observation = self.observe(cluster, objects, &cache).await;
         let target = self.target(cluster, &observation);
         let context = context(cluster, &name, &namespace, &target);
-        let files = match files(&context) {
+        let files = match config::files(&context) {
             Ok(files) => files,
             Err(error) => {
                 self.report_invalid_spec(cluster, &format!("spec.config: {error}"))
@@ -211,45 +233,25 @@ impl<C: Connect> Reconciler<C> {
         };
         let desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
         let mut planned = plan(&desired, &observation.observed);
-        let result = match deleting || desired.paused {
+        // Also while the cluster is paused: it can be deleted then.
+        let owners = self.update_owners(cluster, objects, &mut cache).await;
+        let deletion_policy = owners.is_ok().then_some(cluster.spec.deletion_policy);
+        let result = match desired.paused {
             true => Ok(()),
             false => {
-                self.apply_cluster_objects(&context, &files, &observation, &planned, &mut cache)
+                self.change(&context, &files, &observation, &planned, &mut cache)
                     .await
             }
         };
-        // Repair the members even if the API server rejects another object, for example a Service
-        // with an invalid annotation.
-        let result = match result {
-            Err(error @ ReconcileError::Apply(_)) => {
-                self.execute(cluster, &planned, &observation, &cache)
-                    .await?;
-                Err(error)
-            }
-            Ok(()) => self.execute(cluster, &planned, &observation, &cache).await,
-            failed => failed,
-        };
-        if !deleting
-            && result
-                .as_ref()
-                .err()
-                .is_some_and(ReconcileError::namespace_ends)
-        {
+        let result = result.and(owners);
+        if result.as_ref().is_err_and(ReconcileError::namespace_ends) {
             tracing::info!("namespace is being deleted; creating no more objects in it");
             cache.namespace_ends = cluster.uid();
             return Ok(IDLE);
         }
-        let finished = planned.steps.contains(&Step::RemoveFinalizer);
-        if deleting && finished && result.is_ok() {
-            return Ok(IDLE);
-        }
         let after = if planned.is_empty() { IDLE } else { BUSY };
         let mut certificates = cache.certificates.clone();
-        if let Some(rotation) = cache
-            .rotation
-            .as_ref()
-            .filter(|_| !deleting && !desired.paused)
-        {
+        if let Some(rotation) = cache.rotation.as_ref().filter(|_| !desired.paused) {
             planned.rotates(&rotation.blocker);
             if let Some(certificates) = &mut certificates {
                 certificates.rotation = Some(rotation.blocker.clone());
@@ -267,14 +269,67 @@ impl<C: Connect> Reconciler<C> {
             cluster: observation.report.as_ref(),
             running: &observation.kubernetes.running,
             certificates,
-            failure: result.as_ref().err().map(ToString::to_string),
+            deletion_policy,
+            failure: result.as_ref().err().map(ReconcileError::failure),
         };
         self.write_status(cluster, &facts).await?;
         result?;
-        Ok(match deleting || desired.paused {
+        Ok(match desired.paused {
             true => after,
             false => cache.again_after(after),
         })
+    }
+
+    /// Applies the objects and runs the steps, as far as no foreign object is in their way. A new
+    /// cluster with a name conflict gets no object at all.
+    async fn change(
+        &self,
+        context: &Context<'_>,
+        files: &NodeFiles,
+        observation: &Observation<C::Admin>,
+        planned: &Plan,
+        cache: &mut ApplyCache,
+    ) -> Result<(), ReconcileError> {
+        let mut planned = planned.clone();
+        let conflict = self
+            .skip_conflicting_members(context, files, &mut planned)
+            .await?;
+        let mut members = observation.kubernetes.members();
+        let is_new = members.is_empty();
+        members.extend(planned.created_pods());
+        let members: Vec<MemberName> = members.into_iter().collect();
+        let inputs = ObjectInputs {
+            members: &members,
+            zones: &observation.kubernetes.zones,
+            files,
+            files_in_use: &observation.kubernetes.files,
+            has_pod_monitors: self.discovery.has_pod_monitors().await,
+        };
+        let all = objects::all(context, &inputs);
+        if is_new {
+            let shared = self.cluster_conflict(context, &all).await?;
+            if let Some(conflict) = conflict.clone().or(shared) {
+                return Err(conflict.into());
+            }
+        }
+        let applied = self
+            .apply_cluster_objects(context, &inputs, &all, observation, cache)
+            .await;
+        let result = applied.and(conflict.map_or(Ok(()), |conflict| Err(conflict.into())));
+        match &result {
+            Err(error) if error.is_name_conflict() => {
+                let pods = &observation.observed.pods;
+                let has_ended = |member: &_| pods.get(member).is_some_and(|pod| pod.ended);
+                owners::skip_disruptions(&mut planned, has_ended);
+            }
+            // Repair the members even if the API server rejects another object, for example a
+            // Service with an invalid annotation.
+            Ok(()) | Err(ReconcileError::Apply(_)) => {}
+            Err(_) => return result,
+        }
+        self.execute(context.cluster, &planned, observation, cache)
+            .await?;
+        result
     }
 
     fn target(&self, cluster: &CarillonCluster, observation: &Observation<C::Admin>) -> Target {
@@ -304,8 +359,7 @@ impl<C: Connect> Reconciler<C> {
     ) -> Observation<C::Admin> {
         let name = cluster.name_any();
         let namespace = cluster.namespace().unwrap_or_default();
-        let zone_key = &cluster.spec.topology.zone_key;
-        let kubernetes = observe::parse(&name, &namespace, zone_key, objects);
+        let kubernetes = observe::parse(cluster, objects);
         let addresses = MemberAddresses {
             cluster: &name,
             namespace: &namespace,
@@ -357,26 +411,11 @@ impl<C: Connect> Reconciler<C> {
     async fn apply_cluster_objects(
         &self,
         context: &Context<'_>,
-        files: &NodeFiles,
+        inputs: &ObjectInputs<'_>,
+        all: &[Object],
         observation: &Observation<C::Admin>,
-        planned: &Plan,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
-        let mut members = observation.kubernetes.members();
-        let created = planned.steps.iter().filter_map(|step| match step {
-            Step::CreatePod { member, .. } => Some(member.clone()),
-            _ => None,
-        });
-        members.extend(created);
-        let members: Vec<MemberName> = members.into_iter().collect();
-        let inputs = ObjectInputs {
-            members: &members,
-            zones: &observation.kubernetes.zones,
-            files,
-            files_in_use: &observation.kubernetes.files,
-            has_pod_monitors: self.discovery.has_pod_monitors().await,
-        };
-        let all = objects::all(context, &inputs);
         let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
         let rotation = &context.cluster.spec.tls.rotation;
         let hash = crate::build::hash(
@@ -394,7 +433,7 @@ impl<C: Connect> Reconciler<C> {
         let looks = !cache.checked_recently();
         if !current || rotates || (given && looks) {
             self.must_lead()?;
-            self.reconcile_certificates(context, &members, cache)
+            self.reconcile_certificates(context, inputs.members, cache)
                 .await?;
         }
         if (!current || looks || cache.join_token.is_none())
@@ -404,7 +443,7 @@ impl<C: Connect> Reconciler<C> {
         {
             self.must_lead()?;
             let secret = secrets::join_token(context, &token);
-            self.applier.apply(context.namespace, &secret).await?;
+            self.applier.apply(context.cluster, &secret).await?;
             cache.join_token = Some(token);
         }
         if looks {
@@ -415,8 +454,8 @@ impl<C: Connect> Reconciler<C> {
         }
         self.must_lead()?;
         let mut first_error = None;
-        for object in &all {
-            match self.applier.apply(context.namespace, object).await {
+        for object in all {
+            match self.applier.apply(context.cluster, object).await {
                 Err(error) if object.kind == POD_MONITOR && error.is_overtaken() => {
                     tracing::info!(%error, "PodMonitor API is gone; skipping PodMonitors");
                     self.discovery.invalidate().await;
@@ -436,11 +475,9 @@ impl<C: Connect> Reconciler<C> {
             }
             let kept = |name: &str| {
                 let applied = all.iter().any(|one| one.kind == kind && one.name == name);
-                applied || objects::stays(context, &inputs, kind, name)
+                applied || objects::stays(context, inputs, kind, name)
             };
-            self.applier
-                .prune(context.namespace, context.name, kind, kept)
-                .await?;
+            self.applier.prune(context.cluster, kind, kept).await?;
         }
         cache.applied(hash);
         Ok(())
@@ -451,45 +488,6 @@ impl<C: Connect> Reconciler<C> {
             true => Ok(()),
             false => Err(ReconcileError::NotLeading),
         }
-    }
-
-    async fn add_finalizer(
-        &self,
-        cluster: &CarillonCluster,
-        namespace: &str,
-    ) -> Result<(), ReconcileError> {
-        if cluster.finalizers().iter().any(|one| one == FINALIZER) {
-            return Ok(());
-        }
-        self.must_lead()?;
-        self.set_finalizers(cluster, namespace, true).await
-    }
-
-    async fn set_finalizers(
-        &self,
-        cluster: &CarillonCluster,
-        namespace: &str,
-        ours: bool,
-    ) -> Result<(), ReconcileError> {
-        let mut all: Vec<String> = cluster.finalizers().to_vec();
-        all.retain(|one| one != FINALIZER);
-        if ours {
-            all.push(FINALIZER.to_owned());
-        }
-        // The API server rejects the change if the list has changed in the meantime.
-        let change = json!({"metadata": {
-            "finalizers": all,
-            "resourceVersion": cluster.resource_version(),
-        }});
-        let clusters: Api<CarillonCluster> = Api::namespaced(self.client.clone(), namespace);
-        clusters
-            .patch(
-                &cluster.name_any(),
-                &PatchParams::default(),
-                &Patch::Merge(&change),
-            )
-            .await?;
-        Ok(())
     }
 
     /// Reports an invalid spec in the status. It was stored before a rule existed, or the API
@@ -540,14 +538,6 @@ impl<C: Connect> Reconciler<C> {
             .patch_status(&cluster.name_any(), &params, &Patch::Apply(&body))
             .await?;
         Ok(())
-    }
-}
-
-/// While the cluster is deleted, no node starts. Invalid settings must not prevent the deletion.
-fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
-    match context.cluster.meta().deletion_timestamp {
-        Some(_) => Ok(NodeFiles::none()),
-        None => config::files(context),
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use carillon_crds::cluster::{self, AutoGrow};
+use carillon_crds::cluster::AutoGrow;
 use carillon_crds::{CarillonCluster, quantity};
 use carillon_operator_plan::{
-    DeletionPolicy, DesiredState, MemberName, Replacement, Size, UpdateStrategy, versions,
+    DesiredState, MemberName, Replacement, Size, UpdateStrategy, versions,
 };
-use kube::Resource;
 
 use crate::build::config::NodeFiles;
 use crate::build::{Context, pod};
@@ -67,13 +66,6 @@ fn whole_seconds(duration: kube::core::Duration) -> u64 {
     Duration::from(duration).as_secs()
 }
 
-fn deletion_policy(policy: cluster::DeletionPolicy) -> DeletionPolicy {
-    match policy {
-        cluster::DeletionPolicy::Retain => DeletionPolicy::Retain,
-        cluster::DeletionPolicy::Delete => DeletionPolicy::Delete,
-    }
-}
-
 pub fn desired(
     context: &Context<'_>,
     files: &NodeFiles,
@@ -118,12 +110,6 @@ pub fn desired(
                 false => 0,
             },
         },
-        deletion: context
-            .cluster
-            .meta()
-            .deletion_timestamp
-            .as_ref()
-            .map(|_| deletion_policy(spec.deletion_policy)),
         paused: spec.paused,
         standby: spec.restore.as_ref().is_some_and(|one| one.standby),
         unsupported_upgrade,

@@ -6,18 +6,19 @@
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{DeleteParams, PostParams};
-use kube::{Api, Client, ResourceExt};
+use kube::api::PostParams;
+use kube::{Api, Client};
 use serde_json::json;
 
 use carillon_crds::cluster::TlsMode;
 use carillon_operator_plan::MemberName;
 
-use crate::apply::{Applier, ApplyError};
+use crate::apply::{Applier, ApplyError, check_ownership};
 use crate::build::kinds::{Object, SECRET};
-use crate::build::{CLUSTER_LABEL, Context, names};
+use crate::build::{Context, names};
 use crate::ca::{BUNDLE, CERTIFICATE, CaState, CertificateAuthority, KEY, text};
 use crate::cluster::Credentials;
+use crate::ownership::{self, Ownership};
 use crate::rotation::{self, CaRevision, DesiredCa, Leaf, LeafStep, RotationStep, TrustCheck};
 use crate::tls::{self, IssuedCertificate, Subject, TlsError};
 
@@ -103,6 +104,9 @@ impl<'a> Secrets<'a> {
         let witness = witness.filter(|found| found.ours && found.leaf.is_some());
         let trusted = witness.map(|found| found.bundle);
         let secret = self.api.get_opt(&name).await?;
+        if let Some(secret) = &secret {
+            check_ownership(self.context.cluster, SECRET, &secret.metadata)?;
+        }
         let kept = secret.as_ref().map(|secret| {
             let kept = CaState::read(secret);
             kept.ok_or_else(|| SecretsError::NoCa(name.clone()))
@@ -114,7 +118,7 @@ impl<'a> Secrets<'a> {
         let missing = secret.is_none();
         let secret = match secret {
             Some(secret) => secret,
-            None => self.empty(&name, given.is_some())?,
+            None => self.empty(&name)?,
         };
         let mut ca_secret = self.ca_secret(secret, ca_state, given)?;
         if missing {
@@ -132,17 +136,11 @@ impl<'a> Secrets<'a> {
         Ok(ca_secret)
     }
 
-    fn empty(&self, name: &str, given: bool) -> Result<Secret, SecretsError> {
-        let metadata = self.context.metadata(name);
+    fn empty(&self, name: &str) -> Result<Secret, SecretsError> {
+        let is_owned = ownership::owns_ca(self.context.cluster);
+        let metadata = self.context.retainable_metadata(name, is_owned);
         let rest = json!({"type": "kubernetes.io/tls"});
-        let mut object = Object::new(SECRET, name.to_owned(), metadata, rest);
-        // An own CA stays with the volumes. If the cluster is recreated on them, clients still
-        // trust it.
-        if let Some(metadata) = object.body["metadata"].as_object_mut()
-            && !given
-        {
-            metadata.remove("ownerReferences");
-        }
+        let object = Object::new(SECRET, name.to_owned(), metadata, rest);
         let secret = serde_json::from_value(object.body);
         secret.map_err(|error| TlsError::Read(error.to_string()).into())
     }
@@ -319,7 +317,7 @@ impl<'a> Secrets<'a> {
         };
         if let Some(made) = &made {
             let object = secret(self.context, &name, made, &bundle);
-            self.applier.apply(self.context.namespace, &object).await?;
+            self.applier.apply(self.context.cluster, &object).await?;
         }
         Ok(made)
     }
@@ -358,9 +356,8 @@ impl<'a> Secrets<'a> {
         let Some(secret) = self.api.get_opt(name).await? else {
             return Ok(None);
         };
-        let uid = self.context.cluster.uid();
-        let mut owners = secret.owner_references().iter();
-        let ours = owners.any(|owner| Some(&owner.uid) == uid.as_ref());
+        check_ownership(self.context.cluster, SECRET, &secret.metadata)?;
+        let ours = ownership::of(self.context.cluster, &secret.metadata) == Ownership::Owned;
         let data = secret.data.unwrap_or_default();
         let both = text(&data, CERTIFICATE).zip(text(&data, KEY));
         Ok(Some(LeafSecret {
@@ -412,29 +409,6 @@ pub async fn credentials(
         certificate,
         key,
     }))
-}
-
-/// Deletes the operator's own CA of a cluster. Call this only if no volumes of the cluster remain.
-///
-/// # Errors
-/// [`SecretsError`].
-pub async fn delete_ca(client: &Client, context: &Context<'_>) -> Result<(), SecretsError> {
-    let api: Api<Secret> = Api::namespaced(client.clone(), context.namespace);
-    let name = names::ca(context.name);
-    let found = api.get_opt(&name).await?;
-    // A Secret without the label does not belong to this operator.
-    let ours = |secret: &Secret| {
-        let label = secret.labels().get(CLUSTER_LABEL);
-        label.is_some_and(|label| label == context.name)
-    };
-    if !found.is_some_and(|secret| ours(&secret)) {
-        return Ok(());
-    }
-    match api.delete(&name, &DeleteParams::default()).await {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(error) => Err(error.into()),
-    }
 }
 
 fn secret(context: &Context<'_>, name: &str, issued: &IssuedCertificate, bundle: &str) -> Object {

@@ -8,7 +8,8 @@
 
 use carillon_crds::CarillonClusterStatus;
 use carillon_crds::cluster::{
-    CertificateStatus, Condition, MemberState, MemberStatus, OperationStatus, OperationType,
+    CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus, OperationStatus,
+    OperationType,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::versions::Release;
@@ -38,8 +39,16 @@ pub struct Facts<'a> {
     /// Releases and images of the Pods.
     pub running: &'a [(String, String)],
     pub certificates: Option<CertificateStatus>,
-    /// The error of the last reconciliation.
-    pub failure: Option<String>,
+    /// The deletion policy that the owner references now implement, if it is known.
+    pub deletion_policy: Option<DeletionPolicy>,
+    pub failure: Option<Failure>,
+}
+
+/// The error of the last reconciliation.
+pub struct Failure {
+    /// The reason of the condition Ready.
+    pub reason: &'static str,
+    pub message: String,
 }
 
 pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClusterStatus {
@@ -92,6 +101,7 @@ pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClus
             .certificates
             .clone()
             .or_else(|| before.certificates.clone()),
+        deletion_policy: facts.deletion_policy.or(before.deletion_policy),
         conditions: conditions(facts, &members, &before.conditions),
     }
 }
@@ -131,7 +141,6 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         .find(of_member)
         .map(|blocker| blocker.reason.clone());
     let kind = match operation.kind {
-        OperationKind::Deleting => OperationType::Deleting,
         OperationKind::Creating => OperationType::Creating,
         OperationKind::Replacing => OperationType::Replacing,
         OperationKind::ScalingIn => OperationType::ScalingIn,
@@ -270,7 +279,7 @@ fn turn(facts: &Facts<'_>, state: ConditionState, before: &[Condition]) -> Condi
 
 fn ready(facts: &Facts<'_>) -> ConditionState {
     if let Some(failure) = &facts.failure {
-        return condition_state("Ready", false, "ReconcileFailed", failure.clone());
+        return condition_state("Ready", false, failure.reason, failure.message.clone());
     }
     if facts.plan.is_empty()
         && let Some(reason) = stands_by(facts)
@@ -356,7 +365,7 @@ fn progressing(facts: &Facts<'_>) -> ConditionState {
 }
 
 fn degraded(facts: &Facts<'_>, members: &Members<'_>) -> ConditionState {
-    let failed = facts.failure.iter().cloned();
+    let failed = facts.failure.iter().map(|one| one.message.clone());
     let missing = members
         .staying()
         .filter(|member| !member.whole())

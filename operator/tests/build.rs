@@ -208,6 +208,43 @@ fn objects_are_labelled_and_all_but_claims_are_owned() {
     }
 }
 
+/// GitOps tools prune ownerless objects with the instance label.
+#[test]
+fn claims_have_no_instance_label_and_are_owned_with_the_policy_delete() {
+    let delete = cluster(|object| object["spec"]["deletionPolicy"] = json!("Delete"));
+    let claim = pod::claim(
+        &context(&delete),
+        &MemberName::new("chat", 0),
+        Volume::Data,
+        1,
+    );
+    let metadata = &claim.body["metadata"];
+    assert_eq!(metadata["ownerReferences"][0]["uid"], "1-2-3");
+    assert_eq!(metadata["labels"].get("app.kubernetes.io/instance"), None);
+}
+
+#[test]
+fn sidecars_and_copies_of_a_pod_are_not_the_node() {
+    let cluster = cluster(|_| ());
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let mut pod = pod::pod(&context, &files(&context), &member, &Start::Join).body;
+    let node = pod["spec"]["containers"][0].take();
+    pod["spec"]["containers"] = json!([{"name": "linkerd-proxy", "image": "proxy:1"}, node]);
+    let status = |name, restarts| json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": restarts});
+    pod["status"] = json!({"containerStatuses": [status("linkerd-proxy", 7), status("node", 1)]});
+    let mut copy = pod.clone();
+    copy["metadata"]["name"] = json!("chat-0-debug");
+    copy["status"] = json!({});
+    let pods = [pod, copy].map(|pod| Arc::new(serde_json::from_value(pod).expect("a Pod")));
+    let objects = Objects {
+        pods: pods.into(),
+        ..Objects::default()
+    };
+    let seen = observe::parse(&cluster, &objects);
+    assert_eq!(seen.running, [("0.3.0".to_owned(), context.image)]);
+    assert_eq!(seen.pods[&member].restarts, 1);
+}
+
 #[test]
 fn mounted_objects_exist() {
     let all = all(&cluster(|_| ()));
@@ -604,7 +641,8 @@ fn kubernetes_node_without_zone_is_supported() {
         ],
         ..Objects::default()
     };
-    let seen = observe::parse("chat", "prod", "zone", &objects);
+    let by_zone = cluster(|object| object["spec"]["topology"] = json!({"zoneKey": "zone"}));
+    let seen = observe::parse(&by_zone, &objects);
     let zone = |name: &str| {
         seen.zones
             .get(&HostName(name.to_owned()))

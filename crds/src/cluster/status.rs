@@ -6,6 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::change::DeletionPolicy;
+
 /// Current state of the cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -57,6 +59,9 @@ pub struct CarillonClusterStatus {
     /// Certificates that the operator has issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificateStatus>,
+    /// The deletion policy that is in effect. It follows spec.deletionPolicy within seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deletion_policy: Option<DeletionPolicy>,
     /// Ready: everything matches the spec. Available: the cluster serves clients. Progressing: a
     /// change is in progress. Degraded: something is missing or needs your action. The others are
     /// ShardsHealthy, UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
@@ -114,7 +119,6 @@ pub enum OperationType {
     Recovering,
     Resizing,
     RotatingCA,
-    Deleting,
 }
 
 /// A member: a Pod, its volume, and the node that runs in it.

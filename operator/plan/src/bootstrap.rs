@@ -138,13 +138,25 @@ pub fn add(
             ),
         );
     }
+    let room = members.room(desired, observed);
+    if room < missing.saturating_sub(waiting) {
+        plan.blocker(
+            BlockerKind::ReplacementLimitReached,
+            None,
+            format!(
+                "more than {} volume claims were deleted; the operator adds members as the old ones \
+                 leave. Find out what deletes the claims",
+                desired.nodes
+            ),
+        );
+    }
     let kind = match lost {
         0 => OperationKind::ScalingOut,
         _ => OperationKind::Replacing,
     };
     let free = (0..).map(|index| MemberName::new(&desired.cluster, index));
     let free = free.filter(|name| members.get(name).is_none() && !observed.warm.contains_key(name));
-    for name in free.take(missing.saturating_sub(waiting)) {
+    for name in free.take(missing.saturating_sub(waiting).min(room)) {
         plan.operation(kind, Some(&name), "starting a new member", None);
         create_volumes(desired, &name, plan);
         create_pod(&name, Start::Join, plan);

@@ -23,9 +23,7 @@ pub struct DesiredState {
     pub candidates: BTreeSet<MemberName>,
     pub update_strategy: UpdateStrategy,
     pub replacement: Replacement,
-    /// Set while the CarillonCluster is being deleted.
-    pub deletion: Option<DeletionPolicy>,
-    /// The operator changes nothing. A deletion still runs.
+    /// The operator changes no member.
     pub paused: bool,
     /// The first members follow another cluster until they are promoted.
     pub standby: bool,
@@ -38,15 +36,6 @@ impl DesiredState {
     pub fn stands_by(&self, observed: &ObservedState) -> bool {
         self.standby && observed.cluster_made.is_none()
     }
-}
-
-/// What happens to the volumes when the CarillonCluster is deleted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeletionPolicy {
-    /// The volumes remain.
-    Retain,
-    /// The volumes are deleted.
-    Delete,
 }
 
 /// Size of volumes.

@@ -9,7 +9,7 @@
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
 use crate::nodes::gone;
-use crate::observed::{Drain, NodeObservation, NodeState, ObservedState, Pod, Volume};
+use crate::observed::{Drain, MemberName, NodeObservation, NodeState, ObservedState, Pod, Volume};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
 pub fn plan(
@@ -22,13 +22,44 @@ pub fn plan(
         .staying()
         .filter(|member| member.up() && usable(member.node_state()))
         .count();
+    let makes_room = makes_room(desired, observed, members, useful);
     for member in members.leaving() {
+        // Other leaving members take its replicas.
+        let useful = match makes_room == Some(&member.name) {
+            true => usize::MAX,
+            false => useful,
+        };
         match member.node {
             None => remove(member, observed, plan),
             Some(node) if gone(node) && !node.up => withdraw(member, node, observed, plan),
             Some(node) => empty(desired, member, node, useful, plan),
         }
     }
+}
+
+/// Returns a member to remove although too few members stay, because no more may be added.
+fn makes_room<'a>(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &'a Members<'_>,
+    useful: usize,
+) -> Option<&'a MemberName> {
+    let factor = desired.replication_factor as usize;
+    let is_stuck = useful < factor
+        && members.staying().count() < factor
+        && members.room(desired, observed) == 0
+        && members
+            .leaving()
+            .all(|member| member.node_state() != Some(NodeState::Decommissioning));
+    let is_usable = |member: &&Member<'_>| member.up() && usable(member.node_state());
+    let has_enough = members.all.iter().filter(is_usable).count() > factor;
+    let emptiest = members.leaving().filter(is_usable).min_by_key(|member| {
+        let replicas = member.node.map(|node| node.replicas);
+        (replicas, member.name.index())
+    });
+    emptiest
+        .filter(|_| is_stuck && has_enough)
+        .map(|member| &member.name)
 }
 
 fn usable(state: Option<NodeState>) -> bool {

@@ -10,6 +10,8 @@
 //!   unavailable (module `rolling_update`).
 //! * A volume is deleted only after it was released. It is released only when the cluster has no
 //!   data on it (module `leaving`).
+//! * However many volumes others delete, the operator runs at most twice the desired number of
+//!   members for them (module `members`).
 //! * If the observed state matches the desired one, the plan is empty: no steps and no blockers.
 //!
 //! Every step may fail, be late, or be done already. The executor observes again after each step. A
@@ -20,7 +22,6 @@
 //! optimizations.
 
 mod bootstrap;
-mod deletion;
 mod desired;
 mod leaving;
 mod members;
@@ -32,7 +33,7 @@ mod steps;
 pub mod versions;
 mod volumes;
 
-pub use desired::{DeletionPolicy, DesiredState, Replacement, Size, UpdateStrategy};
+pub use desired::{DesiredState, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members};
 pub use observed::{
     Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, MemberName, NodeId,
@@ -43,10 +44,6 @@ pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, Start, Ste
 /// Returns the steps that are safe now, in order, and the blockers of the others.
 pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     let mut plan = Plan::default();
-    if let Some(policy) = desired.deletion {
-        deletion::plan(policy, observed, &mut plan);
-        return plan;
-    }
     if desired.paused {
         plan.blocker(BlockerKind::Paused, None, "spec.paused is true");
         return plan;

@@ -138,6 +138,18 @@ impl<'a> Members<'a> {
         self.all.iter().filter(|member| !member.stays())
     }
 
+    /// The number of members that may be added. A member whose volume was deleted runs until its
+    /// data has moved. Without this limit, a tool that deletes each new claim would add members
+    /// without end.
+    pub(crate) fn room(&self, desired: &DesiredState, observed: &ObservedState) -> usize {
+        // Lost members have their own limit.
+        let counts = |member: &&Member<'a>| member.disposition != MemberDisposition::Lost;
+        // Each name that is taken counts. So plans from stale reads choose among the same names.
+        let leftovers = observed.warm.keys().filter(|name| self.get(name).is_none());
+        let taken = self.all.iter().filter(counts).count() + leftovers.count();
+        (2 * desired.nodes as usize).saturating_sub(taken)
+    }
+
     pub(crate) fn get(&self, name: &MemberName) -> Option<&Member<'a>> {
         self.all.iter().find(|member| &member.name == name)
     }

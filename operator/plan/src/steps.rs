@@ -72,7 +72,6 @@ pub enum Step {
         lost_after_s: u32,
         lost_nodes_max: u32,
     },
-    RemoveFinalizer,
 }
 
 /// How a node with an empty volume starts. A node with data always continues with its identity.
@@ -94,8 +93,7 @@ impl Step {
             | Step::GrowVolume { .. }
             | Step::ReleaseVolume { .. }
             | Step::DeleteVolume { .. }
-            | Step::RemoveNode { .. }
-            | Step::RemoveFinalizer => true,
+            | Step::RemoveNode { .. } => true,
             Step::SetNodeState { state, .. } => {
                 !matches!(state, NodeState::Active | NodeState::Cordoned)
             }
@@ -163,7 +161,6 @@ pub struct Operation {
 /// Kind of operation. Ordered by importance: the status shows the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperationKind {
-    Deleting,
     Creating,
     Replacing,
     ScalingIn,
@@ -184,6 +181,23 @@ impl Plan {
     pub fn rotates(&mut self, reason: &str) {
         self.operation(OperationKind::RotatingCA, None, "replacing the CA", None);
         self.blocker(BlockerKind::RotatingCA, None, reason);
+    }
+
+    /// Returns the members whose Pod the plan creates.
+    pub fn created_pods(&self) -> Vec<MemberName> {
+        let created = self.steps.iter().filter_map(|step| match step {
+            Step::CreatePod { member, .. } => Some(member.clone()),
+            _ => None,
+        });
+        created.collect()
+    }
+
+    /// Removes the steps that create the Pod and the volumes of a member.
+    pub fn skip_creation(&mut self, name: &MemberName) {
+        self.steps.retain(|step| match step {
+            Step::CreatePod { member, .. } | Step::CreateVolume { member, .. } => member != name,
+            _ => true,
+        });
     }
 
     /// Whether the plan already deletes the member's Pod.

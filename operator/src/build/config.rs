@@ -47,16 +47,6 @@ impl NodeFiles {
     }
 }
 
-impl NodeFiles {
-    /// Empty files, for a cluster in which no node starts.
-    pub fn none() -> NodeFiles {
-        NodeFiles {
-            bootstrap: String::new(),
-            join: String::new(),
-        }
-    }
-}
-
 /// Builds the files. Fails if `spec.config` has a value that TOML cannot express, such as a 65-bit
 /// number.
 pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {

@@ -1,6 +1,6 @@
 //! The Pod and the volume claims of a member.
 
-use carillon_crds::cluster::{Media, Spread};
+use carillon_crds::cluster::{DeletionPolicy, Media, Spread};
 use carillon_crds::quantity;
 use carillon_operator_plan::{MemberName, Revision, Start, Volume};
 use serde_json::{Value, json};
@@ -11,10 +11,12 @@ use super::config::{
 };
 use super::kinds::{CLAIM, Object, POD};
 use super::{
-    ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, MEMBER_LABEL, PEER_PORT, REVISION_ANNOTATION,
-    START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, names,
+    ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, MEMBER_LABEL, NODE_CONTAINER, PEER_PORT,
+    REVISION_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, names,
 };
 
+/// The container of `kubectl logs` and `kubectl exec`.
+const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 const PROGRAM: &str = "carillon-node";
 /// Prefix of the environment variables for the cold tier.
 const COLD_ENVIRONMENT: &str = "CARILLON_COLD_";
@@ -48,6 +50,7 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
     }
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
     metadata["annotations"] = json!(template.annotations);
+    metadata["annotations"][DEFAULT_CONTAINER_ANNOTATION] = json!(NODE_CONTAINER);
     metadata["annotations"][REVISION_ANNOTATION] = json!(revision(context, files).0);
     metadata["annotations"][VERSION_ANNOTATION] = json!(context.version);
     metadata["annotations"][START_ANNOTATION] = json!(match start {
@@ -145,7 +148,7 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
     ];
     ports.extend(spec.web.as_ref().map(|_| port("web", WEB_PORT)));
     json!({
-        "name": "node",
+        "name": NODE_CONTAINER,
         "image": context.image,
         "imagePullPolicy": "IfNotPresent",
         "command": [PROGRAM, "--config", config],
@@ -359,15 +362,12 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
     Value::Array(all)
 }
 
-/// The CarillonCluster does not own the claim: the deletion policy decides, not the garbage
-/// collector.
+/// A claim of a member. The deletion policy decides whether the CarillonCluster owns it.
 pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: u64) -> Object {
     let name = names::claim(member, volume);
-    let mut metadata = context.metadata(&name);
+    let is_owned = context.cluster.spec.deletion_policy == DeletionPolicy::Delete;
+    let mut metadata = context.retainable_metadata(&name, is_owned);
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
-    metadata
-        .as_object_mut()
-        .map(|fields| fields.remove("ownerReferences"));
     let mut spec = json!({
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": quantity::text(bytes)}},

@@ -121,7 +121,7 @@ impl<C: Connect> Reconciler<C> {
             pods: shared(pods.list(&ours).await?.items),
             ..Objects::default()
         };
-        let kubernetes = observe::parse(context.name, context.namespace, "", &objects);
+        let kubernetes = observe::parse(context.cluster, &objects);
         let running: BTreeSet<MemberName> = kubernetes
             .pods
             .iter()

@@ -1,7 +1,6 @@
 //! Runs the steps of a plan.
 
 use carillon_crds::CarillonCluster;
-use carillon_crds::cluster::DeletionPolicy;
 use carillon_operator_plan::{DesiredState, Plan, Step, Volume, plan};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
@@ -9,10 +8,10 @@ use kube::core::Resource;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::{Observation, PAGE, ReconcileError, Reconciler, context, files, shared};
+use super::{Observation, PAGE, ReconcileError, Reconciler, context, shared};
 use crate::apply;
 use crate::apply_cache::ApplyCache;
-use crate::build::config::NodeFiles;
+use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::{CLAIM, POD};
 use crate::build::{
     CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, NODE_ANNOTATION, RELEASED_ANNOTATION, WARM_ANNOTATION,
@@ -21,11 +20,6 @@ use crate::build::{
 use crate::cluster::{Admin, AdminError, Connect};
 use crate::observe::Objects;
 use crate::resolve::{self, Target};
-use crate::secrets;
-
-/// Grace period of Pods when the cluster is deleted. There are no members left to transfer
-/// leaderships to, so they stop without waiting for each other.
-const DELETION_GRACE_S: u32 = 15;
 
 impl<C: Connect> Reconciler<C> {
     /// Runs the steps of a plan in order. Before a disruptive step, everything is read and planned
@@ -77,7 +71,7 @@ impl<C: Connect> Reconciler<C> {
                                 ..
                             }
                     );
-                    if !is_alone {
+                    if !is_alone || error.is_name_conflict() {
                         return Err(error);
                     }
                     failure = Some(error);
@@ -95,13 +89,13 @@ impl<C: Connect> Reconciler<C> {
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
         let target = self.target(cluster, observation);
         let context = context(cluster, &name, &namespace, &target);
-        let files = files(&context)?;
+        let files = config::files(&context)?;
         let desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
         Ok((desired, files, target))
     }
 
     /// Reads everything from the API server instead of the caches. Returns `None` if the
-    /// CarillonCluster no longer exists.
+    /// CarillonCluster no longer exists, or is being deleted.
     async fn observe_again(
         &self,
         cluster: &CarillonCluster,
@@ -112,7 +106,7 @@ impl<C: Connect> Reconciler<C> {
         let Some(fresh) = clusters.get_opt(&name).await? else {
             return Ok(None);
         };
-        if fresh.uid() != cluster.uid() {
+        if fresh.uid() != cluster.uid() || fresh.meta().deletion_timestamp.is_some() {
             return Ok(None);
         }
         let ours = ListParams::default()
@@ -150,11 +144,11 @@ impl<C: Connect> Reconciler<C> {
                 bytes,
             } => {
                 let claim = pod::claim(&context, member, *volume, *bytes);
-                apply::create(client, namespace, &claim).await?;
+                self.applier.create(cluster, &claim).await?;
             }
             Step::CreatePod { member, start } => {
                 let pod = pod::pod(&context, files, member, start);
-                apply::create(client, namespace, &pod).await?;
+                self.applier.create(cluster, &pod).await?;
             }
             Step::GrowVolume {
                 member,
@@ -202,11 +196,7 @@ impl<C: Connect> Reconciler<C> {
             Step::DeletePod {
                 member, uid, force, ..
             } => {
-                let grace_s = match (force, cluster.meta().deletion_timestamp.is_some()) {
-                    (true, _) => Some(0),
-                    (false, true) => Some(DELETION_GRACE_S),
-                    (false, false) => None,
-                };
+                let grace_s = force.then_some(0);
                 apply::delete(client, namespace, POD, member.as_str(), uid, grace_s).await?;
             }
             Step::SetNodeState {
@@ -220,12 +210,6 @@ impl<C: Connect> Reconciler<C> {
                 admin?
                     .update_cluster_settings(*lost_after_s, *lost_nodes_max)
                     .await?;
-            }
-            Step::RemoveFinalizer => {
-                if cluster.spec.deletion_policy == DeletionPolicy::Delete {
-                    secrets::delete_ca(client, &context).await?;
-                }
-                self.set_finalizers(cluster, namespace, false).await?;
             }
         }
         Ok(())

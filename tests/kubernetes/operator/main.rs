@@ -7,6 +7,7 @@ mod create;
 mod disks;
 mod failures;
 mod invalid;
+mod neighbours;
 mod retain;
 mod rolling_update;
 mod scale;

@@ -7,10 +7,13 @@ use carillon_crds::CarillonCluster;
 use carillon_e2e::chat::{ChatCluster, NAME, spec, without_disruptions};
 use carillon_e2e::{Cluster, until_gone};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
+use kube::ResourceExt as _;
 use kube::api::DeleteParams;
 use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 const GONE_LIMIT: Duration = Duration::from_secs(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SOME_MESSAGES: u64 = 150;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
 
@@ -30,7 +33,12 @@ async fn own_service(chat: &ChatCluster) -> anyhow::Result<String> {
 
 async fn deleted(chat: &ChatCluster) -> anyhow::Result<()> {
     let all = chat.namespace.api::<CarillonCluster>();
-    all.delete(NAME, &DeleteParams::default()).await?;
+    let deadline = Instant::now() + GONE_LIMIT;
+    while let Err(error) = all.delete(NAME, &DeleteParams::default()).await {
+        let must_wait = error.to_string().contains("Retain is not in effect yet");
+        ensure!(must_wait && Instant::now() < deadline, "{error}");
+        sleep(POLL_INTERVAL).await;
+    }
     until_gone(&all, NAME, GONE_LIMIT).await?;
     let pods = chat.namespace.api::<Pod>();
     for pod in chat.pods().await? {
@@ -49,9 +57,12 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
         return Ok(());
     };
     let retain = json!({"deletionPolicy": "Retain"});
-    let chat = ChatCluster::create(&cluster, "retain", &retain).await?;
+    let delete = json!({"deletionPolicy": "Delete"});
+    let chat = ChatCluster::create(&cluster, "retain", &delete).await?;
     let before = chat.ready().await?.status.context("no status")?;
     let load = chat.load(own_service(&chat).await?, None).await?;
+    // The deletion follows before the operator has seen the new policy.
+    chat.change(retain.clone()).await?;
     deleted(&chat).await?;
     chat.apply(&spec(&retain)?).await?;
     let after = chat.ready().await?.status.context("no status")?;
@@ -69,7 +80,7 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
-async fn deleted_cluster_leaves_no_objects() -> anyhow::Result<()> {
+async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> anyhow::Result<()> {
     let test = "a cluster deleted with its data";
     let _turn = without_disruptions().await;
     let Some(cluster) = Cluster::with_operators(test).await? else {
@@ -78,12 +89,26 @@ async fn deleted_cluster_leaves_no_objects() -> anyhow::Result<()> {
     let wanted = json!({"nodes": 1, "replicationFactor": 1, "shards": 2});
     let chat = ChatCluster::create(&cluster, "deleted", &wanted).await?;
     chat.ready().await?;
+    let pods = chat.namespace.api::<Pod>();
+    let before = pods.get("chat-0").await?;
+    let all = chat.namespace.api::<CarillonCluster>();
+    all.delete(NAME, &DeleteParams::orphan()).await?;
+    until_gone(&all, NAME, GONE_LIMIT).await?;
+    chat.apply(&spec(&wanted)?).await?;
+    let owner = chat.ready().await?;
+    let after = pods.get("chat-0").await?;
+    ensure!(after.uid() == before.uid(), "the orphaned Pod was replaced");
+    let owners = after.owner_references().iter();
+    ensure!(
+        owners.map(|one| &one.uid).eq(&owner.metadata.uid),
+        "the Pod was not adopted"
+    );
+
     deleted(&chat).await?;
     let claims = chat.namespace.api::<PersistentVolumeClaim>();
     let claim = "data-chat-0";
     until_gone(&claims, claim, GONE_LIMIT).await?;
-    let secrets = chat.namespace.api::<Secret>();
-    let authority = secrets.get_opt("chat-ca").await?;
-    ensure!(authority.is_none(), "the Secret with the CA still exists");
+    until_gone(&chat.namespace.api::<Secret>(), "chat-ca", GONE_LIMIT).await?;
+    until_gone(&chat.namespace.api::<Service>(), "chat-client", GONE_LIMIT).await?;
     chat.namespace.remove().await
 }

@@ -1202,6 +1202,13 @@ spec:
                 description: 'Release that all nodes run. During a rollout: the oldest one. If no node runs: the last one.'
                 nullable: true
                 type: string
+              deletionPolicy:
+                description: What happens to the volumes when the CarillonCluster is deleted.
+                enum:
+                - Retain
+                - Delete
+                nullable: true
+                type: string
               members:
                 default: []
                 description: Members of the cluster.
@@ -1300,7 +1307,6 @@ spec:
                     - Recovering
                     - Resizing
                     - RotatingCA
-                    - Deleting
                     type: string
                 required:
                 - step

@@ -124,7 +124,7 @@ metadata:
 rules:
   - apiGroups: [carillon.dev]
     resources: [carillonclusters]
-    verbs: [get, list, watch, update, patch]
+    verbs: [get, list, watch]
   - apiGroups: [carillon.dev]
     resources: [carillonclusters/status]
     verbs: [get, update, patch]

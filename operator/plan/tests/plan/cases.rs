@@ -37,7 +37,6 @@ fn desired(nodes: u32) -> DesiredState {
             after_s: 600,
             at_once: 1,
         },
-        deletion: None,
         paused: false,
         standby: false,
         unsupported_upgrade: None,

@@ -21,6 +21,8 @@ use world::{World, WrongPlan};
 
 /// Number of simulated clusters in one run.
 const SEEDS: u64 = 3_000;
+/// Number of simulated clusters whose claims are pruned.
+const PRUNING_SEEDS: usize = 200;
 /// Number of ticks with faults.
 const TROUBLED_TICKS: u64 = 400;
 
@@ -60,6 +62,28 @@ fn simulated_clusters_converge_without_violating_invariants() {
         !all || disruptions > SEEDS,
         "too few disruptions: the test proves nothing"
     );
+}
+
+/// A tool that prunes deletes every claim, the new ones too.
+#[test]
+fn members_are_bounded_while_all_claims_are_deleted() {
+    for seed in seeds().into_iter().take(PRUNING_SEEDS) {
+        println!("seed {seed}");
+        let mut world = World::new(seed, WrongPlan::None);
+        invariants::convergence::check(&mut world);
+        let (nodes, end_s) = (world.desired.nodes as usize, world.now_s + TROUBLED_TICKS);
+        let interval_s = 2 + world.rng.below(20);
+        while world.now_s < end_s {
+            if world.now_s.is_multiple_of(interval_s) {
+                for claim in world.claims.values_mut() {
+                    claim.terminating = true;
+                }
+            }
+            world.tick();
+            assert!(world.pods.len() <= 2 * nodes, "{}", world.told());
+        }
+        invariants::convergence::check(&mut world);
+    }
 }
 
 thread_local! {

@@ -158,7 +158,6 @@ fn execute(world: &mut World, desired: &DesiredState, step: Step) {
             world.cluster.after_s = lost_after_s;
             world.cluster.lost_max = lost_nodes_max;
         }
-        Step::RemoveFinalizer => world.finalized = true,
     }
 }
 

@@ -45,7 +45,7 @@ pub struct World {
     /// ID of the cluster in the status.
     pub status_id: Option<String>,
     /// The CarillonCluster no longer exists.
-    pub finalized: bool,
+    pub is_deleted: bool,
     /// Volumes are bound to one Kubernetes node instead of following their Pod.
     pub local_volumes: bool,
     pub uids: u64,
@@ -91,7 +91,6 @@ impl World {
                     after_s: 40,
                     at_once: 1,
                 },
-                deletion: None,
                 paused: false,
                 standby: false,
                 unsupported_upgrade: None,
@@ -102,7 +101,7 @@ impl World {
             pods: BTreeMap::new(),
             cluster: Cluster::default(),
             status_id: None,
-            finalized: false,
+            is_deleted: false,
             local_volumes: rng.chance(50),
             uids: 0,
             disruptions: 0,
@@ -119,7 +118,7 @@ impl World {
         let seen = (self.desired.clone(), self.observe());
         self.history.push_front(seen);
         self.history.truncate(STALE_TICKS);
-        if self.rng.chance(60) && !self.finalized {
+        if self.rng.chance(60) && !self.is_deleted {
             operator::reconcile(self);
         }
     }

@@ -1,18 +1,11 @@
 //! A volume is deleted only if the cluster has no data on it, and enough other members remain.
 
-use carillon_operator_plan::{DeletionPolicy, MemberName, Uid};
+use carillon_operator_plan::{MemberName, Uid};
 
 use crate::world::World;
 
 /// The same for a second volume.
 pub fn check_warm(world: &World, member: &MemberName, uid: &Uid) {
-    match world.desired.deletion {
-        Some(DeletionPolicy::Retain) => {
-            panic!("a second volume is deleted despite the policy Retain")
-        }
-        Some(DeletionPolicy::Delete) => return,
-        None => {}
-    }
     let claim = world.claims.get(member);
     let of_it = claim.filter(|claim| claim.warm_data.as_ref() == Some(uid));
     if let Some(id) = of_it.and_then(|claim| claim.data) {
@@ -29,11 +22,6 @@ pub fn check(world: &World, member: &MemberName, uid: &Uid) {
     let Some(claim) = world.claims.get(member).filter(|claim| &claim.uid == uid) else {
         return;
     };
-    match world.desired.deletion {
-        Some(DeletionPolicy::Retain) => panic!("a volume is deleted despite the policy Retain"),
-        Some(DeletionPolicy::Delete) => return,
-        None => {}
-    }
     if let Some(id) = claim.data {
         assert_eq!(
             world.cluster.replicas(id),

@@ -1,56 +1,29 @@
-//! The deletion of a CarillonCluster always completes. With the policy Retain all volumes remain,
-//! and a new CarillonCluster of the same name uses them.
-
-use carillon_operator_plan::DeletionPolicy;
+//! After a deletion with the policy Retain, a new CarillonCluster of the same name uses the old
+//! volumes.
 
 use super::convergence;
 use crate::world::World;
 
-const TICKS_MAX: u64 = 120;
+/// Time without a CarillonCluster. It exceeds the age of stale reads.
+const DELETED_TICKS: u64 = 10;
 
 pub fn check(world: &mut World) {
-    let policy = match world.rng.chance(50) {
-        true => DeletionPolicy::Retain,
-        false => DeletionPolicy::Delete,
-    };
     let claims: Vec<_> = world
         .claims
         .values()
         .map(|claim| claim.uid.clone())
         .collect();
-    for host in world.hosts.values_mut() {
-        host.up = world.rng.chance(50);
-        host.down_since_s = world.now_s;
+    let keeps_pods = world.rng.chance(30);
+    world.note(format!("deleted; the Pods remain: {keeps_pods}"));
+    world.is_deleted = true;
+    if !keeps_pods {
+        world.pods.clear();
     }
-    world.note(format!("deleted with {policy:?}"));
-    world.desired.deletion = Some(policy);
-    let end = world.now_s + TICKS_MAX;
-    while !world.finalized {
-        assert!(
-            world.now_s < end,
-            "the deletion does not complete\n{}",
-            world.told()
-        );
+    for _ in 0..DELETED_TICKS {
         world.tick();
     }
-    if policy == DeletionPolicy::Delete {
-        assert!(world.claims.values().all(|claim| claim.terminating));
-        return;
-    }
-    let kept: Vec<_> = world
-        .claims
-        .values()
-        .map(|claim| claim.uid.clone())
-        .collect();
-    assert_eq!(kept, claims, "the policy Retain keeps all volumes");
     // Recreate it with another number of nodes and an empty status.
-    let now_s = world.now_s;
-    for host in world.hosts.values_mut() {
-        host.up = true;
-        host.down_since_s = now_s;
-    }
-    world.finalized = false;
-    world.desired.deletion = None;
+    world.is_deleted = false;
     world.status_id = None;
     world.desired.nodes = world.desired.replication_factor + world.rng.below(3) as u32;
     let last_id = world.cluster.last_id;

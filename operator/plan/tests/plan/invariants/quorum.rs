@@ -7,7 +7,7 @@ use crate::world::World;
 
 pub fn check(world: &mut World, member: &MemberName) {
     let pod = &world.pods[member];
-    if !pod.running || world.desired.deletion.is_some() {
+    if !pod.running {
         return;
     }
     world.disruptions += 1;

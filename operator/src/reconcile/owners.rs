@@ -1,0 +1,122 @@
+//! Keeps a CarillonCluster and other objects apart: finds names that are taken, and sets the owners
+//! of Pods, claims and the CA Secret.
+
+use carillon_crds::CarillonCluster;
+use carillon_operator_plan::{MemberName, Plan, Step, Volume};
+use kube::{Resource, ResourceExt};
+
+use super::{ReconcileError, Reconciler};
+use crate::apply::{ApplyError, NameConflict};
+use crate::apply_cache::ApplyCache;
+use crate::build::config::NodeFiles;
+use crate::build::kinds::{CLAIM, CONFIG_MAP, Kind, Object, POD, SECRET, SERVICE, SERVICE_ACCOUNT};
+use crate::build::{Context, names};
+use crate::cluster::Connect;
+use crate::observe::Objects;
+use crate::ownership;
+
+/// The objects that the Pod of a member is or uses.
+fn used_by(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Vec<(Kind, String)> {
+    let mut all = vec![
+        (POD, member.to_string()),
+        (CLAIM, names::claim(member, Volume::Data)),
+        (SERVICE, member.to_string()),
+        (SECRET, names::member_tls(member)),
+        (SECRET, names::join_secret(context.name)),
+        (SERVICE_ACCOUNT, context.name.to_owned()),
+        (CONFIG_MAP, names::zones(context.name)),
+        (CONFIG_MAP, names::config(context.name, &files.hash())),
+    ];
+    let warm = context.cluster.spec.storage.warm.as_ref();
+    all.extend(warm.map(|_| (CLAIM, names::claim(member, Volume::Warm))));
+    all
+}
+
+impl<C: Connect> Reconciler<C> {
+    async fn first_conflict(
+        &self,
+        cluster: &CarillonCluster,
+        objects: impl IntoIterator<Item = (Kind, String)>,
+    ) -> Result<Option<NameConflict>, ApplyError> {
+        for (kind, name) in objects {
+            match self.applier.check(cluster, kind, &name).await {
+                Ok(_) => {}
+                Err(ApplyError::NameConflict(conflict)) => return Ok(Some(conflict)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Removes the steps that create a member whose Pod would use a foreign object. Returns the
+    /// first such object.
+    pub(super) async fn skip_conflicting_members(
+        &self,
+        context: &Context<'_>,
+        files: &NodeFiles,
+        planned: &mut Plan,
+    ) -> Result<Option<NameConflict>, ApplyError> {
+        let mut first = None;
+        for member in planned.created_pods() {
+            let used = used_by(context, files, &member);
+            if let Some(conflict) = self.first_conflict(context.cluster, used).await? {
+                planned.skip_creation(&member);
+                first.get_or_insert(conflict);
+            }
+        }
+        Ok(first)
+    }
+
+    /// Returns the first foreign object among those of a cluster that belong to no member.
+    pub(super) async fn cluster_conflict(
+        &self,
+        context: &Context<'_>,
+        applied: &[Object],
+    ) -> Result<Option<NameConflict>, ApplyError> {
+        let secrets = [names::ca(context.name), names::admin_tls(context.name)];
+        let mut all: Vec<(Kind, String)> = secrets.map(|name| (SECRET, name)).into();
+        all.extend(applied.iter().map(|one| (one.kind, one.name.clone())));
+        self.first_conflict(context.cluster, all).await
+    }
+
+    /// Adopts and releases objects, so that the garbage collector follows the deletion policy.
+    pub(super) async fn update_owners(
+        &self,
+        cluster: &CarillonCluster,
+        objects: &Objects,
+        cache: &mut ApplyCache,
+    ) -> Result<(), ReconcileError> {
+        let pods = objects.pods.iter().map(|pod| (POD, pod.meta()));
+        let claims = objects.claims.iter().map(|claim| (CLAIM, claim.meta()));
+        let is_current = pods
+            .chain(claims)
+            .all(|(kind, object)| ownership::change(cluster, kind, object).is_none());
+        let spec = cluster.uid().zip(cluster.meta().generation);
+        if is_current && cache.owners_match == spec {
+            return Ok(());
+        }
+        // The watches may not have the newest objects.
+        for kind in [CLAIM, SECRET, POD] {
+            for object in self.applier.labelled(cluster, kind).await? {
+                if let Some(change) = ownership::change(cluster, kind, &object) {
+                    self.must_lead()?;
+                    self.applier
+                        .change_owner(cluster, kind, &object, change)
+                        .await?;
+                }
+            }
+        }
+        cache.owners_match = spec;
+        Ok(())
+    }
+}
+
+/// Removes the steps that stop a member or delete something. After a name conflict, the operator
+/// may be unable to create their replacement.
+pub(super) fn skip_disruptions(planned: &mut Plan, has_ended: impl Fn(&MemberName) -> bool) {
+    planned.steps.retain(|step| match step {
+        Step::DeletePod { member, .. } => has_ended(member),
+        Step::GrowVolume { .. } => true,
+        step => !step.disrupts(),
+    });
+}
