@@ -1404,6 +1404,11 @@ spec:
                   description: 'A member: a Pod, its volume, and the node that runs
                     in it.'
                   properties:
+                    lastExit:
+                      description: How the container ended before its last restart,
+                        such as OOMKilled (exit code 137).
+                      nullable: true
+                      type: string
                     message:
                       description: Problem of the member, or why it waits.
                       nullable: true
@@ -1418,6 +1423,13 @@ spec:
                       format: uint64
                       minimum: 0
                       nullable: true
+                      type: integer
+                    restarts:
+                      default: 0
+                      description: Number of restarts of the node's container in its
+                        current Pod.
+                      format: uint32
+                      minimum: 0
                       type: integer
                     state:
                       description: Current state.

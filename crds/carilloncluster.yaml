@@ -1215,6 +1215,10 @@ spec:
                 items:
                   description: 'A member: a Pod, its volume, and the node that runs in it.'
                   properties:
+                    lastExit:
+                      description: How the container ended before its last restart, such as OOMKilled (exit code 137).
+                      nullable: true
+                      type: string
                     message:
                       description: Problem of the member, or why it waits.
                       nullable: true
@@ -1227,6 +1231,12 @@ spec:
                       format: uint64
                       minimum: 0.0
                       nullable: true
+                      type: integer
+                    restarts:
+                      default: 0
+                      description: Number of restarts of the node's container in its current Pod.
+                      format: uint32
+                      minimum: 0.0
                       type: integer
                     state:
                       description: Current state.

@@ -46,7 +46,7 @@ pub struct NameConflict {
 }
 
 /// The API server's message, without the parts that repeat the object.
-fn told(error: &kube::Error) -> String {
+pub(crate) fn told(error: &kube::Error) -> String {
     match error {
         error if namespace_ends(error) => "its namespace is being deleted".to_owned(),
         kube::Error::Api(status) => status.message.lines().next().unwrap_or_default().to_owned(),

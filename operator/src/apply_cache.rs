@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use carillon_crds::cluster::CertificateStatus;
+use carillon_operator_plan::Revision;
 use rand::Rng as _;
 
 use crate::cluster::Credentials;
@@ -22,6 +23,8 @@ const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(300);
 /// Minimum time between two repairs of external changes. It prevents a conflict with another
 /// controller from overloading the API server.
 const RESTORE_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// Time after which a preflight that passed runs again, while there is work to do.
+const PREFLIGHT_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The hash of the applied objects, and how long it is valid.
 struct AppliedHash {
@@ -51,6 +54,8 @@ pub(crate) struct ApplyCache {
     pub namespace_ends: Option<String>,
     /// UID and generation of the CarillonCluster for which all owner references were set.
     pub owners_match: Option<(String, i64)>,
+    /// The revision that last passed the preflight, and when.
+    pub preflight_passed: Option<(Revision, Instant)>,
     pub credentials: Option<Credentials>,
     pub certificates: Option<CertificateStatus>,
     pub rotation: Option<PendingRotation>,
@@ -72,6 +77,12 @@ impl ApplyCache {
     pub fn checked_recently(&self) -> bool {
         let checked_at = self.checked_at;
         checked_at.is_some_and(|when| when.elapsed() < CHECK_AGAIN_AFTER)
+    }
+
+    /// Whether this revision passed the preflight recently.
+    pub fn has_passed_preflight(&self, revision: &Revision) -> bool {
+        let passed = self.preflight_passed.as_ref();
+        passed.is_some_and(|(one, when)| one == revision && when.elapsed() < PREFLIGHT_AGAIN_AFTER)
     }
 
     /// Records that all objects match the spec with this hash.

@@ -28,6 +28,7 @@ pub mod known;
 pub mod lease;
 pub mod observe;
 pub mod ownership;
+pub mod preflight;
 pub mod process;
 pub mod queue;
 pub mod reconcile;

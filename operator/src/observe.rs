@@ -47,6 +47,8 @@ pub struct Kubernetes {
     pub endpoints: Vec<Endpoint>,
     /// Releases and images of the Pods.
     pub running: Vec<(String, String)>,
+    /// How the containers that have restarted ended the last time, human-readable.
+    pub last_exits: BTreeMap<MemberName, String>,
     /// Hashes of the configurations that Pods use.
     pub files: Vec<String>,
 }
@@ -77,6 +79,9 @@ pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
             kubernetes.running.push((version.clone(), image(pod)));
         }
         kubernetes.files.extend(files(cluster, pod));
+        if let Some(exit) = last_exit(pod) {
+            kubernetes.last_exits.insert(member.clone(), exit);
+        }
         kubernetes.pods.insert(member, parse_pod(pod));
     }
     for claim in &objects.claims {
@@ -95,8 +100,8 @@ pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
         let name = HostName(host.name_any());
         // A node without the label is included: Pods can run there, in no zone.
         let zone = host.labels().get(zone_key).cloned().unwrap_or_default();
-        kubernetes.zones.insert(name.clone(), zone);
-        kubernetes.hosts.insert(name, parse_host(host));
+        kubernetes.zones.insert(name.clone(), zone.clone());
+        kubernetes.hosts.insert(name, parse_host(host, zone));
     }
     kubernetes
 }
@@ -197,6 +202,22 @@ fn last_words(container: &ContainerStatus) -> Option<String> {
     Some(words.chars().take(LAST_WORDS_MAX).collect())
 }
 
+fn node_container(pod: &Pod) -> Option<&ContainerStatus> {
+    let all = pod.status.as_ref()?.container_statuses.as_ref()?;
+    all.iter().find(|one| one.name == NODE_CONTAINER)
+}
+
+/// Returns the reason of the last restart, such as `OOMKilled (exit code 137)`.
+fn last_exit(pod: &Pod) -> Option<String> {
+    let exit = node_container(pod)?
+        .last_state
+        .as_ref()?
+        .terminated
+        .as_ref()?;
+    let reason = exit.reason.as_deref().unwrap_or("Error");
+    Some(format!("{reason} (exit code {})", exit.exit_code))
+}
+
 fn parse_pod(pod: &Pod) -> plan::Pod {
     let status = pod.status.as_ref();
     let phase = status
@@ -208,9 +229,7 @@ fn parse_pod(pod: &Pod) -> plan::Pod {
         all.find(|condition| condition.type_ == kind)
     };
     let ready = condition("Ready").filter(|ready| ready.status == "True");
-    let container = status
-        .and_then(|status| status.container_statuses.as_ref())
-        .and_then(|all| all.iter().find(|one| one.name == NODE_CONTAINER));
+    let container = node_container(pod);
     let state = container.and_then(|container| container.state.as_ref());
     let waiting = state
         .and_then(|state| state.waiting.as_ref())
@@ -311,7 +330,7 @@ fn parse_claim(claim: &PersistentVolumeClaim) -> plan::Claim {
     }
 }
 
-fn parse_host(host: &Node) -> plan::Host {
+fn parse_host(host: &Node, zone: String) -> plan::Host {
     let conditions = host
         .status
         .as_ref()
@@ -320,6 +339,7 @@ fn parse_host(host: &Node) -> plan::Host {
     let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
     let mut taints = taints.into_iter().flatten();
     plan::Host {
+        zone,
         ready: conditions.any(|one| one.type_ == "Ready" && one.status == "True"),
         out_of_service: taints.any(|taint| taint.key == OUT_OF_SERVICE_TAINT),
     }

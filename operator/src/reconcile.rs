@@ -35,6 +35,7 @@ use crate::events::Events;
 use crate::known::ObjectVersions;
 use crate::lease::Leadership;
 use crate::observe::{self, Kubernetes, Objects};
+use crate::preflight;
 use crate::queue::Key;
 use crate::resolve::{self, Target};
 use crate::secrets::{self, SecretsError};
@@ -94,6 +95,14 @@ impl ReconcileError {
             self,
             ReconcileError::Apply(ApplyError::NameConflict(_))
                 | ReconcileError::Secrets(SecretsError::Apply(ApplyError::NameConflict(_)))
+        )
+    }
+
+    /// Whether the Secret of `spec.tls` is missing or incomplete.
+    fn is_of_provided_ca(&self) -> bool {
+        matches!(
+            self,
+            ReconcileError::Secrets(SecretsError::Missing(_) | SecretsError::Incomplete { .. })
         )
     }
 
@@ -231,8 +240,22 @@ impl<C: Connect> Reconciler<C> {
                 return Ok(IDLE);
             }
         };
-        let desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
-        let mut planned = plan(&desired, &observation.observed);
+        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
+        let observed = &observation.observed;
+        let mut planned = plan(&desired, observed);
+        if !planned.is_empty() && !desired.paused && !cache.has_passed_preflight(&desired.revision)
+        {
+            let mut pods = observed.pods.iter();
+            let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
+            let outdated = outdated.map(|(member, _)| member);
+            match preflight::check(&self.client, &context, &files, outdated).await {
+                Ok(()) => cache.preflight_passed = Some((desired.revision.clone(), Instant::now())),
+                Err(error) => {
+                    desired.preflight_failure = Some(error.to_string());
+                    planned = plan(&desired, observed);
+                }
+            }
+        }
         // Also while the cluster is paused: it can be deleted then.
         let owners = self.update_owners(cluster, objects, &mut cache).await;
         let deletion_policy = owners.is_ok().then_some(cluster.spec.deletion_policy);
@@ -268,6 +291,7 @@ impl<C: Connect> Reconciler<C> {
             target: &target,
             cluster: observation.report.as_ref(),
             running: &observation.kubernetes.running,
+            last_exits: &observation.kubernetes.last_exits,
             certificates,
             deletion_policy,
             failure: result.as_ref().err().map(ReconcileError::failure),
@@ -317,7 +341,8 @@ impl<C: Connect> Reconciler<C> {
             .await;
         let result = applied.and(conflict.map_or(Ok(()), |conflict| Err(conflict.into())));
         match &result {
-            Err(error) if error.is_name_conflict() => {
+            // Members that have their certificates can still be repaired.
+            Err(error) if error.is_name_conflict() || error.is_of_provided_ca() => {
                 let pods = &observation.observed.pods;
                 let has_ended = |member: &_| pods.get(member).is_some_and(|pod| pod.ended);
                 owners::skip_disruptions(&mut planned, has_ended);
@@ -431,10 +456,12 @@ impl<C: Connect> Reconciler<C> {
             .is_some_and(|one| one.retry_at <= now);
         let given = context.cluster.spec.tls.mode == TlsMode::Secret;
         let looks = !cache.checked_recently();
+        let mut certificates = Ok(());
         if !current || rotates || (given && looks) {
             self.must_lead()?;
-            self.reconcile_certificates(context, inputs.members, cache)
-                .await?;
+            certificates = self
+                .reconcile_certificates(context, inputs.members, cache)
+                .await;
         }
         if (!current || looks || cache.join_token.is_none())
             && let Some(admin) = &observation.admin
@@ -446,11 +473,11 @@ impl<C: Connect> Reconciler<C> {
             self.applier.apply(context.cluster, &secret).await?;
             cache.join_token = Some(token);
         }
-        if looks {
+        if looks && certificates.is_ok() {
             cache.checked_at = Some(now);
         }
         if current {
-            return Ok(());
+            return certificates;
         }
         self.must_lead()?;
         let mut first_error = None;
@@ -466,6 +493,8 @@ impl<C: Connect> Reconciler<C> {
                 Ok(()) => {}
             }
         }
+        // The objects above are applied first: a Pod that is created again needs its configuration.
+        certificates?;
         if let Some(error) = first_error {
             return Err(error.into());
         }

@@ -113,6 +113,7 @@ pub fn desired(
         paused: spec.paused,
         standby: spec.restore.as_ref().is_some_and(|one| one.standby),
         unsupported_upgrade,
+        preflight_failure: None,
     }
 }
 

@@ -6,6 +6,8 @@
 //! * The status changes only if the observed state changes. Times change only with a condition's
 //!   status.
 
+use std::collections::BTreeMap;
+
 use carillon_crds::CarillonClusterStatus;
 use carillon_crds::cluster::{
     CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus, OperationStatus,
@@ -14,7 +16,7 @@ use carillon_crds::cluster::{
 use carillon_crds::quantity;
 use carillon_operator_plan::versions::Release;
 use carillon_operator_plan::{
-    Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
+    Blocker, BlockerKind, DesiredState, Member, MemberDisposition, MemberName, Members, NodeState,
     ObservedState, OperationKind, Plan,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -38,6 +40,8 @@ pub struct Facts<'a> {
     pub cluster: Option<&'a ClusterReport>,
     /// Releases and images of the Pods.
     pub running: &'a [(String, String)],
+    /// How the containers that have restarted ended the last time.
+    pub last_exits: &'a BTreeMap<MemberName, String>,
     pub certificates: Option<CertificateStatus>,
     /// The deletion policy that the owner references now implement, if it is known.
     pub deletion_policy: Option<DeletionPolicy>,
@@ -200,6 +204,8 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
             .filter(|one| !one.is_empty()),
         updated: member.pod.is_some() && !member.outdated(facts.desired),
         volume: capacity.map(quantity::text),
+        restarts: member.pod.map_or(0, |pod| pod.restarts),
+        last_exit: facts.last_exits.get(&member.name).cloned(),
         message: of_it
             .min_by_key(|blocker| weight(blocker.kind))
             .map(|blocker| blocker.reason.clone()),
@@ -318,9 +324,9 @@ fn stands_by<'a>(facts: &Facts<'a>) -> Option<&'a str> {
 fn weight(kind: BlockerKind) -> u32 {
     match kind {
         BlockerKind::Paused => 0,
-        BlockerKind::CanaryFailed => 1,
+        BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
         BlockerKind::UnsupportedUpgrade => 2,
-        BlockerKind::PodNotStarting => 3,
+        BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
         BlockerKind::ClusterUnreachable => 4,
         BlockerKind::Starting => 5,
         BlockerKind::ReplacementLimitReached => 6,
@@ -486,6 +492,8 @@ mod tests {
             version: node_id.map(|_| "0.3.0".to_owned()),
             updated: true,
             volume: None,
+            restarts: 0,
+            last_exit: None,
             message: None,
         };
         let before = [member("chat-0", MemberState::Ready, Some(7))];

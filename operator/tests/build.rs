@@ -232,6 +232,8 @@ fn sidecars_and_copies_of_a_pod_are_not_the_node() {
     pod["spec"]["containers"] = json!([{"name": "linkerd-proxy", "image": "proxy:1"}, node]);
     let status = |name, restarts| json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": restarts});
     pod["status"] = json!({"containerStatuses": [status("linkerd-proxy", 7), status("node", 1)]});
+    let killed = json!({"terminated": {"reason": "OOMKilled", "exitCode": 137}});
+    pod["status"]["containerStatuses"][1]["lastState"] = killed;
     let mut copy = pod.clone();
     copy["metadata"]["name"] = json!("chat-0-debug");
     copy["status"] = json!({});
@@ -243,6 +245,7 @@ fn sidecars_and_copies_of_a_pod_are_not_the_node() {
     let seen = observe::parse(&cluster, &objects);
     assert_eq!(seen.running, [("0.3.0".to_owned(), context.image)]);
     assert_eq!(seen.pods[&member].restarts, 1);
+    assert_eq!(seen.last_exits[&member], "OOMKilled (exit code 137)");
 }
 
 #[test]

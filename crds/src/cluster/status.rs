@@ -143,6 +143,12 @@ pub struct MemberStatus {
     /// Size of the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
+    /// Number of restarts of the node's container in its current Pod.
+    #[serde(default)]
+    pub restarts: u32,
+    /// How the container ended before its last restart, such as OOMKilled (exit code 137).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_exit: Option<String>,
     /// Problem of the member, or why it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,

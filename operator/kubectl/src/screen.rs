@@ -166,6 +166,13 @@ fn members(members: &[MemberStatus]) -> comfy_table::Table {
         if what.is_empty() && !member.updated {
             what = "update pending".to_owned();
         }
+        if let Some(exit) = &member.last_exit {
+            let restarts = format!("restarts: {}, last: {}", member.restarts, printable(exit));
+            what = match what.is_empty() {
+                true => restarts,
+                false => format!("{what}; {restarts}"),
+            };
+        }
         table.add_row([
             member.name.clone(),
             member

@@ -29,6 +29,8 @@ pub struct DesiredState {
     pub standby: bool,
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
+    /// Why Pods of `revision` could not start. No Pod is replaced for it then.
+    pub preflight_failure: Option<String>,
 }
 
 impl DesiredState {

@@ -51,6 +51,9 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     if let Some(reason) = &desired.unsupported_upgrade {
         plan.blocker(BlockerKind::UnsupportedUpgrade, None, reason.clone());
     }
+    if let Some(reason) = &desired.preflight_failure {
+        plan.blocker(BlockerKind::PreflightFailed, None, reason.clone());
+    }
     let members = Members::of(desired, observed);
     bootstrap::clear_ended(observed, &mut plan);
     volumes::clear_stale(observed, &mut plan);
@@ -81,6 +84,6 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
             rolling_update::plan(desired, observed, cluster, &members, &mut plan);
         }
     }
-    nodes::unready(desired, &members, &mut plan);
+    nodes::unready(desired, observed, &members, &mut plan);
     plan
 }

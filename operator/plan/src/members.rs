@@ -5,12 +5,13 @@
 //! its address. The last one is a guess. It prevents the deletion of data that may belong to the
 //! member, but never marks a node as lost.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::desired::DesiredState;
 use crate::observed::{
-    Claim, ClusterObservation, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Pod,
-    WarmClaim,
+    Claim, ClusterObservation, HostName, MemberName, NodeId, NodeObservation, NodeState,
+    ObservedState, Pod, WarmClaim,
 };
 
 /// Why a member stays or is removed.
@@ -87,6 +88,22 @@ impl Member<'_> {
         self.pod.is_some_and(|pod| pod.revision != desired.revision)
     }
 
+    /// The Kubernetes node of the member's Pod, or of its volume while the Pod has none.
+    fn host(&self) -> Option<&HostName> {
+        let of_pod = self.pod.and_then(|pod| pod.host.as_ref());
+        of_pod.or_else(|| self.claim?.host.as_ref())
+    }
+
+    fn zone<'o>(&self, observed: &'o ObservedState) -> Option<&'o str> {
+        Some(&observed.hosts.get(self.host()?)?.zone)
+    }
+
+    /// Returns the Kubernetes node of the member's Pod if it is not ready.
+    pub(crate) fn unready_host(&self, observed: &ObservedState) -> Option<&HostName> {
+        let name = self.pod?.host.as_ref()?;
+        (!observed.hosts.get(name)?.ready).then_some(name)
+    }
+
     fn is_decommissioning(&self) -> bool {
         self.node_state() == Some(NodeState::Decommissioning)
     }
@@ -124,7 +141,7 @@ impl<'a> Members<'a> {
             })
             .collect();
         all.sort_by_key(|member| member.name.index());
-        choose_surplus(desired, &mut all);
+        choose_surplus(desired, observed, &mut all);
         Members { all }
     }
 
@@ -215,21 +232,28 @@ fn out_of_reach(member: &Member<'_>, claim: &Claim, observed: &ObservedState) ->
 }
 
 /// Marks surplus members for removal. A removal in progress continues, unless the candidates have
-/// changed.
-fn choose_surplus(desired: &DesiredState, all: &mut [Member<'_>]) {
-    let mut staying: Vec<&mut Member<'_>> =
-        all.iter_mut().filter(|member| member.stays()).collect();
-    let surplus = staying.len().saturating_sub(desired.nodes as usize);
-    staying.sort_by_key(|member| {
-        (
-            !desired.candidates.contains(&member.name),
-            !member.is_decommissioning(),
-            member.node.is_some(),
-            member.whole(),
-            u32::MAX - member.name.index(),
-        )
-    });
-    for member in staying.into_iter().take(surplus) {
-        member.disposition = MemberDisposition::Surplus;
+/// changed. Otherwise the rest stays spread over zones and Kubernetes nodes: a member that only
+/// restarts must not leave its zone empty.
+fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [Member<'_>]) {
+    let staying = all.iter().filter(|member| member.stays()).count();
+    for _ in desired.nodes as usize..staying {
+        let staying = || all.iter().filter(|member| member.stays());
+        let order = |member: &Member<'_>| {
+            let (zone, host) = (member.zone(observed), member.host());
+            (
+                !desired.candidates.contains(&member.name),
+                !member.is_decommissioning(),
+                member.node.is_some(),
+                member.unready_host(observed).is_none(),
+                Reverse(staying().filter(|one| one.zone(observed) == zone).count()),
+                Reverse(staying().filter(|one| one.host() == host).count()),
+                member.whole(),
+                Reverse(member.name.index()),
+            )
+        };
+        let staying = all.iter().enumerate().filter(|(_, member)| member.stays());
+        if let Some((first, _)) = staying.min_by_key(|(_, member)| order(member)) {
+            all[first].disposition = MemberDisposition::Surplus;
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::desired::DesiredState;
 use crate::members::Members;
-use crate::observed::{ClusterObservation, NodeObservation, NodeState};
+use crate::observed::{ClusterObservation, NodeObservation, NodeState, ObservedState};
 use crate::steps::{Blocker, BlockerKind, OperationKind, Plan, Step};
 
 pub fn settings(desired: &DesiredState, cluster: &ClusterObservation, plan: &mut Plan) {
@@ -73,8 +73,20 @@ pub fn troubles(members: &Members<'_>, plan: &mut Plan) {
 }
 
 /// Reports members that stay and are not ready yet.
-pub fn unready(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
+pub fn unready(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+    plan: &mut Plan,
+) {
     for member in members.staying() {
+        if let Some(host) = member.unready_host(observed).filter(|_| !member.whole()) {
+            let reason = format!("its Kubernetes node {} is not ready", host.0);
+            let name = Some(&member.name);
+            plan.operation(OperationKind::Recovering, name, reason.clone(), None);
+            plan.blocker(BlockerKind::KubernetesNodeNotReady, name, reason);
+            continue;
+        }
         let reason = match (member.pod, member.node) {
             (None, _) => "its Pod is being created".to_owned(),
             (Some(pod), _) if pod.terminating => "its Pod is terminating".to_owned(),

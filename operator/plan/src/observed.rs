@@ -144,6 +144,8 @@ pub struct Pod {
 /// A Kubernetes node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Host {
+    /// Empty if it has none.
+    pub zone: String,
     pub ready: bool,
     /// Tainted as out of service: an administrator confirms that nothing runs on it.
     pub out_of_service: bool,

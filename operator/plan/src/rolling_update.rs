@@ -34,7 +34,7 @@ pub fn replace_broken(
     observed: &ObservedState,
     plan: &mut Plan,
 ) {
-    if desired.update_strategy.paused {
+    if desired.update_strategy.paused || desired.preflight_failure.is_some() {
         return;
     }
     // Include members that are being removed: the cluster may need their data until the removal is
@@ -91,6 +91,9 @@ pub fn plan(
             member.outdated(desired) && pod.is_some_and(|pod| !broken(member, pod, observed))
         })
         .collect();
+    if desired.preflight_failure.is_some() {
+        return release(desired, members, None, plan);
+    }
     let turn = match desired.update_strategy.paused || members.leaving().next().is_some() {
         true => None,
         false => next_restart(&due, cluster),

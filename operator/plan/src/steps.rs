@@ -123,6 +123,10 @@ pub enum BlockerKind {
     RolloutPaused,
     /// The nodes cannot change to the requested release.
     UnsupportedUpgrade,
+    /// Pods of the spec could not start, so no member restarts for it.
+    PreflightFailed,
+    /// The Kubernetes node of a member is not ready.
+    KubernetesNodeNotReady,
     /// The cluster is unreachable.
     ClusterUnreachable,
     /// Kubernetes cannot start a Pod, for example because of its placement, image or volume.

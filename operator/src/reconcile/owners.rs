@@ -111,8 +111,8 @@ impl<C: Connect> Reconciler<C> {
     }
 }
 
-/// Removes the steps that stop a member or delete something. After a name conflict, the operator
-/// may be unable to create their replacement.
+/// Removes the steps that stop a member or delete something. After a name conflict or without a CA,
+/// the operator may be unable to create their replacement.
 pub(super) fn skip_disruptions(planned: &mut Plan, has_ended: impl Fn(&MemberName) -> bool) {
     planned.steps.retain(|step| match step {
         Step::DeletePod { member, .. } => has_ended(member),

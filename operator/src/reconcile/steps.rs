@@ -95,7 +95,7 @@ impl<C: Connect> Reconciler<C> {
     }
 
     /// Reads everything from the API server instead of the caches. Returns `None` if the
-    /// CarillonCluster no longer exists, or is being deleted.
+    /// CarillonCluster has changed, or no longer exists.
     async fn observe_again(
         &self,
         cluster: &CarillonCluster,
@@ -106,7 +106,8 @@ impl<C: Connect> Reconciler<C> {
         let Some(fresh) = clusters.get_opt(&name).await? else {
             return Ok(None);
         };
-        if fresh.uid() != cluster.uid() || fresh.meta().deletion_timestamp.is_some() {
+        // A newer spec has not passed the preflight. A deletion raises the generation, too.
+        if (fresh.uid(), fresh.meta().generation) != (cluster.uid(), cluster.meta().generation) {
             return Ok(None);
         }
         let ours = ListParams::default()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
 use carillon_e2e::Cluster;
-use carillon_e2e::chat::{ChatCluster, NAME, is, message, spec, without_disruptions};
+use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec, without_disruptions};
 use http::Request;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
@@ -120,7 +120,7 @@ async fn rejects_invalid_specs_with_reason() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
-async fn unschedulable_pod_is_reported_and_starts_after_fix() -> anyhow::Result<()> {
+async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> anyhow::Result<()> {
     let test = "a Pod that cannot be scheduled";
     let _turn = without_disruptions().await;
     let Some(cluster) = Cluster::with_operators(test).await? else {
@@ -139,5 +139,38 @@ async fn unschedulable_pod_is_reported_and_starts_after_fix() -> anyhow::Result<
     let what = "to report why the Pod cannot be scheduled";
     chat.until(what, SAID_LIMIT, said).await?;
     chat.becomes(json!({"podTemplate": null})).await?;
+
+    // Each of these changes would leave the member without a running Pod.
+    let uids = async || -> anyhow::Result<Vec<_>> {
+        let pods = chat.pods().await?.into_iter();
+        let running = pods.filter(|pod| pod.metadata.deletion_timestamp.is_none());
+        Ok(running.map(|pod| pod.metadata.uid).collect())
+    };
+    let before = uids().await?;
+    for (wrong, said, right) in [
+        (
+            json!({"auth": {"jwks": {"name": "typo", "key": "jwks"}}}),
+            "the Secret typo does not exist",
+            json!({"auth": {"jwks": null}}),
+        ),
+        (
+            json!({"auth": {"jwks": {"name": "chat-api-keys", "key": "typo"}}}),
+            "the Secret chat-api-keys has no key typo",
+            json!({"auth": {"jwks": null}}),
+        ),
+        (
+            json!({"topology": {"zoneKey": "kubernetes.io/hostname"}}),
+            "rejects the Pods of this spec",
+            json!({"topology": {"zoneKey": null}}),
+        ),
+    ] {
+        chat.change(wrong).await?;
+        let is_rejected = |seen: &CarillonCluster| {
+            reason(seen) == "PreflightFailed" && message(seen, "Ready").contains(said)
+        };
+        chat.until(said, SAID_LIMIT, is_rejected).await?;
+        chat.becomes(right).await?;
+        ensure!(uids().await? == before, "{said}, but the member restarted");
+    }
     chat.remove().await
 }

@@ -95,6 +95,8 @@ async fn foreign_objects_are_neither_changed_nor_used() -> anyhow::Result<()> {
         return Ok(());
     };
     let namespace = cluster.namespace("neighbours").await?;
+    let keys = json!({"metadata": {"name": "chat-api-keys"}, "stringData": {"keys.toml": ""}});
+    namespace.create::<Secret>(keys).await?;
     let account = namespace.api::<ServiceAccount>().get("default").await?;
     conflicts(&namespace, "default", account).await?;
     let secret = json!({"metadata": {"name": "web-ca"}, "stringData": {"tls.crt": "other"}});

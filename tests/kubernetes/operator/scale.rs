@@ -1,5 +1,6 @@
 //! Scaling out and in.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -18,6 +19,11 @@ const STAY_SHORTEST: Duration = Duration::from_millis(500);
 fn names(seen: &CarillonCluster) -> Vec<&str> {
     let members = seen.status.iter().flat_map(|status| &status.members);
     members.map(|member| member.name.as_str()).collect()
+}
+
+fn zones(seen: &CarillonCluster) -> BTreeSet<String> {
+    let members = seen.status.iter().flat_map(|status| &status.members);
+    members.filter_map(|member| member.zone.clone()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,21 +56,21 @@ async fn cluster_scales_out_and_in_and_removes_candidates() -> anyhow::Result<()
                     .await?;
             ensure!(names(&seen) == five, "{:?}", names(&seen));
 
+            let zones_of_five = zones(&seen);
             let leaves = trial.chat.becomes(json!({"nodes": 4}));
             let seen = while_operators_are_killed("one member leaves", SHORTEST, leaves).await?;
-            let four = ["chat-0", "chat-1", "chat-2", "chat-3"];
+            let mut staying: Vec<String> = names(&seen).into_iter().map(str::to_owned).collect();
             ensure!(
-                names(&seen) == four,
-                "the last member must leave: {:?}",
-                names(&seen)
+                staying.len() == 4 && zones(&seen) == zones_of_five,
+                "a zone must keep its last member: {:?}",
+                seen.status
             );
-            let candidate = json!({"nodes": 3, "scaleIn": {"candidates": ["chat-1"]}});
+            let candidate = json!({"nodes": 3, "scaleIn": {"candidates": [staying.remove(1)]}});
             let leaves = trial.chat.becomes(candidate);
             let what = "the named member leaves";
             let seen = while_operators_are_killed(what, SHORTEST, leaves).await?;
-            let three = ["chat-0", "chat-2", "chat-3"];
             ensure!(
-                names(&seen) == three,
+                names(&seen) == staying,
                 "the named member must leave: {:?}",
                 names(&seen)
             );

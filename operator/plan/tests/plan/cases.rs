@@ -1,5 +1,6 @@
 //! Tests of single decisions of `plan`. The observed state changes only when a test changes it.
 
+mod placement;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ fn desired(nodes: u32) -> DesiredState {
         paused: false,
         standby: false,
         unsupported_upgrade: None,
+        preflight_failure: None,
     }
 }
 
@@ -97,6 +99,7 @@ fn node(index: u32) -> NodeObservation {
 fn observed(nodes: u32) -> ObservedState {
     let host = |index| {
         let host = Host {
+            zone: String::new(),
             ready: true,
             out_of_service: false,
         };
@@ -469,6 +472,21 @@ fn lost_members_are_replaced_up_to_max_at_once() {
         .collect();
     assert_eq!(made, [5]);
     assert!(is_blocked_by(&plan, BlockerKind::ReplacementLimitReached));
+}
+
+#[test]
+fn failed_preflight_stops_no_member_and_ends_a_drain() {
+    let mut rejected = desired(3);
+    rejected.revision = Revision("newer".to_owned());
+    rejected.preflight_failure = Some("the Secret keys does not exist".to_owned());
+    let mut seen = observed(3);
+    let planned = plan(&rejected, &seen);
+    assert_eq!(planned.steps, []);
+    assert!(is_blocked_by(&planned, BlockerKind::PreflightFailed));
+    of(&mut seen, 1).state = NodeState::Draining;
+    of(&mut seen, 1).drain = drained(true, 100);
+    let steps = plan(&rejected, &seen).steps;
+    assert_eq!(steps, [set_state(1, NodeState::Active)]);
 }
 
 #[test]

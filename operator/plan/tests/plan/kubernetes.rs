@@ -220,6 +220,8 @@ impl World {
         let seen = self.hosts.iter().map(|(name, host)| {
             let silent_s = self.now_s - host.down_since_s;
             let seen = plan::Host {
+                // Three zones, by the last digit of the name.
+                zone: (name.0.bytes().last().unwrap_or(0) % 3).to_string(),
                 ready: host.up || silent_s < NOT_READY_AFTER_S,
                 out_of_service: false,
             };

@@ -94,6 +94,7 @@ impl World {
                 paused: false,
                 standby: false,
                 unsupported_upgrade: None,
+                preflight_failure: None,
             },
             hosts: hosts.collect(),
             claims: BTreeMap::new(),
