@@ -76,7 +76,9 @@ async fn correct(cluster: &Cluster, clocks: &mut Clocks, id: u64) -> Result<()> 
 
 /// Checks the status, the metrics and the rejected transfer of a node that is 40 days ahead.
 async fn check_reports(cluster: &Cluster, id: u64) -> Result<()> {
-    let offset_ms = cluster.node_status(id).await?.clock_offset_ms;
+    let offset_ms = wait_state(cluster, id, ClockState::Skewed)
+        .await?
+        .clock_offset_ms;
     ensure!((offset_ms - 40 * DAY_MS).abs() < 3_000, "{offset_ms}");
     for node in cluster.node_ids() {
         let address = &cluster.node(node).addresses().http;

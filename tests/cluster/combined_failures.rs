@@ -19,8 +19,8 @@ const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 8;
 /// How long a node is paused: longer than `unavailable_after_s`.
 const PAUSE: Duration = Duration::from_secs(60);
-/// How long two zones are down: several times `lost_after_s`.
-const ZONES_AWAY: Duration = Duration::from_secs(10);
+/// How long two zones are down: more than twice `lost_after_s`.
+const ZONES_AWAY: Duration = Duration::from_secs(20);
 
 /// The node with a small disk.
 const SMALL: u64 = 4;
@@ -91,7 +91,8 @@ async fn no_repair_starts_when_two_of_three_zones_are_down() {
             cluster
                 .update_cluster_settings(UpdateClusterSettingsRequest {
                     unavailable_after_s: Some(1),
-                    lost_after_s: Some(2),
+                    // Longer than a missed poll, and than the difference between their restarts.
+                    lost_after_s: Some(8),
                     lost_nodes_max: Some(6),
                     ..UpdateClusterSettingsRequest::default()
                 })

@@ -102,12 +102,15 @@ async fn until_within(
     }
 }
 
-fn says(cluster: &Cluster, what: &str) -> Result<()> {
-    let log = cluster.node(NODE).log_text();
-    ensure!(
-        log.contains(what),
-        "the log of node {NODE} does not contain {what:?}"
-    );
+async fn says(cluster: &Cluster, what: &str) -> Result<()> {
+    let deadline = Instant::now() + NOTICE_LIMIT;
+    while !cluster.node(NODE).log_text().contains(what) {
+        ensure!(
+            Instant::now() < deadline,
+            "the log of node {NODE} does not contain {what:?}"
+        );
+        sleep(POLL_INTERVAL).await;
+    }
     Ok(())
 }
 
@@ -118,8 +121,8 @@ async fn cluster_stays_available_when_one_disk_is_full() {
     };
     scenario
         .run(async |cluster, load| {
-            let before = cluster.node_status(NODE).await?;
-            ensure!(!before.disk_pressure && before.leaders > 0, "{before:?}");
+            let leads = |status: &NodeStatus| !status.disk_pressure && status.leaders > 0;
+            until(cluster, NODE, "a leader without disk pressure", leads).await?;
             fill(cluster, NODE, SHORT_BYTES)?;
             let leads_nothing = |status: &NodeStatus| status.disk_pressure && status.leaders == 0;
             until(
@@ -132,11 +135,11 @@ async fn cluster_stays_available_when_one_disk_is_full() {
             load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
                 .await?;
 
-            says(cluster, "disk nearly full")?;
+            says(cluster, "disk nearly full").await?;
             fill(cluster, NODE, OUT_BYTES)?;
             load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
                 .await?;
-            says(cluster, "disk almost full")?;
+            says(cluster, "disk almost full").await?;
             // Everything that the node has applied is then on disk, and no flush is in progress.
             cluster.flush_shard(SHARD, NODE).await?;
 
@@ -173,7 +176,7 @@ async fn node_exits_on_full_disk_and_recovers() {
             let flushed = cluster.flush_shard(SHARD, NODE).await;
             ensure!(flushed.is_err(), "the flush to a full disk succeeded");
             cluster.wait_exit(NODE, NOTICE_LIMIT).await?;
-            says(cluster, "No space left on device")?;
+            says(cluster, "No space left on device").await?;
             load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
                 .await?;
 
@@ -243,7 +246,10 @@ async fn nodes_keep_running_when_messages_fill_all_disks() {
                 fill(cluster, node, MESSAGES_BYTES)?;
             }
             for node in cluster.node_ids() {
-                let short = |status: &NodeStatus| status.disk_pressure;
+                // When two nodes reject log entries, no further message reaches the third disk.
+                let is_out = |id: &u64| cluster.node(*id).log_text().contains("disk almost full");
+                let has_no_quorum = || cluster.node_ids().into_iter().filter(is_out).count() >= 2;
+                let short = |status: &NodeStatus| status.disk_pressure || has_no_quorum();
                 until_within(FILL_LIMIT, cluster, node, "under disk pressure", short).await?;
             }
             sleep(IDLE).await;

@@ -69,6 +69,11 @@ async fn merge_with_retries(cluster: &Cluster, shard: u32) -> Result<()> {
                 cluster.wait_no_merges(MERGE_LIMIT).await?;
                 continue;
             }
+            // After a rollback, the controller moves the colocated replicas apart again.
+            Err(error) if format!("{error:#}").contains("is already moving") => {
+                cluster.wait_no_moves(MOVES_LIMIT).await?;
+                continue;
+            }
             Err(error) => return Err(error),
         };
         if cluster.wait_merge(shard, gone, MERGE_LIMIT).await? == MergeEnd::Merged {
@@ -113,6 +118,59 @@ async fn merge_with_crash(
     Ok(true)
 }
 
+/// Starts a merge in which one node crashes when the shard is prepared, and another one at
+/// `rollback_point`. Then merges the shards and splits them again. Returns false if a node did not
+/// reach its failpoint: the controller may cancel the merge before it has heard from a node that has
+/// just started, and such a node may get the prepared shard as a snapshot.
+async fn roll_back_with_crashes(
+    cluster: &mut Cluster,
+    load: &Load,
+    rollback_point: Option<&str>,
+) -> Result<bool> {
+    let (dying, undoing) = (3, 2);
+    let shard = shard_ids(cluster).await?[0];
+    let points = rollback_point.map(|point| format!("{point}=crash@1"));
+    cluster
+        .kill_and_restart(dying, "shard.prepared=crash@1")
+        .await?;
+    cluster
+        .kill_and_restart(undoing, &points.unwrap_or_default())
+        .await?;
+    cluster.wait_all_leaders(RESTART_LIMIT).await?;
+    let next = shard_ids(cluster).await?[1];
+    cluster.transfer(next, undoing).await?;
+    let gone = cluster.merge(shard).await?;
+    ensure!(gone == next, "shard {gone} is no neighbour of {shard}");
+
+    let has_died = cluster.wait_exit(dying, DEATH_LIMIT).await.is_ok();
+    let has_died_undoing =
+        rollback_point.is_some() && cluster.wait_exit(undoing, DEATH_LIMIT).await.is_ok();
+    if has_died_undoing {
+        cluster.restart(undoing).await?;
+    }
+    let ended = cluster.wait_merge(shard, gone, MERGE_LIMIT).await?;
+    ensure!(
+        !has_died || ended == MergeEnd::Cancelled,
+        "the merge did not roll back"
+    );
+    load.wait_progress().await?;
+
+    let is_reached = has_died && has_died_undoing == rollback_point.is_some();
+    if is_reached {
+        cluster.restart(dying).await?;
+    } else {
+        println!("{rollback_point:?}: a failpoint was not reached; the merge ended as {ended:?}");
+        cluster.respawn_all("").await?;
+        cluster.wait_all_ready(RESTART_LIMIT).await?;
+        cluster.wait_all_leaders(RESTART_LIMIT).await?;
+    }
+    if ended == MergeEnd::Cancelled {
+        merge_with_retries(cluster, shard).await?;
+    }
+    split_again(cluster, shard).await?;
+    Ok(is_reached)
+}
+
 /// Shards merge until one is left. After a crash of all nodes, that shard is split and merged
 /// again.
 #[tokio::test(flavor = "multi_thread")]
@@ -152,6 +210,7 @@ async fn merge_survives_node_crash_at_each_point() {
                 let shard = shard_ids(cluster).await?[0];
                 // Flush earlier merges. The node would replay them at startup, and crash at its
                 // failpoint.
+                cluster.wait_caught_up(dying, RESTART_LIMIT).await?;
                 for known in shard_ids(cluster).await? {
                     cluster.flush_shard(known, dying).await?;
                 }
@@ -217,6 +276,7 @@ async fn returning_node_gets_merged_shard_as_snapshot() {
             let points = "shard.commit_merge=crash@1;shard.merge_committing=crash@1";
             cluster.kill_and_restart(away, points).await?;
             cluster.transfer_all_leaders(away).await?;
+            cluster.wait_caught_up(away, RESTART_LIMIT).await?;
             // On a slow machine, merges may roll back. The node crashes only when one is committed.
             merge_with_retries(cluster, shard).await?;
             cluster.wait_exit(away, MERGE_LIMIT).await?;
@@ -259,33 +319,8 @@ async fn merge_colocates_shards_on_different_nodes() {
 async fn merge_rolls_back_when_node_crashes() {
     scenario("merge_rolls_back_when_node_crashes")
         .run(async |cluster, load| {
-            let (dying, undoing) = (3, 2);
-            for point in ["", "shard.rollback", "shard.rolled_back"] {
-                let shard = shard_ids(cluster).await?[0];
-                let points = match point {
-                    "" => String::new(),
-                    point => format!("{point}=crash@1"),
-                };
-                cluster
-                    .kill_and_restart(dying, "shard.prepared=crash@1")
-                    .await?;
-                cluster.kill_and_restart(undoing, &points).await?;
-                cluster.wait_all_leaders(RESTART_LIMIT).await?;
-                let next = shard_ids(cluster).await?[1];
-                cluster.transfer(next, undoing).await?;
-                let gone = cluster.merge(shard).await?;
-                ensure!(gone == next, "shard {gone} is no neighbour of {shard}");
-                cluster.wait_exit(dying, MERGE_LIMIT).await?;
-                if !point.is_empty() {
-                    cluster.wait_exit(undoing, MERGE_LIMIT).await?;
-                    cluster.restart(undoing).await?;
-                }
-                let ended = cluster.wait_merge(shard, gone, MERGE_LIMIT).await?;
-                ensure!(ended == MergeEnd::Cancelled, "the merge did not roll back");
-                load.wait_progress().await?;
-                cluster.restart(dying).await?;
-                merge_with_retries(cluster, shard).await?;
-                split_again(cluster, shard).await?;
+            for point in [None, Some("shard.rollback"), Some("shard.rolled_back")] {
+                while !roll_back_with_crashes(cluster, load, point).await? {}
             }
             load.wait_progress().await
         })

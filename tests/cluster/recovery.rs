@@ -122,11 +122,13 @@ async fn recover(cluster: &Cluster, shards: &[u32]) -> Result<()> {
 }
 
 /// Requests the recovery until it is decided. The node that decides may crash before it answers.
-async fn order(cluster: &Cluster, shard: u32) -> Result<()> {
+async fn order(cluster: &Cluster, shard: u32, survivor: u64) -> Result<()> {
     let deadline = Instant::now() + RECOVERY_LIMIT;
     while let Err(error) = cluster.recover(shard).await {
         let text = format!("{error:#}");
-        if text.contains("is being recovered") {
+        // The survivor reaches its failpoint only after the decision. Without it the meta group
+        // may have no quorum.
+        if text.contains("is being recovered") || !cluster.node(survivor).is_up() {
             break;
         }
         ensure!(Instant::now() < deadline, "shard {shard}: {text}");
@@ -237,7 +239,7 @@ async fn shard_recovery_survives_crash_at_each_step() {
             for (number, step) in STEPS.iter().enumerate() {
                 cluster.spawn_with(survivor, &format!("{step}=crash@1"))?;
                 if number == 0 {
-                    order(cluster, hit[0]).await?;
+                    order(cluster, hit[0], survivor).await?;
                 }
                 // After a restart the recovery continues automatically, up to the next failpoint.
                 let status = cluster.wait_exit(survivor, RESTART_LIMIT).await;

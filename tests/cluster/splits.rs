@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use carillon_tests::harness::{ClusterOptions, RESTART_LIMIT};
+use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
 use carillon_tests::load::{PROGRESS_LIMIT, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 
@@ -60,6 +60,28 @@ async fn all_shards_can_be_split_twice() {
         .await;
 }
 
+/// Splits a shard until a node crashes at its failpoint, while it leads the shard `led`. A node that
+/// stalls misses a split: it loses its leadership, or gets the result as a snapshot.
+async fn split_until_crash(
+    cluster: &mut Cluster,
+    shard: u32,
+    shards: &mut usize,
+    node: u64,
+    led: Option<u32>,
+) -> anyhow::Result<()> {
+    loop {
+        if let Some(led) = led {
+            cluster.transfer(led, node).await?;
+        }
+        cluster.split(shard).await?;
+        *shards += 1;
+        if cluster.wait_exit(node, SPLIT_LIMIT).await.is_ok() {
+            return Ok(());
+        }
+        cluster.wait_split(*shards, SPLIT_LIMIT).await?;
+    }
+}
+
 /// Every node crashes at every failpoint of a split, one after the other.
 #[tokio::test(flavor = "multi_thread")]
 async fn split_survives_node_crash_at_each_point() {
@@ -70,6 +92,7 @@ async fn split_survives_node_crash_at_each_point() {
                 for (place, node) in cluster.node_ids().into_iter().enumerate() {
                     // Flush earlier splits. The node would replay them at startup, and crash at its
                     // failpoint.
+                    cluster.wait_caught_up(node, RESTART_LIMIT).await?;
                     cluster.flush_shard(1, node).await?;
                     let points = format!("{point}=crash@1");
                     cluster.kill_and_restart(node, &points).await?;
@@ -79,12 +102,8 @@ async fn split_survives_node_crash_at_each_point() {
                     cluster.wait_caught_up(node, RESTART_LIMIT).await?;
                     // The node leads some of the shards, and is a follower in others.
                     let shard = 1 + ((number + place) as u32 % SHARDS);
-                    if place % 2 == 0 {
-                        cluster.transfer(shard, node).await?;
-                    }
-                    cluster.split(shard).await?;
-                    shards += 1;
-                    cluster.wait_exit(node, SPLIT_LIMIT).await?;
+                    let led = (place % 2 == 0).then_some(shard);
+                    split_until_crash(cluster, shard, &mut shards, node, led).await?;
                     cluster.restart(node).await?;
                     cluster.wait_split(shards, SPLIT_LIMIT).await?;
                     load.wait_acknowledged(SOME_MESSAGES / 4, PROGRESS_LIMIT)
@@ -113,10 +132,8 @@ async fn split_survives_controller_crash_at_each_step() {
                     cluster.kill_and_restart(node, points).await?;
                 }
                 cluster.wait_all_leaders(RESTART_LIMIT).await?;
-                cluster.transfer(0, leader).await?;
-                cluster.split(1 + shards as u32 % SHARDS).await?;
-                shards += 1;
-                cluster.wait_exit(leader, SPLIT_LIMIT).await?;
+                let shard = 1 + shards as u32 % SHARDS;
+                split_until_crash(cluster, shard, &mut shards, leader, Some(0)).await?;
                 cluster.restart(leader).await?;
                 cluster.wait_split(shards, SPLIT_LIMIT).await?;
                 load.wait_acknowledged(SOME_MESSAGES / 4, PROGRESS_LIMIT)

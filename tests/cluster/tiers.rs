@@ -246,11 +246,10 @@ async fn offloaded_messages_can_be_read_and_changed() -> Result<()> {
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn reaction_to_offloaded_message_brings_no_range_back() -> Result<()> {
-    let store = tempfile::tempdir()?;
-    let mut options = options(&store);
-    // Only this test offloads the group, so a range that came back would stay.
+/// Starts a cluster whose scans skip the group, and offloads the group once. Also returns the number
+/// of offloaded messages.
+async fn offloaded_by_hand(store: &tempfile::TempDir) -> Result<(Cluster, u64)> {
+    let mut options = options(store);
     let excluded = format!("excluded_conversations = [\"{GROUP}\"]\n");
     options.extra_config.push_str(&excluded);
     let cluster = Cluster::start(options).await?;
@@ -265,6 +264,15 @@ async fn reaction_to_offloaded_message_brings_no_range_back() -> Result<()> {
         );
         offloaded += admin.offload_conversation(GROUP).await?;
     }
+    Ok((cluster, offloaded))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reaction_to_offloaded_message_brings_no_range_back() -> Result<()> {
+    let store = tempfile::tempdir()?;
+    // A range that came back would stay.
+    let (cluster, mut offloaded) = offloaded_by_hand(&store).await?;
+    let admin = admin(&cluster)?;
     let cold = wait_offloaded(&cluster).await?;
     let (al, bo) = (api(&cluster, "al")?, api(&cluster, "bo")?);
     al.add_reaction(GROUP, 700, "👍").await?;
@@ -282,8 +290,8 @@ async fn reaction_to_offloaded_message_brings_no_range_back() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     let store = tempfile::tempdir()?;
-    let cluster = Cluster::start(options(&store)).await?;
-    import(&cluster).await?;
+    // A scan would write to the store while this test moves and damages it.
+    let (cluster, _) = offloaded_by_hand(&store).await?;
     wait_offloaded(&cluster).await?;
     let bo = api(&cluster, "bo")?;
     let away = store.path().join("away");
@@ -343,14 +351,16 @@ async fn small_files(cluster: &Cluster) -> Result<()> {
     let admin = admin(cluster)?;
     for number in 0..SMALL {
         let id = format!("small-{number}");
+        let cold = cold_messages(&admin).await?;
         small_group(cluster, &id).await?;
         // Messages are offloaded only after their delivery. The periodic scan may offload them
         // first.
-        let cold = cold_messages(&admin).await?;
+        let deadline = Instant::now() + OFFLOAD_LIMIT;
         while admin.offload_conversation(id.as_str()).await? == 0 {
             if cold_messages(&admin).await? > cold {
                 break;
             }
+            ensure!(Instant::now() < deadline, "{id} is not offloaded");
         }
     }
     Ok(())

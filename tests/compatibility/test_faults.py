@@ -45,6 +45,7 @@ def others_paused(cluster: Cluster) -> Iterator[None]:
     """Pauses all nodes except the first one, so that there is no quorum."""
     for node in cluster.nodes[1:]:
         node.signal(signal.SIGSTOP)
+        os.waitpid(node.process.pid, os.WUNTRACED)
     try:
         yield
     finally:

@@ -42,6 +42,23 @@ fn call<T>(message: T) -> Request<T> {
     rpc::within(message, ADMIN_CALL_LIMIT)
 }
 
+/// Repeats an idempotent call while a leader changes.
+async fn across_elections<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let deadline = tokio::time::Instant::now() + ADMIN_CALL_LIMIT;
+    let is_election = |status: &tonic::Status| {
+        status.code() == tonic::Code::Unavailable || status.message().contains("wait for a leader")
+    };
+    loop {
+        match attempt().await {
+            Err(error)
+                if error.downcast_ref().is_some_and(is_election)
+                    && tokio::time::Instant::now() < deadline => {}
+            result => return result,
+        }
+        tokio::time::sleep(super::POLL_INTERVAL).await;
+    }
+}
+
 impl Cluster {
     /// Returns an admin client of one node.
     pub fn admin_of(&self, id: u64) -> Result<Admin> {
@@ -57,10 +74,16 @@ impl Cluster {
         }
     }
 
+    /// Returns a running node. It avoids those with failpoints, which may crash before they answer.
+    fn admin_node(&self) -> Result<u64> {
+        let up = self.up_ids().into_iter();
+        let safest = up.min_by_key(|id| self.node(*id).has_failpoints);
+        safest.context("no node is up")
+    }
+
     /// Returns an admin client of any running node.
     pub fn admin(&self) -> Result<Admin> {
-        let up = self.up_ids();
-        self.admin_of(*up.first().context("no node is up")?)
+        self.admin_of(self.admin_node()?)
     }
 
     /// Returns the state of the cluster as one node sees it.
@@ -72,9 +95,7 @@ impl Cluster {
 
     /// Returns all shards, including the meta group.
     pub async fn shards(&self) -> Result<Vec<ShardStatus>> {
-        let up = self.up_ids();
-        self.shards_seen_by(*up.first().context("no node is up")?)
-            .await
+        self.shards_seen_by(self.admin_node()?).await
     }
 
     /// Returns all shards as one node sees them.
@@ -140,9 +161,8 @@ impl Cluster {
             state: state.into(),
             force,
         };
-        let mut admin = self.admin()?;
-        admin.set_node_state(call(request)).await?;
-        Ok(())
+        let attempt = || async move { Ok(self.admin()?.set_node_state(call(request)).await?) };
+        across_elections(attempt).await.map(drop)
     }
 
     /// Returns the running moves, splits and merges.

@@ -91,6 +91,7 @@ pub struct Node {
     process: Option<Process>,
     /// Whether the process is paused by SIGSTOP.
     paused: bool,
+    has_failpoints: bool,
 }
 
 impl Node {
@@ -207,6 +208,7 @@ impl Cluster {
                 log: home.join("node.log"),
                 process: None,
                 paused: false,
+                has_failpoints: false,
             });
         }
         // Dropping the old nodes ends their processes.
@@ -309,6 +311,7 @@ impl Cluster {
         let args = [Path::new("--config"), node.config.as_path()];
         node.process = Some(Process::start(&binary, &args, &all, &node.log, namespace)?);
         node.paused = false;
+        node.has_failpoints = !failpoints.is_empty();
         Ok(())
     }
 
@@ -356,6 +359,7 @@ impl Cluster {
             log: home.join("node.log"),
             process: None,
             paused: false,
+            has_failpoints: false,
         });
         self.restart(id).await?;
         Ok(id)

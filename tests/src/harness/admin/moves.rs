@@ -50,7 +50,8 @@ impl Cluster {
 
     /// Waits until a drain has moved this many replicas of a node, or more.
     pub async fn wait_moved(&self, node_id: u64, moved: u32, limit: Duration) -> Result<()> {
-        let before = self.drain(node_id).await?.replicas_remaining;
+        let before = super::across_elections(|| self.drain(node_id)).await?;
+        let before = before.replicas_remaining;
         self.wait_drain(node_id, limit, |drain| {
             drain.replicas_remaining + moved <= before
         })
