@@ -8,6 +8,7 @@ use carillon_client::proto as v1;
 use carillon_client::{Api, BackendClient, Credentials, Range, text};
 use carillon_tests::harness::{Cluster, ClusterOptions, http_get};
 use carillon_tests::load::seed;
+use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -295,6 +296,46 @@ async fn search_is_incomplete_while_the_index_lags() -> Result<()> {
     assert!(lag_s >= REPORTED_LAG.as_secs_f64(), "{lag_s}");
     kill_all(&mut cluster, false, "").await?;
     answers(1, false).await
+}
+
+/// The order shows that the indexer is shared: a later message is found before an earlier one.
+#[tokio::test(flavor = "multi_thread")]
+async fn burst_of_long_texts_does_not_hold_back_messages_of_others() -> Result<()> {
+    const BURST: usize = 60;
+    let mut cluster = Cluster::start(ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        replication_factor: 1,
+        extra_config: "\n[search]\n".to_owned(),
+        ..ClusterOptions::default()
+    })
+    .await?;
+    // Slow commits keep the backlog from ending before the searches, however fast the machine is.
+    kill_all(&mut cluster, false, "search.commit=delay(3000)").await?;
+    let (eve, bob) = (api(&cluster, "eve")?, api(&cluster, "bob")?);
+    eve.create_group(Some("team".into()), "Team", &["bob"])
+        .await?;
+    bob.send("team", text("first")).await?;
+    finds(&bob, "first", &["team/2"]).await?;
+    let long = format!("burst{}", " ".repeat(60_000) + "end");
+    try_join_all((0..BURST).map(|_| eve.send("team", text(&long)))).await?;
+    let last = bob.send("team", text("last")).await?;
+    finds(&bob, "last", &[&format!("team/{}", last.seq)]).await?;
+    let early = page(&bob, "burst", "", BURST as u32).await?.hits.len();
+    ensure!(early < BURST, "the whole burst was indexed first");
+
+    // The backlog is in memory, and its messages survive its loss.
+    kill_all(&mut cluster, false, "").await?;
+    let all: Vec<String> = (3..last.seq)
+        .rev()
+        .map(|seq| format!("team/{seq}"))
+        .collect();
+    finds(
+        &bob,
+        "burst",
+        &Vec::from_iter(all.iter().map(String::as_str)),
+    )
+    .await
 }
 
 /// Executes a random action of a random user. It may be rejected.

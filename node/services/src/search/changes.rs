@@ -76,9 +76,10 @@ impl Changes {
         }
     }
 
-    /// Records that searches find everything that was taken.
-    pub(super) fn confirm(&self) {
-        self.pending.lock().taken_since = None;
+    /// Records that searches find everything that was taken, except messages that are deferred
+    /// since the given time.
+    pub(super) fn confirm(&self, deferred_since: Option<Instant>) {
+        self.pending.lock().taken_since = deferred_since;
     }
 
     /// For how long the oldest change that searches cannot find has waited.

@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use carillon_control::map::META_SHARD;
@@ -25,12 +25,13 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::cold::ColdTier;
+use crate::search::backlog::{Backlog, DeferredMessage};
 use crate::search::changes::{ChangeSet, Conversations};
 use crate::search::document::{Entry, entry};
 use crate::search::watermark::IndexWatermark;
 use crate::search::{Changes, Metrics, ShardReaders};
 
-/// Minimum time between two commits.
+/// Minimum time between two commits, unless messages are deferred.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which an idle indexer checks for added and removed shards.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -66,6 +67,15 @@ struct ShardPosition {
     at: TimestampMs,
 }
 
+/// Whether a message may wait in the [`Backlog`].
+#[derive(Debug, Clone, Copy)]
+enum Deferral {
+    /// For old messages, and for those that were deferred before.
+    Never,
+    /// For a message that an entry of this time has just stored or changed.
+    BeyondShare(TimestampMs),
+}
+
 /// Updates the search index from the shards' state.
 pub(super) struct Indexer {
     sources: Sources,
@@ -74,6 +84,7 @@ pub(super) struct Indexer {
     /// The shards whose changes have all been recorded since the last pass. Other shards may have
     /// unrecorded changes, for example from before the start.
     caught_up: BTreeMap<ShardId, ShardPosition>,
+    backlog: Backlog,
     /// Documents that are not written yet.
     documents: Vec<Document>,
     /// Some changes are not committed.
@@ -140,6 +151,7 @@ impl Indexer {
             watermark: committed_watermark(&opened.writer)?,
             writer: opened.writer,
             caught_up: BTreeMap::new(),
+            backlog: Backlog::default(),
             documents: Vec::new(),
             is_dirty: false,
             has_write_failed: false,
@@ -150,6 +162,7 @@ impl Indexer {
     fn run(mut self, runtime: &Handle) {
         loop {
             let idle = match self.pass(runtime) {
+                Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
                     self.has_write_failed |= error.is::<SearchError>();
@@ -159,7 +172,7 @@ impl Indexer {
                     RETRY_DELAY
                 }
             };
-            if !self.sources.changes.wait(COMMIT_INTERVAL, idle) {
+            if !self.sources.changes.wait(COMMIT_INTERVAL.min(idle), idle) {
                 break;
             }
         }
@@ -189,6 +202,9 @@ impl Indexer {
         if is_overfull {
             self.caught_up.clear();
         }
+        // A due message that this pass does not read is in a shard that is not caught up. That
+        // shard is read from its watermark, which has not passed the message.
+        let due = self.backlog.begin_pass();
         let readers = self.sources.shards.readers();
         let is_here = |shard: &ShardId| readers.iter().any(|reader| reader.id() == *shard);
         self.caught_up.retain(|shard, _| is_here(shard));
@@ -204,17 +220,22 @@ impl Indexer {
                 .copied()
                 .filter(has_same_slots);
             let is_new = last.is_none() || self.watermark.of(slots).is_none();
-            if !is_new && !changed.keys().any(|id| slots.contains(id.slot())) {
+            let mut ids = changed
+                .keys()
+                .chain(due.iter().map(|due| &due.conversation));
+            if !is_new && !ids.any(|id| slots.contains(id.slot())) {
                 // A snapshot would make the replica write its buffered changes.
                 continue;
             }
             let snapshot = reader.snapshot()?;
             if snapshot.applied().is_some() {
                 let last = last.filter(|_| snapshot.slots() == slots);
-                self.shard(&snapshot, &changed, last, runtime)?;
+                self.shard(&snapshot, &changed, &due, last, runtime)?;
                 let (slots, at) = (snapshot.slots(), snapshot.clock().last_ms);
                 self.caught_up
                     .insert(reader.id(), ShardPosition { slots, at });
+            } else {
+                self.caught_up.remove(&reader.id());
             }
         }
         self.prune(&here)?;
@@ -223,7 +244,7 @@ impl Indexer {
             self.writer.commit(&self.watermark.encode())?;
             self.is_dirty = false;
         }
-        self.sources.changes.confirm();
+        self.sources.changes.confirm(self.backlog.waits_since());
         Ok(())
     }
 
@@ -233,6 +254,7 @@ impl Indexer {
         &mut self,
         snapshot: &ShardSnapshot,
         changed: &Conversations,
+        due: &[DeferredMessage],
         last: Option<ShardPosition>,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
@@ -251,6 +273,10 @@ impl Indexer {
                 snapshot.clock().last_ms
             }
             (Some(_), Some(last)) => {
+                let due = due.iter();
+                for due in due.filter(|due| slots.contains(due.conversation.slot())) {
+                    self.deferred(reader, due, runtime)?;
+                }
                 let changed = changed.iter();
                 for (conversation, first) in changed.filter(|(id, _)| slots.contains(id.slot())) {
                     self.new_entries(reader, conversation, *first, runtime)?;
@@ -261,9 +287,10 @@ impl Indexer {
             }
         };
         self.put()?;
-        let indexed_ms = complete_at.0.saturating_sub(REREAD_MS);
-        self.watermark
-            .set(slots, Some(TimestampMs(indexed_ms.max(0))));
+        let indexed = TimestampMs(complete_at.0.saturating_sub(REREAD_MS).max(0));
+        let deferred = self.backlog.earliest_stored_at(slots);
+        let through = deferred.map_or(indexed, |deferred| deferred.min(indexed));
+        self.watermark.set(slots, Some(through));
         Ok(())
     }
 
@@ -326,6 +353,23 @@ impl Indexer {
         Ok(())
     }
 
+    /// Reads a deferred message as it is now: it may have been changed, deleted or offloaded.
+    fn deferred(
+        &mut self,
+        reader: &ShardReader,
+        message: &DeferredMessage,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let (conversation, seq) = (&message.conversation, message.seq);
+        if let Some(record) = read::message(reader, conversation, seq) {
+            self.entry(conversation, seq, &record, Deferral::Never)?;
+            return Ok(());
+        }
+        let range = read::next_offloaded_range(reader, conversation, seq);
+        let range = range.filter(|range| range.first <= seq);
+        self.index_ranges(Vec::from_iter(range), runtime)
+    }
+
     /// Reads the offloaded messages of a conversation from an entry on. New entries can be
     /// offloaded soon if they are old, as after an import.
     fn index_offloaded(
@@ -344,6 +388,7 @@ impl Indexer {
     }
 
     /// Reads a conversation while `condition` holds. Returns the entry at which it stopped, or 0.
+    /// Only new entries are read forward, so only they may be deferred.
     fn read(
         &mut self,
         reader: &ShardReader,
@@ -352,7 +397,7 @@ impl Indexer {
         direction: Direction,
         condition: &dyn Fn(&MessageRecord) -> bool,
     ) -> Result<Seq, SearchError> {
-        let (mut different, mut end) = (BTreeSet::new(), Seq(0));
+        let (mut different, mut end) = (BTreeMap::new(), Seq(0));
         'pages: loop {
             let query = MessagesQuery {
                 from,
@@ -368,18 +413,24 @@ impl Indexer {
                     end = seq;
                     break 'pages;
                 }
-                different.extend(self.entry(conversation, seq, &record)?);
+                let deferral = match direction {
+                    Direction::Forward => Deferral::BeyondShare(record.message_id.at()),
+                    Direction::Backward => Deferral::Never,
+                };
+                if let Some(other) = self.entry(conversation, seq, &record, deferral)? {
+                    different.insert(other, deferral);
+                }
             }
             from = page.next_seq;
             if from == Seq(0) {
                 break;
             }
         }
-        for seq in different {
+        for (seq, deferral) in different {
             // Offloaded messages are read back before they change, so those still in the cold tier
             // have not changed.
             if let Some(record) = read::message(reader, conversation, seq) {
-                self.entry(conversation, seq, &record)?;
+                self.entry(conversation, seq, &record, deferral)?;
             }
         }
         Ok(end)
@@ -417,7 +468,7 @@ impl Indexer {
             for (range, values) in runtime.block_on(cold.read(some))? {
                 for value in values.into_iter().filter(|value| value.part == 0) {
                     let record = MessageRecord::decode(&value.value)?;
-                    self.entry(&range.conversation, value.seq, &record)?;
+                    self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
                 }
             }
         }
@@ -430,10 +481,27 @@ impl Indexer {
         conversation: &ConversationId,
         seq: Seq,
         record: &MessageRecord,
+        deferral: Deferral,
     ) -> Result<Option<Seq>, SearchError> {
+        let entry = entry(conversation, seq, record);
+        if let (Entry::Put(document), Deferral::BeyondShare(stored_at)) = (&entry, deferral) {
+            let names = document.file_names.iter().map(String::len);
+            let text_bytes = document.text.len() + names.sum::<usize>();
+            if !self.backlog.admit(&record.sender, text_bytes) {
+                let message = DeferredMessage {
+                    conversation: conversation.clone(),
+                    seq,
+                    text_bytes,
+                    stored_at,
+                    deferred_at: Instant::now(),
+                };
+                self.backlog.defer(&record.sender, message);
+                return Ok(None);
+            }
+        }
         self.sources.metrics.indexed.inc();
         self.is_dirty = true;
-        match entry(conversation, seq, record) {
+        match entry {
             Entry::Put(document) => {
                 self.documents.push(document);
                 if self.documents.len() >= DOCUMENTS_TOGETHER {

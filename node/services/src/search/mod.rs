@@ -8,6 +8,7 @@
 //! Owner of the state: the directory `search/` of the data directory. If it is lost, the node
 //! rebuilds it.
 
+mod backlog;
 mod changes;
 mod document;
 mod indexer;
