@@ -69,17 +69,24 @@ pub struct ApiKey {
     pub thumbprint: KeyThumbprint,
 }
 
-/// Why a file of API keys cannot be used.
+/// Why a file of API keys cannot be used. The text repeats nothing from the file: a secret may have
+/// been pasted anywhere in it.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiKeysError {
     /// The file does not have the right format.
-    #[error("not a file of API keys: {0}")]
-    Unreadable(#[from] toml::de::Error),
+    #[error(
+        "not a file of API keys: see line {line}. Each [[keys]] has a name, the sha256 of its \
+         secret, and scopes such as \"chat.read\", as `carillon api-key create` prints them"
+    )]
+    Unreadable {
+        /// The line of the first mistake, counted from 1.
+        line: usize,
+    },
     /// A key in the file is invalid.
-    #[error("key {name:?}: {problem}")]
+    #[error("key {number}: {problem}")]
     Key {
-        /// The key's name.
-        name: String,
+        /// The position of the key, counted from 1.
+        number: usize,
         /// What is wrong with the key.
         problem: &'static str,
     },
@@ -115,21 +122,27 @@ impl ApiKeys {
     /// # Errors
     /// [`ApiKeysError`].
     pub fn parse(text: &str) -> Result<Self, ApiKeysError> {
-        let File { keys } = toml::from_str(text)?;
+        let File { keys } = toml::from_str(text).map_err(|error| {
+            let offset = error.span().map_or(0, |span| span.start);
+            let line_ends = text.bytes().take(offset).filter(|byte| *byte == b'\n');
+            let line = line_ends.count() + 1;
+            ApiKeysError::Unreadable { line }
+        })?;
         if keys.len() > API_KEYS_MAX {
             return Err(ApiKeysError::Count(keys.len()));
         }
         let mut by_thumbprint = HashMap::with_capacity(keys.len());
-        for Entry {
-            name,
-            sha256,
-            scopes,
-        } in keys
-        {
-            let rejected = |problem| ApiKeysError::Key {
-                name: name.clone(),
-                problem,
-            };
+        for (number, entry) in (1..).zip(keys) {
+            let Entry {
+                name,
+                sha256,
+                scopes,
+            } = entry;
+            let rejected = |problem| ApiKeysError::Key { number, problem };
+            // Names appear in logs.
+            if name.starts_with(SECRET_PREFIX) && name.len() > SECRET_PREFIX.len() + SECRET_BYTES {
+                return Err(rejected("the name looks like a secret; choose another one"));
+            }
             if !crate::identity::is_name(&name) {
                 return Err(rejected(
                     "the name must have 1 to 128 letters, digits, '.', '_' or '-'",
@@ -141,7 +154,7 @@ impl ApiKeys {
             let thumbprint =
                 parse_hex(&sha256).ok_or_else(|| rejected("sha256 must have 64 hex digits"))?;
             let key = ApiKey {
-                name: name.clone(),
+                name,
                 scopes,
                 thumbprint,
             };
@@ -243,6 +256,22 @@ mod tests {
     }
 
     #[test]
+    fn error_does_not_repeat_pasted_secret() {
+        let (secret, entry) = make("app", &[Scope::ChatRead]).expect("a key");
+        for text in [
+            secret.clone(),
+            format!("{entry}{secret}"),
+            format!("{entry}{secret} = 1"),
+            format!("keys = {secret:?}"),
+            entry.replace("chat.read", &secret),
+            entry.replace("\"app\"", &format!("{secret:?}")),
+        ] {
+            let error = ApiKeys::parse(&text).expect_err("rejected");
+            assert!(!format!("{error} {error:?}").contains(&secret), "{error}");
+        }
+    }
+
+    #[test]
     fn invalid_api_key_file_is_rejected_with_reason() {
         let hex = "0".repeat(64);
         for (text, says) in [
@@ -264,7 +293,7 @@ mod tests {
             ),
             (
                 format!("[[keys]]\nname='a'\nsecret='x'\nsha256='{hex}'\nscopes=[]"),
-                "secret",
+                "line 3",
             ),
         ] {
             let error = ApiKeys::parse(&text).expect_err("rejected").to_string();

@@ -72,9 +72,16 @@ impl Default for TokenRules {
 /// Why a key set cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenKeysError {
-    /// The file is not a JSON Web Key Set.
-    #[error("not a JSON Web Key Set (RFC 7517): {0}")]
-    Unreadable(#[from] serde_json::Error),
+    /// The file is not a JSON Web Key Set. The parser's message could repeat a secret.
+    #[error(
+        "not a JSON Web Key Set (RFC 7517), {{\"keys\": [...]}}: see line {line}, column {column}"
+    )]
+    Unreadable {
+        /// The line of the first mistake, counted from 1.
+        line: usize,
+        /// Its column.
+        column: usize,
+    },
     /// A key in the set cannot be used.
     #[error("key {index} ({id}): {problem}")]
     Key {
@@ -178,7 +185,10 @@ impl TokenKeys {
     /// [`TokenKeysError`]. A single invalid key makes the whole set unusable. Otherwise its tokens
     /// would be rejected for no visible reason.
     pub fn parse(text: &[u8]) -> Result<Self, TokenKeysError> {
-        let mut set: JwkSet = serde_json::from_slice(text)?;
+        let mut set: JwkSet = serde_json::from_slice(text).map_err(|error| {
+            let (line, column) = (error.line(), error.column());
+            TokenKeysError::Unreadable { line, column }
+        })?;
         // Ignores encryption keys, which the key sets of identity providers may contain.
         let for_signatures =
             |jwk: &Jwk| jwk.common.public_key_use != Some(PublicKeyUse::Encryption);

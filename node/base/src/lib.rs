@@ -11,8 +11,8 @@
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
-//! - [`disk`]: disk space. [`files`]: the limit of open files. [`objects`]: access to object
-//!   stores.
+//! - [`disk`]: disk space. [`files`]: the limit of open files. [`memory`]: the memory limit.
+//!   [`objects`]: access to object stores.
 //! - [`metrics`], [`trace`], [`exit`], [`shareable!`].
 
 pub mod clock;
@@ -27,6 +27,7 @@ pub mod http;
 pub mod leader_epoch;
 pub mod limits;
 pub mod listen;
+pub mod memory;
 pub mod metrics;
 pub mod objects;
 pub mod overload;

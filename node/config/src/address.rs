@@ -32,7 +32,8 @@ pub fn problem(store: &str, mode: Mode) -> Option<String> {
                 Mode::Production => "s3://BUCKET/PREFIX",
                 Mode::Development => "file:///DIRECTORY or s3://BUCKET/PREFIX",
             };
-            (!known).then(|| format!("is {store:?}, must be like {wanted}"))
+            // Without the URL: it may have a password.
+            (!known).then(|| format!("must be like {wanted}"))
         }
     }
 }

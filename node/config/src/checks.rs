@@ -137,7 +137,7 @@ impl Config {
             }
             _ => invalid(
                 "tracing.otlp_endpoint",
-                format!("is {endpoint:?}, must be http://HOST:PORT, often port 4317"),
+                "must be http://HOST:PORT, often port 4317".to_owned(),
             ),
         }
     }
@@ -160,8 +160,7 @@ impl Config {
             let uri: Option<http::Uri> = url.and_then(|url| url.parse().ok());
             let scheme = uri.as_ref().and_then(http::Uri::scheme_str);
             if url.is_some() && !matches!(scheme, Some("http" | "https")) {
-                let url = url.map_or("", String::as_str);
-                return invalid(field, format!("is {url:?}, must be https://HOST/PATH"));
+                return invalid(field, "must be https://HOST/PATH".to_owned());
             }
         }
         let timeouts = [

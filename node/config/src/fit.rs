@@ -1,11 +1,13 @@
-//! Reduces configured sizes on a small disk. The defaults are for disks of several GiB. On a
-//! smaller disk, log segments and one flush of the state would fill it, and a node that cannot
-//! flush ends.
+//! Reduces configured sizes on a small disk, and under a small memory limit. The defaults are for
+//! disks of several GiB, and 2 GiB of memory. On a smaller disk, log segments and one flush of the
+//! state would fill it, and a node that cannot flush ends. With less memory, the kernel would kill
+//! all nodes at about the same time, because their caches fill at the same rate.
 //!
 //! Invariant: on any disk, the writes that continue while commands are rejected fit into the
 //! [reserve](crate::reserve).
 
-use crate::{LogConfig, StoreConfig};
+use crate::search::MEMORY_BYTES_MIN as SEARCH_BYTES_MIN;
+use crate::{Config, LogConfig, StoreConfig};
 
 /// Maximum size of a log segment: the disk's size divided by this.
 const SEGMENT_PARTS: u64 = 64;
@@ -20,6 +22,55 @@ const KEPT_PARTS: u64 = 256;
 const HOT_PARTS: u64 = 2;
 /// None of the sizes above becomes smaller than this.
 const BYTES_MIN: u64 = 1 << 20;
+
+/// Maximum size of the block cache, and of the log entries in memory: the memory limit divided by
+/// this.
+const LARGE_CACHE_PARTS: u64 = 8;
+/// The same for the memtable, the buffer of the search index and the cache of the cold tier,
+const SMALL_CACHE_PARTS: u64 = 32;
+/// and for the record cache of each shard.
+const SHARD_CACHE_PARTS: u64 = 128;
+/// Streams get half of the memory, less this many bytes for the program and its work.
+const PROGRAM_BYTES: u64 = 128 << 20;
+/// The memory of a connection with a stream, from docs/sizing.md.
+const STREAM_BYTES: u64 = 27 << 10;
+/// No memory limit reduces the number of connections or streams below this.
+const STREAMS_MIN: u64 = 1_024;
+
+/// Reduces caches, buffers and the number of streams, so that they fit into this much memory.
+pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
+    let usize_of = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+    let part = |parts: u64| usize_of((memory_bytes / parts).max(BYTES_MIN));
+    let (large, small) = (part(LARGE_CACHE_PARTS), part(SMALL_CACHE_PARTS));
+    let streams = (memory_bytes / 2).saturating_sub(PROGRAM_BYTES) / STREAM_BYTES;
+    let streams = usize_of(streams.max(STREAMS_MIN));
+    let (log, store, clients) = (&mut config.log, &mut config.store, &mut config.clients);
+    let sizes = [
+        (&mut log.memory_bytes_max, large),
+        (&mut store.block_cache_bytes, large),
+        (&mut store.memtable_bytes, small),
+        (&mut store.shard_cache_bytes, part(SHARD_CACHE_PARTS)),
+        (&mut clients.connections_max, streams),
+        (&mut clients.sessions_max, streams),
+    ];
+    for (size, max) in sizes {
+        *size = max.min(*size);
+    }
+    if let Some(search) = &mut config.search {
+        search.memory_bytes = search.memory_bytes.min(small.max(SEARCH_BYTES_MIN));
+    }
+    if let Some(cold) = &mut config.cold {
+        cold.cache_bytes = cold.cache_bytes.min(small as u64);
+    }
+    tracing::info!(
+        memory_bytes,
+        store.block_cache_bytes,
+        store.memtable_bytes,
+        log.memory_bytes_max,
+        clients.sessions_max,
+        "fitted caches and streams to the memory limit"
+    );
+}
 
 /// Reduces sizes that do not fit on a disk of this size.
 pub fn fit(log: &mut LogConfig, store: &mut StoreConfig, disk_bytes: u64) {

@@ -11,7 +11,7 @@
 //! Code map:
 //! - This module: [`Config`] and most of its sections. The other sections have modules of their
 //!   own.
-//! - `checks`: validation. `fit`: smaller sizes for small disks.
+//! - `checks`: validation. `fit`: smaller sizes for small disks and little memory.
 //! - [`address`]: URLs of object stores. [`rate_limits`]: the rate limits of clients. [`reserve`]:
 //!   the disk reserve. [`consent`]: what users may do to strangers.
 //!
@@ -267,6 +267,9 @@ impl PlacementConfig {
             let problem = format!("cannot read {}: {error}", file.display());
             invalid("placement.zones_file", problem)
         })?;
+        if text.is_empty() {
+            return Err(ConfigError::ZonesMissing(file.clone()));
+        }
         let mut lines = text.lines().filter_map(|line| line.split_once(' '));
         let (_, zone) = lines.find(|(name, _)| name == host).ok_or_else(|| {
             let problem = format!("has no line for host {host}");
@@ -524,6 +527,10 @@ pub enum ConfigError {
         /// What is wrong with it.
         source: config::ConfigError,
     },
+    /// `placement.zones_file` is empty. On Kubernetes it is, until the operator has seen the Pod's
+    /// Kubernetes node.
+    #[error("placement.zones_file {0} is empty")]
+    ZonesMissing(PathBuf),
     /// A field has an invalid value.
     #[error("configuration field {field}: {problem}")]
     Invalid {
@@ -534,6 +541,26 @@ pub enum ConfigError {
     },
 }
 
+/// Removes the text of the file from an error. A line of it may hold the join token or a password.
+fn without_input(error: config::ConfigError) -> config::ConfigError {
+    use config::ConfigError::{FileParse, Message, Type};
+    match error {
+        // The lines that show the input have a `|` after their optional number.
+        FileParse { cause, .. } => {
+            let is_margin = |character: char| character.is_ascii_digit() || character == ' ';
+            let text = cause.to_string();
+            let lines = text.lines();
+            let lines = lines.filter(|line| !line.trim_start_matches(is_margin).starts_with('|'));
+            Message(lines.collect::<Vec<_>>().join(": "))
+        }
+        Type { expected, key, .. } => {
+            let field = key.as_deref().unwrap_or("a field");
+            Message(format!("{field} must be {expected}"))
+        }
+        other => other,
+    }
+}
+
 impl Config {
     /// Reduces sizes that do not fit on a disk of this size.
     pub fn fit(&mut self, disk_bytes: u64) {
@@ -541,6 +568,11 @@ impl Config {
         if let Some(cold) = &mut self.cold {
             cold.disk_cache_bytes = cold.disk_cache_bytes.min(disk_bytes / COLD_CACHE_PARTS);
         }
+    }
+
+    /// Reduces caches, buffers and the number of streams that do not fit under this memory limit.
+    pub fn fit_memory(&mut self, memory_bytes: u64) {
+        fit::fit_memory(self, memory_bytes);
     }
 
     /// Reads the file, applies the environment variables, and validates the result.
@@ -563,7 +595,7 @@ impl Config {
     fn read(path: &Path, environment: config::Environment) -> Result<Self, ConfigError> {
         let read = |source| ConfigError::Read {
             path: path.to_owned(),
-            source,
+            source: without_input(source),
         };
         config::Config::builder()
             .add_source(config::File::from(path).format(config::FileFormat::Toml))

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use crate::ConfigError;
 
 /// The index needs at least this much memory to write segments of a useful size.
-const MEMORY_BYTES_MIN: usize = 15_000_000;
+pub(super) const MEMORY_BYTES_MIN: usize = 15_000_000;
 
 /// Full-text search. The same on all nodes.
 #[derive(Debug, Clone, Deserialize)]

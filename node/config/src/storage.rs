@@ -68,6 +68,8 @@ pub struct StoreConfig {
     pub memtable_bytes: usize,
     /// Size of the block cache, in bytes. Default: 268435456.
     pub block_cache_bytes: usize,
+    /// Size of the cache of recently used records of each shard, in bytes. Default: 16777216.
+    pub shard_cache_bytes: usize,
     /// Maximum write rate of flushes and compactions together, in bytes per second; a twentieth of
     /// it under light load. Default: 320000000.
     pub compaction_rate_bytes_per_s: u64,
@@ -85,6 +87,7 @@ impl Default for StoreConfig {
         Self {
             memtable_bytes: 32 << 20,
             block_cache_bytes: 256 << 20,
+            shard_cache_bytes: 16 << 20,
             compaction_rate_bytes_per_s: 320_000_000,
             warm_dir: None,
             hot_bytes: 64 << 30,

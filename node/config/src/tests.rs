@@ -216,6 +216,54 @@ fn reads_zone_of_host_from_zones_file() {
 }
 
 #[test]
+fn errors_do_not_repeat_secrets() {
+    for (lines, says) in [
+        ("[join]\ntoken = s3cret", "at line 15"),
+        ("[join]\ntoken = \"s3cret", "at line 15"),
+        ("[clients]\nsessions_max = \"s3cret\"", "sessions_max"),
+        ("[cold]\nstore = \"https://me:s3cret@host\"", "cold.store"),
+        ("[tracing]\notlp_endpoint = \"me:s3cret@host\"", "otlp"),
+    ] {
+        let error = load(&format!("{}\n{lines}", MINIMAL.trim())).expect_err("rejected");
+        let error = format!("{error:?}");
+        assert!(error.contains(says) && !error.contains("s3cret"), "{error}");
+    }
+}
+
+#[test]
+fn caches_and_streams_fit_under_memory_limit() {
+    const MIB: usize = 1 << 20;
+    let fitted = |memory_mib: usize| {
+        let mut config = load(&format!("{MINIMAL}\n[search]")).expect("valid");
+        config.fit_memory((memory_mib * MIB) as u64);
+        config
+    };
+    for memory_mib in [256, 512, 1_024, 2_048] {
+        let Config {
+            log,
+            store,
+            search,
+            clients,
+            ..
+        } = fitted(memory_mib);
+        let bytes = log.memory_bytes_max
+            + store.block_cache_bytes
+            + 3 * store.memtable_bytes
+            + 6 * store.shard_cache_bytes
+            + search.expect("configured").memory_bytes
+            + clients.sessions_max * (27 << 10);
+        // An idle node takes 72 MiB.
+        assert!(bytes / MIB + 72 < memory_mib, "{bytes} of {memory_mib} MiB");
+    }
+    let (large, default) = (fitted(4_096), load(MINIMAL).expect("valid"));
+    assert_eq!(
+        large.store.block_cache_bytes,
+        default.store.block_cache_bytes
+    );
+    assert_eq!(large.clients.sessions_max, default.clients.sessions_max);
+}
+
+#[test]
 fn probes_need_no_zones_file() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("node.toml");

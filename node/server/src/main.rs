@@ -1,12 +1,12 @@
 //! The `carillon-node` program: runs a node, and has commands for the node that runs with the same
 //! configuration.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use carillon_config::{Config, LogFormat, Logging, Mode};
+use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
 use carillon_node::node::ExitReason;
 use carillon_node::probe::ProbeKind;
 use clap::{Parser, Subcommand};
@@ -21,6 +21,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const EXIT_RESTART: u8 = 75;
 /// Configuration file if `--config` is not given.
 const DEFAULT_CONFIG: &str = "/etc/carillon/node.toml";
+/// Maximum time for which a node waits for the content of `placement.zones_file`.
+const ZONES_WAIT_MAX: Duration = Duration::from_secs(600);
+const ZONES_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Run a node of a Carillon cluster
 #[derive(Debug, Parser)]
@@ -31,7 +34,7 @@ struct Arguments {
     /// docs/configuration.md describes it.
     #[arg(long, value_name = "FILE", global = true, default_value = DEFAULT_CONFIG)]
     config: PathBuf,
-    /// Check the configuration and exit
+    /// Check the configuration, certificates and keys, and exit
     #[arg(long)]
     check: bool,
     /// Run in development mode: no TLS, no authentication
@@ -66,14 +69,15 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         Mode::Production
     };
-    let config = match arguments.command.is_some() && !arguments.check {
-        true => Config::load_without_zone(&arguments.config, mode)?,
-        false => Config::load(&arguments.config, mode)?,
-    };
     if arguments.check {
+        carillon_base::security::Security::load(&Config::load(&arguments.config, mode)?)?;
         println!("{} is valid", arguments.config.display());
         return Ok(ExitCode::SUCCESS);
     }
+    let config = match arguments.command {
+        Some(_) => Config::load_without_zone(&arguments.config, mode)?,
+        None => load_when_zone_is_known(&arguments.config, mode)?,
+    };
     match arguments.command {
         None => {
             carillon_base::exit::set_disks(&config);
@@ -88,6 +92,26 @@ fn main() -> anyhow::Result<ExitCode> {
             let runtime = runtime.enable_all().build()?;
             runtime.block_on(carillon_node::drain::drain(&config, timeout))?;
             Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// Loads the configuration, and waits while its `placement.zones_file` is empty.
+fn load_when_zone_is_known(path: &Path, mode: Mode) -> Result<Config, ConfigError> {
+    let mut deadline = None;
+    loop {
+        match Config::load(path, mode) {
+            Err(error @ ConfigError::ZonesMissing(_)) => {
+                let deadline = deadline.get_or_insert_with(|| {
+                    eprintln!("{error}; waiting for it");
+                    Instant::now() + ZONES_WAIT_MAX
+                });
+                if Instant::now() >= *deadline {
+                    return Err(error);
+                }
+                std::thread::sleep(ZONES_POLL_INTERVAL);
+            }
+            result => return result,
         }
     }
 }

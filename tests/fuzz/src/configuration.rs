@@ -6,7 +6,7 @@ use carillon_config::{Config, ConfigError, Mode};
 
 use crate::input::repository_file;
 
-/// Size of the disk to which a valid configuration is fitted.
+/// Size of the disk and the memory to which a valid configuration is fitted.
 const DISK_BYTES: u64 = 1 << 30;
 
 /// A file causes an error, never a panic. It is accepted if its values reach their checks.
@@ -22,11 +22,12 @@ pub fn run(input: &[u8]) -> bool {
         match Config::load(&path, mode) {
             Ok(mut config) => {
                 config.fit(DISK_BYTES);
+                config.fit_memory(DISK_BYTES);
                 config.initial_shards(config.initial_peers.len());
                 config.node_info("identity");
             }
             Err(ConfigError::Read { .. }) => return false,
-            Err(ConfigError::Invalid { .. }) => {}
+            Err(ConfigError::Invalid { .. } | ConfigError::ZonesMissing(_)) => {}
         }
     }
     true

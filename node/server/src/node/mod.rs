@@ -228,7 +228,7 @@ async fn run_until(
     // Load the certificates before anything is opened, so that the operator sees such an error at
     // once.
     let security = Security::load(&config)?;
-    prepare_disk(&mut config)?;
+    prepare_resources(&mut config)?;
     let store = open_store(&config)?;
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let dialer = Dialer::new(security.tls().cloned());
@@ -498,13 +498,16 @@ impl Node {
     }
 }
 
-/// Creates the data directory, and adapts configured sizes to its disk.
-fn prepare_disk(config: &mut Config) -> anyhow::Result<()> {
+/// Creates the data directory, and adapts configured sizes to its disk and to the memory limit.
+fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
     let data = &config.data_dir;
     permissions::create_private(data)
         .with_context(|| format!("cannot prepare data_dir {}", data.display()))?;
     let disk = Disk::of(data).context("cannot read the disk usage of data_dir")?;
     config.fit(disk.bytes);
+    if let Some(memory_bytes) = carillon_base::memory::limit_bytes() {
+        config.fit_memory(memory_bytes);
+    }
     Ok(())
 }
 
@@ -513,6 +516,7 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     let mut options = StoreOptions::new(data.join("state"));
     options.memtable_bytes = config.store.memtable_bytes;
     options.block_cache_bytes = config.store.block_cache_bytes;
+    options.shard_cache_bytes = config.store.shard_cache_bytes;
     options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
     options.warm = match &config.store.warm_dir {
         None => None,
