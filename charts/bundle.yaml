@@ -69,6 +69,408 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
+  name: carillonbackups.carillon.dev
+spec:
+  group: carillon.dev
+  names:
+    categories:
+    - carillon
+    kind: CarillonBackup
+    plural: carillonbackups
+    shortNames:
+    - cbk
+    singular: carillonbackup
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Name of the CarillonCluster.
+      jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - description: Pending, Running, Succeeded or Failed.
+      jsonPath: .status.phase
+      name: Phase
+      type: string
+    - description: Progress of the copy.
+      jsonPath: .status.percent
+      name: Percent
+      type: integer
+    - description: Size of all files.
+      jsonPath: .status.size
+      name: Size
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - description: Value for spec.restore.backup of a CarillonCluster.
+      jsonPath: .status.backup
+      name: Backup
+      priority: 1
+      type: string
+    - description: Message of the condition Ready.
+      jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: Message
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A backup of a CarillonCluster in an object store. Deleting this
+          object keeps the files; see spec.purge.
+        properties:
+          spec:
+            description: The cluster to back up, and where to.
+            properties:
+              cluster:
+                description: |-
+                  Name of a CarillonCluster in this namespace. Its nodes copy the data, with the credentials
+                  of its spec.backups.
+                maxLength: 40
+                minLength: 1
+                type: string
+              maxUploadRate:
+                description: 'Maximum upload of each node per second, such as 100M.
+                  If unset: 50M.'
+                maxLength: 24
+                nullable: true
+                pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                type: string
+              purge:
+                description: Cancels the backup, deletes the files that only it needs,
+                  and then deletes this object.
+                type: boolean
+              store:
+                description: |-
+                  Bucket and prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Files
+                  of the cluster's newest backup there are not copied again.
+                maxLength: 255
+                pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
+                type: string
+            required:
+            - cluster
+            - store
+            type: object
+            x-kubernetes-validations:
+            - message: spec.cluster and spec.store cannot be changed; create another
+                CarillonBackup
+              rule: self.cluster == oldSelf.cluster && self.store == oldSelf.store
+            - message: 'spec.purge cannot be undone: files may be gone already'
+              rule: '!has(oldSelf.purge) || !oldSelf.purge || (has(self.purge) &&
+                self.purge)'
+          status:
+            description: Progress and result of the backup.
+            nullable: true
+            properties:
+              backup:
+                description: |-
+                  The backup in the store, CLUSTER/NAME: the value for spec.restore.backup of a
+                  CarillonCluster.
+                nullable: true
+                type: string
+              conditions:
+                default: []
+                description: 'Ready: the backup can be restored. Stalled: it has failed.'
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition
+                        transitioned from one status to another. This should be when
+                        the underlying condition changed.  If that is not known, then
+                        using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating
+                        details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation
+                        that the condition was set based upon. For instance, if .metadata.generation
+                        is currently 12, but the .status.conditions[x].observedGeneration
+                        is 9, the condition is out of date with respect to the current
+                        state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating
+                        the reason for the condition's last transition. Producers
+                        of specific condition types may define expected values and
+                        meanings for this field, and whether the values are considered
+                        a guaranteed API. The value should be a CamelCase string.
+                        This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              lastProgressTime:
+                description: When the progress last increased. A backup fails after
+                  an hour of errors without progress.
+                format: date-time
+                nullable: true
+                type: string
+              newSize:
+                description: Size of the files that no earlier backup has, rounded
+                  up.
+                nullable: true
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              percent:
+                default: 0
+                description: Progress of the copy in percent.
+                format: uint32
+                minimum: 0
+                type: integer
+              phase:
+                default: Pending
+                description: Current phase.
+                enum:
+                - Pending
+                - Running
+                - Succeeded
+                - Failed
+                type: string
+              pointInTime:
+                description: The backup has all changes that were acknowledged before
+                  this time, and no later ones.
+                format: date-time
+                nullable: true
+                type: string
+              size:
+                description: Size of all files, rounded up.
+                nullable: true
+                type: string
+            type: object
+        required:
+        - spec
+        title: CarillonBackup
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+  name: carillonbackupschedules.carillon.dev
+spec:
+  group: carillon.dev
+  names:
+    categories:
+    - carillon
+    kind: CarillonBackupSchedule
+    plural: carillonbackupschedules
+    shortNames:
+    - cbs
+    singular: carillonbackupschedule
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Name of the CarillonCluster.
+      jsonPath: .spec.cluster
+      name: Cluster
+      type: string
+    - description: Cron expression.
+      jsonPath: .spec.schedule
+      name: Schedule
+      type: string
+    - description: Age of the newest complete backup.
+      jsonPath: .status.lastSuccessTime
+      name: Last success
+      type: date
+    - description: Reason of the condition Ready.
+      jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Creates CarillonBackups on a schedule, and purges old ones. Deleting
+          this object keeps its backups.
+        properties:
+          spec:
+            description: When to back up a cluster, where to, and which backups to
+              keep.
+            properties:
+              cluster:
+                description: Name of a CarillonCluster in this namespace.
+                maxLength: 40
+                minLength: 1
+                type: string
+              maxUploadRate:
+                description: 'Maximum upload of each node per second, such as 100M.
+                  If unset: 50M.'
+                maxLength: 24
+                nullable: true
+                pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                type: string
+              retention:
+                default:
+                  keepLast: 7
+                description: The backups to keep. The operator purges all other backups
+                  of this schedule.
+                properties:
+                  keepLast:
+                    default: 7
+                    description: Number of the newest complete backups to keep.
+                    format: uint32
+                    maximum: 1000
+                    minimum: 1
+                    type: integer
+                  keepWithin:
+                    description: Keeps all complete backups that are younger than
+                      this, such as 720h.
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    type: string
+                type: object
+              schedule:
+                description: |-
+                  Cron expression with five fields, such as '0 3 * * *'. A backup that is due waits until the
+                  previous one has ended. Of several missed times, only the last one is made up for.
+                maxLength: 128
+                pattern: ^(@[a-z]+|\S+( +\S+){4})$
+                type: string
+              store:
+                description: Bucket and prefix, as in a CarillonBackup.
+                maxLength: 255
+                pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
+                type: string
+              suspend:
+                default: false
+                description: Stops the creation of backups, and their purging.
+                type: boolean
+              timeZone:
+                description: 'Time zone of the schedule, such as Europe/Berlin. If
+                  unset: UTC.'
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                type: string
+            required:
+            - cluster
+            - schedule
+            - store
+            type: object
+          status:
+            description: Current state of the schedule.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: 'Ready: the schedule is valid, and its last backup that
+                  has ended is complete.'
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: lastTransitionTime is the last time the condition
+                        transitioned from one status to another. This should be when
+                        the underlying condition changed.  If that is not known, then
+                        using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: message is a human readable message indicating
+                        details about the transition. This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: observedGeneration represents the .metadata.generation
+                        that the condition was set based upon. For instance, if .metadata.generation
+                        is currently 12, but the .status.conditions[x].observedGeneration
+                        is 9, the condition is out of date with respect to the current
+                        state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: reason contains a programmatic identifier indicating
+                        the reason for the condition's last transition. Producers
+                        of specific condition types may define expected values and
+                        meanings for this field, and whether the values are considered
+                        a guaranteed API. The value should be a CamelCase string.
+                        This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              lastScheduleTime:
+                description: The last time for which the operator has created a backup.
+                format: date-time
+                nullable: true
+                type: string
+              lastSuccessTime:
+                description: Point in time of the newest complete backup.
+                format: date-time
+                nullable: true
+                type: string
+              nextScheduleTime:
+                description: When the next backup is due.
+                format: date-time
+                nullable: true
+                type: string
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+            type: object
+        required:
+        - spec
+        title: CarillonBackupSchedule
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must have at most 63 characters: it is a label of
+            the backups'
+          rule: size(self.metadata.name) <= 63
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
   name: carillonclusters.carillon.dev
 spec:
   group: carillon.dev
@@ -693,6 +1095,10 @@ spec:
                 description: Additional fields of the nodes' Pods. A change restarts
                   the nodes one by one.
                 properties:
+                  affinity:
+                    description: Affinity, as in a Pod.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   annotations:
                     additionalProperties:
                       type: string
@@ -700,6 +1106,43 @@ spec:
                       one by one; use it to request a restart.
                     maxProperties: 32
                     type: object
+                  env:
+                    description: Environment variables of the node's container. They
+                      replace the operator's of the same name.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as
+                            in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  initContainers:
+                    description: Init containers, as in a Pod.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as
+                            in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   labels:
                     additionalProperties:
                       type: string
@@ -717,6 +1160,35 @@ spec:
                     maxLength: 253
                     nullable: true
                     type: string
+                  runtimeClassName:
+                    description: RuntimeClass of the Pods.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  securityContext:
+                    description: |-
+                      Security context, as in a Pod. If it is set, the operator chooses no user and no group. Set
+                      it to {} on OpenShift, which assigns them.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  sidecars:
+                    description: Containers that run beside the node.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as
+                            in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   terminationGracePeriodSeconds:
                     default: 90
                     description: Maximum time for a Pod to drain and stop. The last
@@ -767,12 +1239,87 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                  topologySpreadConstraints:
+                    description: |-
+                      Further constraints, as in a Pod. One with the topologyKey of the zones or of the hosts
+                      replaces the operator's.
+                    items:
+                      properties:
+                        topologyKey:
+                          description: Unique in this list. All other fields are as
+                            in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - topologyKey
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - topologyKey
+                    x-kubernetes-list-type: map
+                  volumeMounts:
+                    description: Further mounts of the node's container.
+                    items:
+                      properties:
+                        mountPath:
+                          description: Unique in this list. All other fields are as
+                            in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - mountPath
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - mountPath
+                    x-kubernetes-list-type: map
+                  volumes:
+                    description: Further volumes, as in a Pod.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as
+                            in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                 type: object
                 x-kubernetes-validations:
                 - message: 'spec.podTemplate.labels must not begin with carillon.dev/
                     or app.kubernetes.io/: the operator sets these'
                   rule: '!has(self.labels) || self.labels.all(key, !key.startsWith(''carillon.dev/'')
                     && !key.startsWith(''app.kubernetes.io/''))'
+                - message: 'spec.podTemplate must not have a container named node:
+                    that is the node''s'
+                  rule: (!has(self.sidecars) || self.sidecars.all(one, one.name !=
+                    'node')) && (!has(self.initContainers) || self.initContainers.all(one,
+                    one.name != 'node'))
+                - message: 'spec.podTemplate.volumes must not use the names of the
+                    node''s volumes: data, warm, config, zones, tls, client-tls, auth
+                    and webhooks'
+                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in
+                    ["data", "warm", "config", "zones", "tls", "client-tls", "auth",
+                    "webhooks"]))'
+                - message: 'spec.podTemplate.volumeMounts must not be in /etc/carillon
+                    or /var/lib/carillon: these have the node''s files'
+                  rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'')
+                    && !one.mountPath.startsWith(''/var/lib/carillon''))'
+                - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables
+                    or CARILLON_DEV: use spec.config'
+                  rule: '!has(self.env) || self.env.all(one, !one.name.startsWith(''CARILLON_NODE__'')
+                    && !one.name.startsWith(''CARILLON_DEV''))'
               replicationFactor:
                 default: 3
                 description: |-
@@ -788,8 +1335,10 @@ spec:
                   rule: self % 2 == 1
               resources:
                 default: {}
-                description: CPU and memory of each node's container. A change restarts
-                  the nodes one by one.
+                description: |-
+                  CPU and memory of each node's container. Without a request or limit, it requests 100m of CPU
+                  and 256Mi of memory. The node fits its caches to the memory limit. A change restarts the
+                  nodes one by one.
                 properties:
                   limits:
                     additionalProperties:
@@ -811,7 +1360,7 @@ spec:
                 properties:
                   backup:
                     description: |-
-                      The backup, CLUSTER/NAME, as 'carillon admin backup list' shows it. If unset: the newest
+                      The backup, CLUSTER/NAME, from status.backup of a CarillonBackup. If unset: the newest
                       one. Required if the store has backups of several clusters.
                     maxLength: 129
                     nullable: true
@@ -862,6 +1411,18 @@ spec:
                     maxItems: 12
                     type: array
                 type: object
+              search:
+                default:
+                  enabled: false
+                description: Full-text search in messages.
+                properties:
+                  enabled:
+                    default: false
+                    description: |-
+                      Each node indexes the messages of its replicas, old ones included, on its volume. A change
+                      restarts the nodes one by one.
+                    type: boolean
+                type: object
               service:
                 default:
                   type: ClusterIP
@@ -874,6 +1435,32 @@ spec:
                       configured with them.
                     maxProperties: 32
                     type: object
+                  externalTrafficPolicy:
+                    description: |-
+                      Local: the nodes see the addresses of clients, and so can limit each address. If unset:
+                      Cluster.
+                    enum:
+                    - Cluster
+                    - Local
+                    - null
+                    nullable: true
+                    type: string
+                  loadBalancerClass:
+                    description: |-
+                      Implementation of the load balancer. Kubernetes allows no change while the type is
+                      LoadBalancer.
+                    maxLength: 316
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: 'Networks that may connect through the load balancer,
+                      such as 192.0.2.0/24. If unset: all.'
+                    items:
+                      maxLength: 43
+                      type: string
+                    maxItems: 128
+                    type: array
                   type:
                     default: ClusterIP
                     description: |-
@@ -885,6 +1472,14 @@ spec:
                     - LoadBalancer
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: spec.service.type must be LoadBalancer for loadBalancerClass
+                    and loadBalancerSourceRanges
+                  rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass)
+                    && !has(self.loadBalancerSourceRanges))
+                - message: spec.service.externalTrafficPolicy needs the type NodePort
+                    or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               shards:
                 description: |-
                   Initial number of shards. If unset: twice the replicationFactor, or more on nodes with more
@@ -922,14 +1517,11 @@ spec:
                   size:
                     description: |-
                       Size of the volume, such as 100Gi. It can grow without downtime, also when the disk is full,
-                      if the storage class allows expansion. It cannot shrink.
+                      if the storage class allows expansion. If the volumes do not grow, you can set it back, down
+                      to status.volumeSize.
                     maxLength: 24
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
-                    x-kubernetes-validations:
-                    - message: 'spec.storage.size must not shrink: Kubernetes cannot
-                        shrink volumes'
-                      rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                   warm:
                     description: |-
                       A second, larger and cheaper volume for each node. Rarely read data moves there
@@ -958,14 +1550,10 @@ spec:
                         type: string
                       size:
                         description: Size of the volume, such as 1Ti. It can grow,
-                          but not shrink.
+                          and go back down to status.warmVolumeSize.
                         maxLength: 24
                         pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                         type: string
-                        x-kubernetes-validations:
-                        - message: 'spec.storage.warm.size must not shrink: Kubernetes
-                            cannot shrink volumes'
-                          rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                     required:
                     - size
                     type: object
@@ -999,6 +1587,16 @@ spec:
                     overlap: 600s
                 description: Certificates of the nodes.
                 properties:
+                  extraNames:
+                    description: |-
+                      Further DNS names and IPv4 addresses in the nodes' certificates, such as that of a load
+                      balancer, or NAME-client.NAMESPACE.svc with another cluster domain. Nothing restarts.
+                    items:
+                      maxLength: 253
+                      pattern: ^(\*\.)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      type: string
+                    maxItems: 32
+                    type: array
                   mode:
                     default: Operator
                     description: |-
@@ -1091,7 +1689,8 @@ spec:
                     default: Preferred
                     description: |-
                       Preferred: spread the nodes over zones, but start a node in any zone rather than not at all.
-                      Required: leave a node unscheduled if it would make the zones uneven.
+                      Required: leave a new node unscheduled if it would make the zones uneven. A node that has
+                      data starts wherever it can; the condition Spread reports the result.
                     enum:
                     - Preferred
                     - Required
@@ -1126,6 +1725,35 @@ spec:
                         type: string
                     required:
                     - soak
+                    type: object
+                  maintenanceWindow:
+                    description: |-
+                      When the nodes may restart for a change that comes from an upgrade of the operator. If
+                      unset, such a change waits for the next rollout. Changes of the spec never wait.
+                    nullable: true
+                    properties:
+                      duration:
+                        description: Length of the window. After its end, no further
+                          node stops.
+                        maxLength: 24
+                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        type: string
+                      schedule:
+                        description: 'Start of the window: a cron expression with
+                          five fields, such as ''0 2 * * SAT''.'
+                        maxLength: 128
+                        pattern: ^(@[a-z]+|\S+( +\S+){4})$
+                        type: string
+                      timeZone:
+                        description: 'Time zone of the schedule, such as Europe/Berlin.
+                          If unset: UTC.'
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - duration
+                    - schedule
                     type: object
                   minReadyDuration:
                     default: 10s
@@ -1287,6 +1915,28 @@ spec:
             description: Current state of the cluster.
             nullable: true
             properties:
+              backups:
+                description: What you can restore, if there is a complete CarillonBackup
+                  or a log archive.
+                nullable: true
+                properties:
+                  lastSuccess:
+                    description: Name of the newest complete CarillonBackup.
+                    nullable: true
+                    type: string
+                  lastSuccessTime:
+                    description: Its point in time.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  recoverableSince:
+                    description: The earliest point in time that a CarillonBackup
+                      or the log archive can restore.
+                    format: date-time
+                    type: string
+                required:
+                - recoverableSince
+                type: object
               certificates:
                 description: Certificates that the operator has issued.
                 nullable: true
@@ -1330,8 +1980,9 @@ spec:
                 default: []
                 description: |-
                   Ready: everything matches the spec. Available: the cluster serves clients. Progressing: a
-                  change is in progress. Degraded: something is missing or needs your action. The others are
-                  ShardsHealthy, UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
+                  change is in progress. Degraded: something is missing or needs your action. Reconciling and
+                  Stalled are for GitOps tools. The others are ShardsHealthy, Spread, UpdatePending,
+                  UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -1577,6 +2228,16 @@ spec:
                 format: uint32
                 minimum: 0
                 type: integer
+              volumeSize:
+                description: Size of the smallest data volume.
+                maxLength: 24
+                nullable: true
+                type: string
+              warmVolumeSize:
+                description: Size of the smallest second volume.
+                maxLength: 24
+                nullable: true
+                type: string
             type: object
         required:
         - spec
@@ -1594,6 +2255,18 @@ spec:
             the CarillonCluster, ''-'' and a number'
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name,
             name.startsWith(self.metadata.name + ''-''))'
+        - message: 'spec.storage.size must not shrink below status.volumeSize: Kubernetes
+            cannot shrink volumes'
+          rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size))
+            >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize))
+            >= 0)
+        - message: 'spec.storage.warm.size must not shrink below status.warmVolumeSize:
+            Kubernetes cannot shrink volumes'
+          rule: '!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) ||
+            quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size))
+            >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) &&
+            quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize))
+            >= 0)'
     served: true
     storage: true
     subresources:
@@ -1634,10 +2307,14 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters]
+    resources: [carillonclusters, carillonbackupschedules]
     verbs: [get, list, watch]
+  # Schedules create and purge backups.
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/status]
+    resources: [carillonbackups]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [carillon.dev]
+    resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
     verbs: [get, update, patch]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
@@ -1662,7 +2339,7 @@ rules:
     resources: [events]
     verbs: [create, patch]
 ---
-# Extends the built-in roles edit and view with CarillonClusters.
+# Extends the built-in roles edit and view with the resources of Carillon.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1678,7 +2355,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1695,7 +2372,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -1855,6 +2532,7 @@ spec:
           args:
             - --image-repository=carillon.dev/carillon-node
             - --lease-duration-seconds=15
+            - --max-concurrent-rollouts=3
             - --log=info
             - --log-format=json
           env:

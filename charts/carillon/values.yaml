@@ -2,6 +2,9 @@
 replicas: 2
 # Time until a standby replaces a failed leader, from 5 to 300. Increase it if the API server is slow.
 leaseDurationSeconds: 15
+# Maximum number of clusters that restart their nodes at a time in their maintenance windows, after an
+# upgrade of the operator or a change of nodeImage. Changes of a spec never wait.
+maxConcurrentRollouts: 3
 
 image:
   repository: carillon.dev/carillon-operator

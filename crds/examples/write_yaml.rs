@@ -1,18 +1,18 @@
-//! Writes the CustomResourceDefinition to `carilloncluster.yaml`, and the reference page to
-//! `docs/`.
+//! Writes the CustomResourceDefinitions beside this crate, and their reference pages to `docs/`.
 
-use kube::CustomResourceExt;
+use carillon_crds::reference::reference;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let definition = serde_norway::to_string(&carillon_crds::CarillonCluster::crd())?;
-    let reference = carillon_crds::reference::reference();
-    for (path, text) in [
-        ("carilloncluster.yaml", definition),
-        ("../docs/reference-carilloncluster.md", reference),
-    ] {
-        let path = format!("{}/{path}", env!("CARGO_MANIFEST_DIR"));
-        std::fs::write(&path, text)?;
-        println!("wrote {path}");
+    for crd in carillon_crds::definitions() {
+        let name = crd.spec.names.kind.to_lowercase();
+        for (path, text) in [
+            (format!("{name}.yaml"), serde_norway::to_string(&crd)?),
+            (format!("../docs/reference-{name}.md"), reference(crd)),
+        ] {
+            let path = format!("{}/{path}", env!("CARGO_MANIFEST_DIR"));
+            std::fs::write(&path, text)?;
+            println!("wrote {path}");
+        }
     }
     Ok(())
 }

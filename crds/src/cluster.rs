@@ -5,7 +5,8 @@ pub mod backups;
 pub mod change;
 pub mod cold;
 pub mod media;
-mod schema;
+pub mod pod_template;
+pub(crate) mod schema;
 pub mod security;
 pub mod spec;
 pub mod status;
@@ -14,19 +15,21 @@ pub mod webhooks;
 
 pub use backups::{Backups, LogArchive, Restore};
 pub use change::{
-    AutoGrow, Canary, DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy,
+    AutoGrow, Canary, DeletionPolicy, FailureReplacement, MaintenanceWindow, ScaleIn, Storage,
+    UpdateStrategy,
 };
 pub use cold::ColdTier;
 pub use media::Media;
+pub use pod_template::PodTemplate;
 pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
 };
 pub use spec::{
-    CarillonCluster, CarillonClusterSpec, ClientService, Monitoring, NodeConfig, PodTemplate,
-    Resources, ServiceType, Spread, Topology,
+    CarillonCluster, CarillonClusterSpec, ClientService, Monitoring, NodeConfig, Resources, Search,
+    ServiceType, Spread, Topology, TrafficPolicy,
 };
 pub use status::{
-    CarillonClusterStatus, CertificateStatus, Condition, MemberState, MemberStatus,
+    BackupsStatus, CarillonClusterStatus, CertificateStatus, Condition, MemberState, MemberStatus,
     OperationStatus, OperationType, ShardsStatus,
 };
 pub use web::Web;

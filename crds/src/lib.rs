@@ -1,7 +1,7 @@
-//! The Kubernetes API of Carillon: the resource `CarillonCluster` of `carillon.dev/v1alpha1`.
+//! The Kubernetes API of Carillon: the resources of `carillon.dev/v1alpha1`.
 //!
 //! The Rust types are the source. `cargo run -p carillon-crds --example write_yaml` generates
-//! `carilloncluster.yaml` beside this crate and the reference in `docs/` from them. Tests fail if
+//! the definitions beside this crate and the references in `docs/` from them. Tests fail if
 //! these files are outdated.
 //!
 //! Invariants:
@@ -9,10 +9,25 @@
 //! * Every rule for users is a CEL rule, so that the API server rejects a violation and says why.
 //!   [`validate`] has the same rules in Rust, for objects stored before a rule existed.
 
+pub mod backup;
 pub mod cluster;
 pub mod limits;
 pub mod quantity;
 pub mod reference;
+pub mod schedule;
 pub mod validate;
 
+pub use backup::{CarillonBackup, CarillonBackupSchedule};
 pub use cluster::{CarillonCluster, CarillonClusterSpec, CarillonClusterStatus};
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::CustomResourceExt;
+
+/// The definitions of all resources.
+pub fn definitions() -> [CustomResourceDefinition; 3] {
+    [
+        CarillonCluster::crd(),
+        CarillonBackup::crd(),
+        CarillonBackupSchedule::crd(),
+    ]
+}

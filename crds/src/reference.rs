@@ -1,33 +1,31 @@
-//! Generates the reference page of `CarillonCluster` from its schema.
+//! Generates the reference page of a resource from its schema.
 //!
-//! `docs/reference-carilloncluster.md` is the output of [`reference`]. A test fails if that file is
-//! outdated.
+//! `docs/reference-carillon*.md` are the output of [`reference`]. A test fails if they are outdated.
 
 use std::fmt::Write as _;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
+    CustomResourceDefinition, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
-use kube::CustomResourceExt;
 
-use crate::CarillonCluster;
+/// The page of a resource, in Markdown.
+pub fn reference(crd: CustomResourceDefinition) -> String {
+    let names = crd.spec.names;
+    let (kind, singular) = (&names.kind, names.kind.to_lowercase());
+    let short = names.short_names.iter().flatten().next().unwrap_or(kind);
+    let mut page = format!(
+        "\
+# {kind} reference
 
-const HEAD: &str = "\
-# CarillonCluster reference
-
-This page lists every field of the resource `CarillonCluster`. `cargo run -p carillon-crds --example write_yaml` generates it from the Rust types. `kubectl explain carilloncluster.spec` shows the same on a cluster. [kubernetes.md](kubernetes.md) describes how to use the resource. Examples: [one node](examples/kubernetes/one-node.yaml), [production](examples/kubernetes/production.yaml).
+This page lists every field of the resource `{kind}`. `cargo run -p carillon-crds --example write_yaml` generates it from the Rust types. `kubectl explain {singular}.spec` shows the same on a cluster. [kubernetes.md](kubernetes.md) describes how to use the resource, and there are [examples](examples/kubernetes).
 
 Fields without a default are optional unless they are marked as required. The API server checks the rules before anything changes, and rejects violations with the message below.
-";
-
-/// The page, in Markdown.
-pub fn reference() -> String {
-    let crd = CarillonCluster::crd();
-    let mut page = HEAD.to_owned();
+"
+    );
     for version in crd.spec.versions {
         let _ = writeln!(
             page,
-            "\n## Columns of `kubectl get ccl`\n\n| column | meaning |\n|---|---|"
+            "\n## Columns of `kubectl get {short}`\n\n| column | meaning |\n|---|---|"
         );
         for column in version.additional_printer_columns.iter().flatten() {
             let shown = match column.priority {

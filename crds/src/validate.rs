@@ -1,19 +1,20 @@
 //! The rules of a [`CarillonCluster`] in Rust, equal to the CEL rules of the schema. They apply to
 //! objects that were stored before a rule existed. Of the rules about changes, only those that one
-//! object shows are here.
+//! object shows are here. CEL cannot check schedules and the parts of a Pod; only this module does.
 //!
 //! `tests/rules.rs` checks that both give the same results.
 
 use std::time::Duration;
 
 use crate::CarillonCluster;
-use crate::cluster::{Media, Tls, TlsMode};
+use crate::cluster::{Media, ServiceType, Tls, TlsMode};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
     REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,
     UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
 };
 use crate::quantity;
+use crate::schedule::Schedule;
 
 /// A violated rule. The text names the field and the valid values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -213,6 +214,28 @@ pub fn validate(cluster: &CarillonCluster) -> Vec<ValidationError> {
         "spec.podTemplate.labels",
         "must not begin with carillon.dev/ or app.kubernetes.io/",
     );
+    for mistake in spec.pod_template.mistakes() {
+        check(false, "spec.podTemplate", &mistake);
+    }
+    let service = &spec.service;
+    check(
+        service.r#type == ServiceType::LoadBalancer
+            || (service.load_balancer_class.is_none()
+                && service.load_balancer_source_ranges.is_empty()),
+        "spec.service.type",
+        "must be LoadBalancer for loadBalancerClass and loadBalancerSourceRanges",
+    );
+    check(
+        service.r#type != ServiceType::ClusterIP || service.external_traffic_policy.is_none(),
+        "spec.service.externalTrafficPolicy",
+        "needs the type NodePort or LoadBalancer",
+    );
+    if let Some(window) = &spec.update_strategy.maintenance_window
+        && let Err(error) = Schedule::parse(&window.schedule, window.time_zone.as_deref())
+    {
+        let field = "spec.updateStrategy.maintenanceWindow";
+        check(false, field, &error.to_string());
+    }
     broken
 }
 

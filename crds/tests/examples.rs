@@ -16,9 +16,11 @@ fn examples() -> Vec<(String, Value)> {
     for entry in std::fs::read_dir(folder).expect("docs/examples/kubernetes exists") {
         let path = entry.expect("directory entry is readable").path();
         let text = std::fs::read_to_string(&path).expect("example is readable");
-        let value: Value = serde_norway::from_str(&text).expect("example is valid YAML");
-        if value["kind"] == "CarillonCluster" {
-            all.push((path.display().to_string(), value));
+        for document in text.split("\n---\n") {
+            let value: Value = serde_norway::from_str(document).expect("example is valid YAML");
+            if value["kind"] == "CarillonCluster" {
+                all.push((path.display().to_string(), value));
+            }
         }
     }
     assert!(all.len() >= 2, "expected at least two examples");

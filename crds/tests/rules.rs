@@ -74,6 +74,33 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "metadata.name must be",
         ),
         (
+            vec![("spec/podTemplate/sidecars", json!([{"name": "node"}]))],
+            "spec.podTemplate must not have a container named node",
+        ),
+        (
+            vec![("spec/podTemplate/volumes", json!([{"name": "data"}]))],
+            "spec.podTemplate.volumes must not use",
+        ),
+        (
+            vec![(
+                "spec/podTemplate/volumeMounts",
+                json!([{"name": "a", "mountPath": "/etc/carillon/tls"}]),
+            )],
+            "spec.podTemplate.volumeMounts must not be in",
+        ),
+        (
+            vec![("spec/podTemplate/env", json!([{"name": "CARILLON_DEV"}]))],
+            "spec.podTemplate.env must not set",
+        ),
+        (
+            vec![("spec/service/loadBalancerClass", json!("a"))],
+            "spec.service.type must be LoadBalancer",
+        ),
+        (
+            vec![("spec/service/externalTrafficPolicy", json!("Local"))],
+            "spec.service.externalTrafficPolicy needs",
+        ),
+        (
             vec![("spec/nodes", json!(2))],
             "spec.nodes must be at least",
         ),
@@ -371,5 +398,42 @@ fn accepts_changes_of_mutable_fields() {
     ] {
         let violated = violations(&with(std::slice::from_ref(&change)), Some(&good()));
         assert_eq!(violated, Vec::<String>::new(), "{change:?}");
+    }
+}
+
+#[test]
+fn size_can_go_back_to_that_of_the_volumes() {
+    let sized = |size: &str| {
+        let status = json!({"volumeSize": "10Gi"});
+        with(&[("spec/storage/size", json!(size)), ("status", status)])
+    };
+    let too_large = sized("10Pi");
+    assert!(violations(&sized("10Gi"), Some(&too_large)).is_empty());
+    assert_eq!(violations(&sized("9Gi"), Some(&too_large)).len(), 1);
+}
+
+#[test]
+fn mistakes_that_cel_cannot_see_are_named() {
+    let misspelt = json!([{"name": "a", "ports": [{"containerPort": 1, "protocl": "UDP"}]}]);
+    for (change, says) in [
+        (
+            ("spec/podTemplate/sidecars", misspelt),
+            "sidecars.ports.protocl is not a field",
+        ),
+        (
+            ("spec/podTemplate/env", json!([{"name": "A", "value": 1}])),
+            "env has a value of the wrong type",
+        ),
+        (
+            (
+                "spec/updateStrategy/maintenanceWindow",
+                json!({"schedule": "0 25 * * *", "duration": "1h"}),
+            ),
+            "must be a cron expression",
+        ),
+    ] {
+        let typed = serde_json::from_value(with(&[change])).expect("valid CarillonCluster");
+        let errors: Vec<String> = validate(&typed).iter().map(ToString::to_string).collect();
+        assert!(errors.len() == 1 && errors[0].contains(says), "{errors:?}");
     }
 }

@@ -10,24 +10,30 @@ fn schema() -> Value {
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
 }
 
-#[test]
-fn committed_yaml_is_current() {
-    let committed = include_str!("../carilloncluster.yaml");
-    let generated =
-        serde_norway::to_string(&CarillonCluster::crd()).expect("definition converts to YAML");
-    assert!(
-        committed == generated,
-        "crds/carilloncluster.yaml is outdated; run cargo run -p carillon-crds --example write_yaml"
-    );
+/// The schemas of all resources.
+fn schemas() -> [Value; 3] {
+    carillon_crds::definitions().map(|crd| {
+        let crd = serde_json::to_value(crd).expect("definition converts to JSON");
+        crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
+    })
 }
 
 #[test]
-fn committed_reference_is_current() {
-    let committed = include_str!("../../docs/reference-carilloncluster.md");
-    assert!(
-        committed == carillon_crds::reference::reference(),
-        "docs/reference-carilloncluster.md is outdated; run cargo run -p carillon-crds --example write_yaml"
-    );
+fn committed_definitions_and_references_are_current() {
+    for crd in carillon_crds::definitions() {
+        let name = crd.spec.names.kind.to_lowercase();
+        let yaml = serde_norway::to_string(&crd).expect("definition converts to YAML");
+        let reference = carillon_crds::reference::reference(crd);
+        for (path, generated) in [
+            (format!("{name}.yaml"), yaml),
+            (format!("../docs/reference-{name}.md"), reference),
+        ] {
+            assert!(
+                std::fs::read_to_string(&path).is_ok_and(|committed| committed == generated),
+                "{path} is outdated; run cargo run -p carillon-crds --example write_yaml"
+            );
+        }
+    }
 }
 
 /// Lists duration defaults that do not match the pattern of their field. An API server rejects such
@@ -88,8 +94,10 @@ fn undescribed(schema: &Value, path: &str, found: &mut Vec<String>) {
 #[test]
 fn every_field_has_a_description() {
     let mut found = Vec::new();
-    undescribed(&schema()["properties"]["spec"], "spec", &mut found);
-    undescribed(&schema()["properties"]["status"], "status", &mut found);
+    for schema in schemas() {
+        undescribed(&schema["properties"]["spec"], "spec", &mut found);
+        undescribed(&schema["properties"]["status"], "status", &mut found);
+    }
     assert_eq!(found, Vec::<String>::new());
 }
 
@@ -127,7 +135,9 @@ fn unstructural(schema: &Value, path: &str, found: &mut Vec<String>) {
 #[test]
 fn schema_is_structural() {
     let mut found = Vec::new();
-    unstructural(&schema(), "", &mut found);
+    for schema in schemas() {
+        unstructural(&schema, "", &mut found);
+    }
     assert_eq!(found, Vec::<String>::new());
 }
 

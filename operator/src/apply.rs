@@ -84,6 +84,12 @@ impl ApplyError {
         }
     }
 
+    /// Whether a policy of the namespace, or the storage class, does not allow the request.
+    pub fn is_forbidden(&self) -> bool {
+        let error = self.request().filter(|error| !namespace_ends(error));
+        matches!(error, Some(kube::Error::Api(status)) if status.code == 403)
+    }
+
     /// Whether the object was deleted or replaced in the meantime. The caller must observe again.
     pub fn is_overtaken(&self) -> bool {
         matches!(self.request(), Some(kube::Error::Api(status)) if matches!(status.code, 404 | 409))
@@ -95,7 +101,7 @@ pub fn resource(kind: Kind) -> ApiResource {
     ApiResource::from_gvk_with_plural(&gvk, kind.plural)
 }
 
-fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
+pub(crate) fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicObject> {
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use carillon_crds::cluster::CertificateStatus;
 use carillon_operator_plan::Revision;
+use k8s_openapi::jiff::Timestamp;
 use rand::Rng as _;
 
 use crate::cluster::Credentials;
@@ -17,8 +18,8 @@ use crate::cluster::Credentials;
 /// hours are enough.
 const APPLY_AGAIN_AFTER: Range<Duration> =
     Duration::from_secs(5 * 3_600)..Duration::from_secs(7 * 3_600);
-/// Time after which the operator reads again what no watch reports: a provided CA Secret, and the
-/// join token, which an administrator of the cluster can rotate.
+/// Time after which the operator reads again what no watch reports: a provided CA Secret, the
+/// range of the log archive, and the join token, which an administrator of the cluster can rotate.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(300);
 /// Minimum time between two repairs of external changes. It prevents a conflict with another
 /// controller from overloading the API server.
@@ -56,6 +57,10 @@ pub(crate) struct ApplyCache {
     pub owners_match: Option<(String, i64)>,
     /// The revision that last passed the preflight, and when.
     pub preflight_passed: Option<(Revision, Instant)>,
+    /// The revision whose preflight Pod the API server has rejected.
+    pub preflight_pod_rejected: Option<Revision>,
+    /// The earliest point in time of the log archive.
+    pub archived_since: Option<Timestamp>,
     pub credentials: Option<Credentials>,
     pub certificates: Option<CertificateStatus>,
     pub rotation: Option<PendingRotation>,

@@ -14,6 +14,7 @@ pub mod pod;
 pub mod policies;
 
 use carillon_crds::CarillonCluster;
+pub use carillon_crds::cluster::pod_template::NODE_CONTAINER;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use serde_json::{Value, json};
@@ -42,8 +43,16 @@ pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
 /// On a claim: the operator creates no further Pod for it.
 pub const RELEASED_ANNOTATION: &str = "carillon.dev/released";
-/// Name of the node's container. Admission webhooks may add others, also before it.
-pub const NODE_CONTAINER: &str = "node";
+/// On a Pod: the spec that it was built from, as JSON.
+pub const SPEC_ANNOTATION: &str = "carillon.dev/spec";
+/// On a Pod: the label of Kubernetes nodes that names their zone.
+pub const ZONE_KEY_ANNOTATION: &str = "carillon.dev/zone-key";
+/// On a scheduled Pod: `HOST ZONE`.
+pub const PLACEMENT_ANNOTATION: &str = "carillon.dev/placement";
+/// Label of the Pod of a member that is being removed. The scheduler does not count such Pods.
+pub const LEAVING_LABEL: &str = "carillon.dev/leaving";
+/// Label of a Pod that checks a spec.
+pub const PREFLIGHT_LABEL: &str = "carillon.dev/preflight";
 pub const FIELD_MANAGER: &str = "carillon-operator";
 
 /// Input for all objects of one CarillonCluster.

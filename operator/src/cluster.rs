@@ -1,6 +1,4 @@
 //! The operator's client for the admin API of a Carillon cluster.
-//!
-//! [`Admin`] has two implementations: [`grpc`], and a simulated one for tests.
 
 pub mod grpc;
 mod report;
@@ -11,6 +9,7 @@ use std::net::IpAddr;
 
 use carillon_crds::cluster::ShardsStatus;
 use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState};
+use k8s_openapi::jiff::Timestamp;
 
 /// Address of a member's admin API.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +51,9 @@ pub enum AdminError {
     /// The cluster rejected the request, with its reason.
     #[error("the cluster rejected the request: {0}")]
     Rejected(String),
+    /// Another attempt continues with the files that exist.
+    #[error("the backup was interrupted: {0}")]
+    BackupInterrupted(String),
     /// The members are a standby of another cluster.
     #[error(
         "the members are a standby of cluster {other}; to promote them, run: kubectl carillon \
@@ -88,6 +90,13 @@ pub trait Admin: Send + Sync {
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     fn join_token(&self) -> impl Future<Output = Result<String, AdminError>> + Send;
+
+    /// Returns the earliest point in time of a cluster's log archive, if it has one.
+    fn archived_since(
+        &self,
+        store: &str,
+        cluster_id: &str,
+    ) -> impl Future<Output = Result<Option<Timestamp>, AdminError>> + Send;
 }
 
 /// Connects to the admin API of a member.

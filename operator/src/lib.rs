@@ -4,7 +4,7 @@
 //! One reconciliation ([`reconcile`]) consists of these steps: observe ([`observe`], [`cluster`]) →
 //! resolve ([`resolve`]) → plan ([`carillon_operator_plan`]) → build ([`build`]) → apply
 //! ([`apply`]) → status ([`status`]). [`controller`] runs it when [`queue`] says that it is due,
-//! while this operator holds the [`lease`].
+//! while this operator holds the [`lease`]. [`backups`] runs the other two resources.
 //!
 //! Architecture invariants:
 //! * The plan, [`rotation`], [`ca`], [`build`], [`observe`], [`ownership`], [`resolve`], [`status`],
@@ -17,15 +17,19 @@
 
 pub mod apply;
 mod apply_cache;
+pub mod backups;
 pub mod build;
 pub mod ca;
+pub mod caches;
 pub mod cluster;
+mod conditions;
 pub mod controller;
 pub mod discovery;
 pub mod events;
 mod http_server;
 pub mod known;
 pub mod lease;
+pub mod maintenance;
 pub mod observe;
 pub mod ownership;
 pub mod preflight;
@@ -38,3 +42,6 @@ pub mod secrets;
 pub mod status;
 pub mod telemetry;
 pub mod tls;
+mod watches;
+mod work_queue;
+mod zones;

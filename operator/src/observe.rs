@@ -9,13 +9,14 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, P
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::ResourceExt;
 
-use carillon_crds::{CarillonCluster, quantity};
+use carillon_crds::{CarillonBackup, CarillonCluster, quantity};
 use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revision, Uid, Volume};
 
 use crate::build::kinds::{CLAIM, Kind, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, NODE_ANNOTATION, NODE_CONTAINER, RELEASED_ANNOTATION,
-    REVISION_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WARM_ANNOTATION, names,
+    CLUSTER_ID_ANNOTATION, LEAVING_LABEL, NODE_ANNOTATION, NODE_CONTAINER, PREFLIGHT_LABEL,
+    RELEASED_ANNOTATION, REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION,
+    VERSION_ANNOTATION, WARM_ANNOTATION, names,
 };
 use crate::cluster::Endpoint;
 use crate::ownership::{self, Ownership};
@@ -31,7 +32,20 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 pub struct Objects {
     pub pods: Vec<Arc<Pod>>,
     pub claims: Vec<Arc<PersistentVolumeClaim>>,
+    /// At least the Kubernetes nodes of [`Objects::host_names`] that exist.
     pub hosts: Vec<Arc<Node>>,
+    pub backups: Vec<CarillonBackup>,
+}
+
+impl Objects {
+    /// The Kubernetes nodes of the Pods and the claims.
+    pub fn host_names(&self) -> BTreeSet<&String> {
+        let of_pods = self.pods.iter();
+        let of_pods = of_pods.filter_map(|pod| pod.spec.as_ref()?.node_name.as_ref());
+        let of_claims = self.claims.iter();
+        let of_claims = of_claims.filter_map(|claim| claim.annotations().get(SELECTED_NODE));
+        of_pods.chain(of_claims).collect()
+    }
 }
 
 /// The converted objects.
@@ -41,7 +55,13 @@ pub struct Kubernetes {
     pub claims: BTreeMap<MemberName, plan::Claim>,
     pub warm: BTreeMap<MemberName, plan::WarmClaim>,
     pub hosts: BTreeMap<HostName, plan::Host>,
-    pub zones: BTreeMap<HostName, String>,
+    /// Number of zones that have a Kubernetes node.
+    pub zones: usize,
+    /// The spec of each revision that has a Pod, as JSON.
+    pub specs: BTreeMap<Revision, String>,
+    /// Members whose Pod has the label of leaving members.
+    pub leaving: BTreeSet<MemberName>,
+    pub preflight_pods: Vec<Arc<Pod>>,
     /// ID of the cluster, from an annotation of a claim.
     pub cluster_id: Option<String>,
     pub endpoints: Vec<Endpoint>,
@@ -69,9 +89,16 @@ pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
     let zone_key = &owner.spec.topology.zone_key;
     let mut kubernetes = Kubernetes::default();
     for pod in &objects.pods {
+        let is_owned = ownership::of(owner, &pod.metadata) == Ownership::Owned;
+        if is_owned && pod.labels().contains_key(PREFLIGHT_LABEL) {
+            kubernetes.preflight_pods.push(pod.clone());
+        }
         let Some(member) = member(owner, POD, &pod.metadata) else {
             continue;
         };
+        if pod.labels().contains_key(LEAVING_LABEL) {
+            kubernetes.leaving.insert(member.clone());
+        }
         if let Some(endpoint) = endpoint(namespace, &member, pod) {
             kubernetes.endpoints.push(endpoint);
         }
@@ -82,7 +109,13 @@ pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
         if let Some(exit) = last_exit(pod) {
             kubernetes.last_exits.insert(member.clone(), exit);
         }
-        kubernetes.pods.insert(member, parse_pod(pod));
+        let parsed = parse_pod(pod);
+        if let Some(spec) = pod.annotations().get(SPEC_ANNOTATION) {
+            kubernetes
+                .specs
+                .insert(parsed.revision.clone(), spec.clone());
+        }
+        kubernetes.pods.insert(member, parsed);
     }
     for claim in &objects.claims {
         let Some(member) = member(owner, CLAIM, &claim.metadata) else {
@@ -96,13 +129,22 @@ pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
         kubernetes.cluster_id = kubernetes.cluster_id.or_else(|| id.cloned());
         kubernetes.claims.insert(member, parse_claim(claim));
     }
+    let (used, mut zones) = (objects.host_names(), BTreeSet::new());
     for host in &objects.hosts {
-        let name = HostName(host.name_any());
-        // A node without the label is included: Pods can run there, in no zone.
-        let zone = host.labels().get(zone_key).cloned().unwrap_or_default();
-        kubernetes.zones.insert(name.clone(), zone.clone());
-        kubernetes.hosts.insert(name, parse_host(host, zone));
+        // Pods can run on a Kubernetes node without the label, in no zone.
+        let zone = host.labels().get(zone_key);
+        zones.extend(zone);
+        if let Some(name) = host
+            .metadata
+            .name
+            .as_ref()
+            .filter(|name| used.contains(name))
+        {
+            let host = parse_host(host, zone.cloned().unwrap_or_default());
+            kubernetes.hosts.insert(HostName(name.clone()), host);
+        }
     }
+    kubernetes.zones = zones.len();
     kubernetes
 }
 
@@ -176,8 +218,11 @@ fn disk_at_exit(container: &ContainerStatus, name: &str) -> Option<plan::Disk> {
 
 /// Returns the error with which the node exited the last time. Kubernetes provides the end of its
 /// log.
-fn last_words(container: &ContainerStatus) -> Option<String> {
-    let ended = container.last_state.as_ref()?.terminated.as_ref()?;
+pub fn last_words(container: &ContainerStatus) -> Option<String> {
+    let mut states = [&container.state, &container.last_state]
+        .into_iter()
+        .flatten();
+    let ended = states.find_map(|state| state.terminated.as_ref())?;
     let lines: Vec<&str> = ended.message.as_ref()?.lines().map(str::trim).collect();
     // `Error:` is from the start of a node, with causes in the next lines. `carillon-node:` is from
     // later, with a stack trace.
@@ -202,7 +247,7 @@ fn last_words(container: &ContainerStatus) -> Option<String> {
     Some(words.chars().take(LAST_WORDS_MAX).collect())
 }
 
-fn node_container(pod: &Pod) -> Option<&ContainerStatus> {
+pub fn node_container(pod: &Pod) -> Option<&ContainerStatus> {
     let all = pod.status.as_ref()?.container_statuses.as_ref()?;
     all.iter().find(|one| one.name == NODE_CONTAINER)
 }
@@ -218,7 +263,7 @@ fn last_exit(pod: &Pod) -> Option<String> {
     Some(format!("{reason} (exit code {})", exit.exit_code))
 }
 
-fn parse_pod(pod: &Pod) -> plan::Pod {
+pub fn parse_pod(pod: &Pod) -> plan::Pod {
     let status = pod.status.as_ref();
     let phase = status
         .and_then(|status| status.phase.as_deref())

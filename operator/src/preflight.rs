@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_operator_plan::{MemberName, Start};
+use carillon_operator_plan::{MemberName, Preflight, Start};
 use k8s_openapi::api::core::v1::{KeyToPath, Pod, PodSpec, Secret};
 use kube::api::PostParams;
 use kube::{Api, Client};
@@ -11,6 +11,7 @@ use crate::apply::told;
 use crate::build::config::NodeFiles;
 use crate::build::{Context, names, pod};
 use crate::ca::{CERTIFICATE, KEY};
+use crate::observe;
 
 /// Why the Pods of a spec could not start. The text says what to change.
 #[derive(Debug, thiserror::Error)]
@@ -125,6 +126,30 @@ pub async fn check(
         }
         Err(error) => Err(PreflightError::RejectedPod(Box::new(error))),
     }
+}
+
+/// Returns the result of a preflight Pod.
+pub fn result(pod: &Pod) -> Preflight {
+    let container = observe::node_container(pod);
+    let exit = container.and_then(|one| one.state.as_ref()?.terminated.as_ref());
+    if exit.is_some_and(|exit| exit.exit_code == 0) {
+        return Preflight::Passed;
+    }
+    match (
+        container.and_then(observe::last_words),
+        observe::parse_pod(pod).trouble,
+    ) {
+        (Some(error), _) => Preflight::Failed(format!("the node rejects this spec: {error}")),
+        (None, Some(trouble)) => {
+            Preflight::Failed(format!("a Pod of this spec cannot start: {trouble}"))
+        }
+        (None, None) => Preflight::Running,
+    }
+}
+
+/// Whether a preflight Pod has ended without a result. After an error it would restart.
+pub fn was_evicted(pod: &Pod) -> bool {
+    observe::parse_pod(pod).ended && result(pod) != Preflight::Passed
 }
 
 #[cfg(test)]

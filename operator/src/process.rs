@@ -67,6 +67,15 @@ pub struct Options {
         default_value_t = 8
     )]
     max_concurrent_reconciles: usize,
+    /// Maximum number of clusters in maintenance at once
+    ///
+    /// In its maintenance window, a cluster rolls out what an upgrade of the operator has changed.
+    #[arg(
+        long,
+        env = "CARILLON_OPERATOR_MAX_CONCURRENT_ROLLOUTS",
+        default_value_t = 3
+    )]
+    max_concurrent_rollouts: usize,
     /// Log filter, such as info,carillon_operator=debug
     #[arg(long, env = "CARILLON_OPERATOR_LOG", default_value = "info")]
     log: String,
@@ -123,6 +132,7 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         leadership,
         Events::new(client, options.identity),
         options.image_repository,
+        options.max_concurrent_rollouts,
     );
     let controller = Controller::start(
         reconciler,

@@ -1,12 +1,12 @@
 //! The queue of due reconciliations. Pure: the caller passes the time.
 //!
-//! Invariants: a CarillonCluster has at most one reconciliation at a time. If it changes during the
+//! Invariants: a resource has at most one reconciliation at a time. If it changes during the
 //! reconciliation, another one follows.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Namespace and name of a CarillonCluster.
+/// Namespace and name of a resource.
 pub type Key = (String, String);
 
 /// Changes within this time share one reconciliation.
@@ -28,7 +28,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Records a change of a CarillonCluster.
+    /// Records a change of a resource.
     pub fn touch(&mut self, key: Key, now: Instant) {
         let due = now + GATHER;
         let entry = self.entries.entry(key).or_insert(Entry {
@@ -42,11 +42,7 @@ impl Queue {
         entry.due = entry.due.min(due);
     }
 
-    pub fn keys(&self) -> Vec<Key> {
-        self.entries.keys().cloned().collect()
-    }
-
-    /// Returns a CarillonCluster that is due, and marks it as running.
+    /// Returns a resource that is due, and marks it as running.
     pub fn take(&mut self, now: Instant) -> Option<Key> {
         let due = self.entries.iter_mut().filter(|(_, entry)| !entry.running);
         let (key, entry) = due.min_by_key(|(_, entry)| entry.due)?;

@@ -6,6 +6,7 @@
 
 mod certificates;
 mod owners;
+mod preflight;
 mod steps;
 
 use std::collections::{BTreeSet, HashMap};
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use carillon_crds::cluster::TlsMode;
 use carillon_crds::validate::validate;
 use carillon_crds::{CarillonCluster, CarillonClusterStatus};
-use carillon_operator_plan::{MemberName, ObservedState, Plan, plan};
+use carillon_operator_plan::{DesiredState, MemberName, ObservedState, Plan, plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -25,6 +26,7 @@ use serde_json::json;
 
 use crate::apply::{self, Applier, ApplyError, NameConflict};
 use crate::apply_cache::ApplyCache;
+use crate::backups;
 use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::{Object, POD_MONITOR};
 use crate::build::objects::{self, ObjectInputs};
@@ -34,8 +36,8 @@ use crate::discovery::Discovery;
 use crate::events::Events;
 use crate::known::ObjectVersions;
 use crate::lease::Leadership;
+use crate::maintenance::Rollouts;
 use crate::observe::{self, Kubernetes, Objects};
-use crate::preflight;
 use crate::queue::Key;
 use crate::resolve::{self, Target};
 use crate::secrets::{self, SecretsError};
@@ -44,6 +46,8 @@ use crate::status::{self, Facts, Failure};
 /// Interval between reconciliations without and with open work.
 const IDLE: Duration = Duration::from_secs(30);
 const BUSY: Duration = Duration::from_secs(3);
+/// Time for which a reconciliation waits for the object store of the log archive.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of objects of one CarillonCluster that are read at once.
 const PAGE: u32 = 500;
 
@@ -59,6 +63,8 @@ pub enum ReconcileError {
     Admin(#[from] AdminError),
     #[error("spec.config has a value that TOML does not support: {0}")]
     Config(#[from] toml::ser::Error),
+    #[error("{0}; set the size in spec.storage back, or allow expansion in the storage class")]
+    NotExpandable(ApplyError),
     #[error("this operator is not the leader")]
     NotLeading,
 }
@@ -108,9 +114,10 @@ impl ReconcileError {
 
     fn failure(&self) -> Failure {
         Failure {
-            reason: match self.is_name_conflict() {
-                true => "NameConflict",
-                false => "ReconcileFailed",
+            reason: match self {
+                ReconcileError::NotExpandable(_) => "VolumeNotExpandable",
+                error if error.is_name_conflict() => "NameConflict",
+                _ => "ReconcileFailed",
             },
             message: self.to_string(),
         }
@@ -126,6 +133,7 @@ pub struct Reconciler<C> {
     pub image_repository: String,
     applier: Applier,
     discovery: Discovery,
+    rollouts: Rollouts,
     /// CarillonClusters with an object that was changed or deleted externally.
     dirty: Mutex<BTreeSet<Key>>,
     /// Caches by namespace and name. A reconciliation holds the lock of its own cache.
@@ -147,6 +155,7 @@ impl<C: Connect> Reconciler<C> {
         leadership: Leadership,
         events: Events,
         image_repository: String,
+        rollouts_max: usize,
     ) -> Reconciler<C> {
         Reconciler {
             applier: Applier {
@@ -154,6 +163,7 @@ impl<C: Connect> Reconciler<C> {
                 known: Arc::default(),
             },
             discovery: Discovery::new(client.clone()),
+            rollouts: Rollouts::new(rollouts_max),
             client,
             connect,
             leadership,
@@ -172,6 +182,7 @@ impl<C: Connect> Reconciler<C> {
             .unwrap_or_else(|held| held.into_inner())
             .remove(&key);
         self.take_dirty(&key);
+        self.rollouts.end(&key);
     }
 
     /// Returns the recorded versions of the applied objects.
@@ -215,6 +226,7 @@ impl<C: Connect> Reconciler<C> {
         let broken = validate(cluster);
         if !broken.is_empty() {
             let broken: Vec<String> = broken.iter().map(ToString::to_string).collect();
+            self.rollouts.end(&(namespace, name));
             self.report_invalid_spec(cluster, &broken.join("; "))
                 .await?;
             return Ok(IDLE);
@@ -241,20 +253,14 @@ impl<C: Connect> Reconciler<C> {
             }
         };
         let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
-        let observed = &observation.observed;
+        let (observed, kubernetes) = (&observation.observed, &observation.kubernetes);
+        let update_pending = self.hold_back_operator_changes(&context, kubernetes, &mut desired);
         let mut planned = plan(&desired, observed);
-        if !planned.is_empty() && !desired.paused && !cache.has_passed_preflight(&desired.revision)
-        {
-            let mut pods = observed.pods.iter();
-            let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
-            let outdated = outdated.map(|(member, _)| member);
-            match preflight::check(&self.client, &context, &files, outdated).await {
-                Ok(()) => cache.preflight_passed = Some((desired.revision.clone(), Instant::now())),
-                Err(error) => {
-                    desired.preflight_failure = Some(error.to_string());
-                    planned = plan(&desired, observed);
-                }
-            }
+        if !planned.is_empty() && !desired.paused {
+            let states = (&desired, observed);
+            let preflight = self.preflight(&context, &files, states, kubernetes, &mut cache);
+            desired.preflight = preflight.await;
+            planned = plan(&desired, observed);
         }
         // Also while the cluster is paused: it can be deleted then.
         let owners = self.update_owners(cluster, objects, &mut cache).await;
@@ -262,8 +268,15 @@ impl<C: Connect> Reconciler<C> {
         let result = match desired.paused {
             true => Ok(()),
             false => {
-                self.change(&context, &files, &observation, &planned, &mut cache)
-                    .await
+                self.change(
+                    &context,
+                    &files,
+                    &observation,
+                    &desired,
+                    &planned,
+                    &mut cache,
+                )
+                .await
             }
         };
         let result = result.and(owners);
@@ -290,8 +303,12 @@ impl<C: Connect> Reconciler<C> {
             plan: &planned,
             target: &target,
             cluster: observation.report.as_ref(),
-            running: &observation.kubernetes.running,
-            last_exits: &observation.kubernetes.last_exits,
+            kubernetes,
+            update_pending,
+            backups: observed
+                .cluster_made
+                .as_ref()
+                .and_then(|id| backups::summary(id, &objects.backups, cache.archived_since)),
             certificates,
             deletion_policy,
             failure: result.as_ref().err().map(ReconcileError::failure),
@@ -311,6 +328,7 @@ impl<C: Connect> Reconciler<C> {
         context: &Context<'_>,
         files: &NodeFiles,
         observation: &Observation<C::Admin>,
+        desired: &DesiredState,
         planned: &Plan,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
@@ -324,7 +342,6 @@ impl<C: Connect> Reconciler<C> {
         let members: Vec<MemberName> = members.into_iter().collect();
         let inputs = ObjectInputs {
             members: &members,
-            zones: &observation.kubernetes.zones,
             files,
             files_in_use: &observation.kubernetes.files,
             has_pod_monitors: self.discovery.has_pod_monitors().await,
@@ -352,9 +369,13 @@ impl<C: Connect> Reconciler<C> {
             Ok(()) | Err(ReconcileError::Apply(_)) => {}
             Err(_) => return result,
         }
-        self.execute(context.cluster, &planned, observation, cache)
+        self.label_leaving_pods(context, desired, observation)
             .await?;
-        result
+        self.execute(context.cluster, desired, &planned, observation, cache)
+            .await?;
+        let (states, kubernetes) = ((desired, &observation.observed), &observation.kubernetes);
+        let preflight = self.update_preflight_pods(context, files, states, kubernetes, cache);
+        result.and(preflight.await)
     }
 
     fn target(&self, cluster: &CarillonCluster, observation: &Observation<C::Admin>) -> Target {
@@ -442,9 +463,9 @@ impl<C: Connect> Reconciler<C> {
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
         let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
-        let rotation = &context.cluster.spec.tls.rotation;
+        let tls = &context.cluster.spec.tls;
         let hash = crate::build::hash(
-            json!([bodies, observation.kubernetes.files, rotation])
+            json!([bodies, observation.kubernetes.files, tls])
                 .to_string()
                 .as_bytes(),
         );
@@ -472,6 +493,10 @@ impl<C: Connect> Reconciler<C> {
             let secret = secrets::join_token(context, &token);
             self.applier.apply(context.cluster, &secret).await?;
             cache.join_token = Some(token);
+        }
+        // A new archive has no range until its first backup is complete.
+        if looks || cache.archived_since.is_none() {
+            self.read_archive(context, observation, cache).await;
         }
         if looks && certificates.is_ok() {
             cache.checked_at = Some(now);
@@ -510,6 +535,26 @@ impl<C: Connect> Reconciler<C> {
         }
         cache.applied(hash);
         Ok(())
+    }
+
+    /// Reads how far the log archive reaches back. After an error the last result stays.
+    async fn read_archive(
+        &self,
+        context: &Context<'_>,
+        observation: &Observation<C::Admin>,
+        cache: &mut ApplyCache,
+    ) {
+        let backups = context.cluster.spec.backups.as_ref();
+        let Some(archive) = backups.and_then(|backups| backups.log_archive.as_ref()) else {
+            cache.archived_since = None;
+            return;
+        };
+        if let (Some(admin), Some(report)) = (&observation.admin, &observation.report) {
+            let since = admin.archived_since(&archive.store, &report.cluster.id);
+            if let Ok(Ok(since)) = tokio::time::timeout(ARCHIVE_TIMEOUT, since).await {
+                cache.archived_since = since;
+            }
+        }
     }
 
     fn must_lead(&self) -> Result<(), ReconcileError> {

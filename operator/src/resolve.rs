@@ -1,11 +1,12 @@
 //! Derives the desired state from a spec and the operator's settings. Pure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use carillon_crds::cluster::AutoGrow;
-use carillon_crds::{CarillonCluster, quantity};
+use carillon_crds::{CarillonCluster, CarillonClusterSpec, quantity};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Replacement, Size, UpdateStrategy, versions,
+    DesiredState, MemberName, Preflight, Replacement, Size, UpdateStrategy, versions,
 };
 
 use crate::build::config::NodeFiles;
@@ -51,15 +52,17 @@ pub fn target(
             unsupported_upgrade: Some(reason),
         },
         (unsupported_upgrade, _) => Target {
-            image: cluster
-                .spec
-                .image
-                .clone()
-                .unwrap_or_else(|| format!("{repository}:{version}")),
+            image: image(&cluster.spec, repository),
             version,
             unsupported_upgrade,
         },
     }
+}
+
+/// The image of a spec's release.
+pub fn image(spec: &CarillonClusterSpec, repository: &str) -> String {
+    let default = || format!("{repository}:{}", spec.version);
+    spec.image.clone().unwrap_or_else(default)
 }
 
 fn whole_seconds(duration: kube::core::Duration) -> u64 {
@@ -88,6 +91,7 @@ pub fn desired(
         nodes: spec.nodes,
         replication_factor: spec.replication_factor,
         revision: pod::revision(context, files),
+        tolerated: BTreeSet::new(),
         volume: size(&storage.size, &storage.auto_grow),
         warm: warm.map(|warm| size(&warm.size, &warm.auto_grow)),
         candidates: candidates
@@ -113,7 +117,7 @@ pub fn desired(
         paused: spec.paused,
         standby: spec.restore.as_ref().is_some_and(|one| one.standby),
         unsupported_upgrade,
-        preflight_failure: None,
+        preflight: Preflight::Passed,
     }
 }
 

@@ -368,8 +368,8 @@ impl<'a> Secrets<'a> {
     }
 }
 
-/// Host names and addresses of a node: its own name, the names of its Services, and those for
-/// port-forwards.
+/// Host names and addresses of a node: its own name, the names of its Services, those for
+/// port-forwards, and those of the spec.
 fn hosts(context: &Context<'_>, member: &MemberName) -> Vec<String> {
     let services = [
         member.to_string(),
@@ -378,6 +378,7 @@ fn hosts(context: &Context<'_>, member: &MemberName) -> Vec<String> {
     ];
     let mut all = Vec::new();
     for service in &services {
+        all.extend([service.clone(), format!("{service}.{}", context.namespace)]);
         all.push(names::host(service, context.namespace));
         all.push(format!(
             "{}.cluster.local",
@@ -386,6 +387,7 @@ fn hosts(context: &Context<'_>, member: &MemberName) -> Vec<String> {
     }
     all.push("localhost".to_owned());
     all.push("127.0.0.1".to_owned());
+    all.extend_from_slice(&context.cluster.spec.tls.extra_names);
     all
 }
 

@@ -6,27 +6,39 @@
 //! * The status changes only if the observed state changes. Times change only with a condition's
 //!   status.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use carillon_crds::CarillonClusterStatus;
 use carillon_crds::cluster::{
-    CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus, OperationStatus,
-    OperationType,
+    BackupsStatus, CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus,
+    OperationStatus, OperationType,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::versions::Release;
 use carillon_operator_plan::{
-    Blocker, BlockerKind, DesiredState, Member, MemberDisposition, MemberName, Members, NodeState,
+    Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
     ObservedState, OperationKind, Plan,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
+use crate::conditions::{ConditionState, condition_state, with_times};
+use crate::observe::Kubernetes;
 use crate::resolve::Target;
 
 /// Reason of the conditions of a standby.
 const STANDBY: &str = "Standby";
+/// The reasons of `Ready` that end only when somebody acts.
+const STALLING: [&str; 7] = [
+    "InvalidSpec",
+    "NameConflict",
+    "VolumeNotExpandable",
+    "PreflightFailed",
+    "CanaryFailed",
+    "UnsupportedUpgrade",
+    "DataLost",
+];
 
 pub struct Facts<'a> {
     pub generation: Option<i64>,
@@ -38,10 +50,10 @@ pub struct Facts<'a> {
     pub plan: &'a Plan,
     pub target: &'a Target,
     pub cluster: Option<&'a ClusterReport>,
-    /// Releases and images of the Pods.
-    pub running: &'a [(String, String)],
-    /// How the containers that have restarted ended the last time.
-    pub last_exits: &'a BTreeMap<MemberName, String>,
+    pub kubernetes: &'a Kubernetes,
+    /// When the Pods of an earlier operator will restart, if there are any.
+    pub update_pending: Option<&'static str>,
+    pub backups: Option<BackupsStatus>,
     pub certificates: Option<CertificateStatus>,
     /// The deletion policy that the owner references now implement, if it is known.
     pub deletion_policy: Option<DeletionPolicy>,
@@ -58,7 +70,11 @@ pub struct Failure {
 pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClusterStatus {
     let members = Members::of(facts.desired, facts.observed);
     let serving = |member: &&Member<'_>| member.whole();
+    let (claims, warm) = (facts.observed.claims.values(), facts.observed.warm.values());
+    let volume_bytes = claims.filter_map(|claim| claim.capacity_bytes).min();
+    let warm_volume_bytes = warm.filter_map(|claim| claim.capacity_bytes).min();
     let oldest = facts
+        .kubernetes
         .running
         .iter()
         .min_by_key(|(version, _)| Release::parse(version));
@@ -101,6 +117,9 @@ pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClus
                 None => with_last_known_node(member, &before.members),
             })
             .collect(),
+        volume_size: volume_bytes.map(quantity::text),
+        warm_volume_size: warm_volume_bytes.map(quantity::text),
+        backups: facts.backups.clone(),
         certificates: facts
             .certificates
             .clone()
@@ -117,20 +136,14 @@ pub fn invalid(
     before: &CarillonClusterStatus,
 ) -> CarillonClusterStatus {
     let mut status = before.clone();
-    let known = status.conditions.iter().find(|one| one.type_ == "Ready");
-    let since = known.filter(|ready| ready.status == "False");
-    let since = since.map(|ready| ready.last_transition_time.clone());
-    let ready = Condition {
-        type_: "Ready".to_owned(),
-        status: "False".to_owned(),
-        reason: "InvalidSpec".to_owned(),
-        message: text.to_owned(),
-        observed_generation: generation,
-        last_transition_time: since.unwrap_or_else(|| Time(k8s_openapi::jiff::Timestamp::now())),
-    };
+    let now = Time(k8s_openapi::jiff::Timestamp::now());
+    let states = with_kstatus(condition_state("Ready", false, "InvalidSpec", text));
+    let new = with_times(states, generation, &now, &before.conditions);
     status.observed_generation = generation;
-    status.conditions.retain(|one| one.type_ != "Ready");
-    status.conditions.insert(0, ready);
+    status
+        .conditions
+        .retain(|old| new.iter().all(|new| new.type_ != old.type_));
+    status.conditions.splice(0..0, new);
     status
 }
 
@@ -205,7 +218,7 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
         updated: member.pod.is_some() && !member.outdated(facts.desired),
         volume: capacity.map(quantity::text),
         restarts: member.pod.map_or(0, |pod| pod.restarts),
-        last_exit: facts.last_exits.get(&member.name).cloned(),
+        last_exit: facts.kubernetes.last_exits.get(&member.name).cloned(),
         message: of_it
             .min_by_key(|blocker| weight(blocker.kind))
             .map(|blocker| blocker.reason.clone()),
@@ -226,60 +239,69 @@ fn with_last_known_node(member: MemberStatus, before: &[MemberStatus]) -> Member
     }
 }
 
-/// A condition without its times.
-struct ConditionState {
-    kind: &'static str,
-    holds: bool,
-    reason: String,
-    message: String,
-}
-
-fn condition_state(
-    kind: &'static str,
-    holds: bool,
-    reason: &str,
-    message: impl Into<String>,
-) -> ConditionState {
-    ConditionState {
-        kind,
-        holds,
-        reason: reason.to_owned(),
-        message: message.into(),
-    }
-}
-
 fn conditions(facts: &Facts<'_>, members: &Members<'_>, before: &[Condition]) -> Vec<Condition> {
-    let states = [
-        ready(facts),
+    let states = with_kstatus(ready(facts)).into_iter().chain([
         available(facts),
         progressing(facts),
         degraded(facts, members),
         shards_healthy(facts),
-    ];
-    states
-        .into_iter()
+        spread(facts, members),
+        update_pending(facts),
+    ]);
+    let states = states
         .chain(from_blockers(facts.plan))
-        .chain([certificates(facts)])
-        .map(|state| turn(facts, state, before))
-        .collect()
+        .chain([certificates(facts)]);
+    with_times(states, facts.generation, &facts.now, before)
 }
 
-/// Adds the times. If the status of the condition is unchanged, it keeps its transition time.
-fn turn(facts: &Facts<'_>, state: ConditionState, before: &[Condition]) -> Condition {
-    let status = if state.holds { "True" } else { "False" };
-    let same = before
-        .iter()
-        .find(|known| known.type_ == state.kind && known.status == status);
-    Condition {
-        type_: state.kind.to_owned(),
-        status: status.to_owned(),
-        reason: state.reason,
-        message: state.message,
-        observed_generation: facts.generation,
-        last_transition_time: match same {
-            Some(known) => known.last_transition_time.clone(),
-            None => facts.now.clone(),
-        },
+/// Adds the two conditions from which kstatus, and so Flux, derives the health of a resource.
+fn with_kstatus(ready: ConditionState) -> [ConditionState; 3] {
+    let is_stalled = STALLING.contains(&ready.reason.as_str());
+    let [reconciling, stalled] = [
+        ("Reconciling", !ready.holds && !is_stalled),
+        ("Stalled", is_stalled),
+    ]
+    .map(|(kind, holds)| {
+        let message = if holds { ready.message.as_str() } else { "" };
+        condition_state(kind, holds, &ready.reason, message)
+    });
+    [ready, reconciling, stalled]
+}
+
+/// Whether the replicas of a shard can be on different Kubernetes nodes, and in different zones.
+fn spread(facts: &Facts<'_>, members: &Members<'_>) -> ConditionState {
+    let hosts: Vec<_> = members.staying().filter_map(Member::host).collect();
+    let zones = members
+        .staying()
+        .filter_map(|member| member.zone(facts.observed));
+    let zones = zones.collect::<BTreeSet<_>>().len();
+    let needed = hosts.len().min(facts.desired.replication_factor as usize);
+    let hosts = hosts.iter().collect::<BTreeSet<_>>().len();
+    let (reason, places) = if hosts < needed {
+        ("SharedKubernetesNode", format!("Kubernetes nodes: {hosts}"))
+    } else if zones < needed.min(facts.kubernetes.zones) {
+        (
+            "SharedZone",
+            format!("zones: {zones} of {}", facts.kubernetes.zones),
+        )
+    } else {
+        let message = "the members are spread over Kubernetes nodes and zones";
+        return condition_state("Spread", true, "AsExpected", message);
+    };
+    let message = format!(
+        "the members are in too few places ({places}), so one failure can stop shards. When there \
+         is room elsewhere, raise spec.nodes by one and lower it again"
+    );
+    condition_state("Spread", false, reason, message)
+}
+
+fn update_pending(facts: &Facts<'_>) -> ConditionState {
+    match facts.update_pending {
+        Some(when) => {
+            let message = format!("the operator has changed, and restarts the members {when}");
+            condition_state("UpdatePending", true, "OperatorChanged", message)
+        }
+        None => condition_state("UpdatePending", false, "NotPending", ""),
     }
 }
 
@@ -323,7 +345,7 @@ fn stands_by<'a>(facts: &Facts<'a>) -> Option<&'a str> {
 /// Priority of a blocker in the status; the lowest number is shown.
 fn weight(kind: BlockerKind) -> u32 {
     match kind {
-        BlockerKind::Paused => 0,
+        BlockerKind::Paused | BlockerKind::DataLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
         BlockerKind::UnsupportedUpgrade => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
@@ -333,6 +355,7 @@ fn weight(kind: BlockerKind) -> u32 {
         BlockerKind::RolloutPaused => 7,
         BlockerKind::DisruptionNotAllowed => 8,
         BlockerKind::Draining
+        | BlockerKind::PreflightRunning
         | BlockerKind::Soaking
         | BlockerKind::Terminating
         | BlockerKind::Resizing => 9,

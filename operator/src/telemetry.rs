@@ -3,14 +3,15 @@
 //! The operator is unhealthy if a watch has failed for [`STALE_AFTER`]: its caches are outdated,
 //! and a restart may help.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -19,8 +20,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
+use crate::caches::Caches;
 use crate::lease::Leadership;
-use crate::queue::Key;
+use crate::watches::key;
 
 /// A watch counts as stale if it fails for longer than this.
 pub const STALE_AFTER: Duration = Duration::from_secs(600);
@@ -42,13 +44,30 @@ struct NotReady {
     reason: String,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ClusterName {
+    cluster_namespace: String,
+    cluster: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ScheduleNotReady {
+    cluster_namespace: String,
+    schedule: String,
+    reason: String,
+}
+
 pub struct Telemetry {
     registry: Registry,
     reconciles: Family<Outcome, Counter>,
     reconcile_duration: Histogram,
     clusters: Gauge,
     not_ready: Family<NotReady, Gauge>,
-    not_ready_now: Mutex<HashMap<Key, NotReady>>,
+    last_backup: Family<ClusterName, Gauge>,
+    recoverable_since: Family<ClusterName, Gauge>,
+    schedule_not_ready: Family<ScheduleNotReady, Gauge>,
+    /// The source of the metrics above. A scrape holds the lock while it fills and reads them.
+    caches: OnceLock<Mutex<Caches>>,
     leader: Gauge,
     watch_failures: Family<Watch, Counter>,
     leadership: Leadership,
@@ -89,6 +108,24 @@ impl Telemetry {
             "1 for each CarillonCluster that is not Ready, by reason",
             not_ready.clone(),
         );
+        let last_backup = Family::<ClusterName, Gauge>::default();
+        registry.register(
+            "backup_last_success_timestamp_seconds",
+            "Point in time of the newest complete CarillonBackup of each cluster, in Unix seconds",
+            last_backup.clone(),
+        );
+        let recoverable_since = Family::<ClusterName, Gauge>::default();
+        registry.register(
+            "recoverable_since_timestamp_seconds",
+            "Earliest point in time that can be restored for each cluster, in Unix seconds",
+            recoverable_since.clone(),
+        );
+        let schedule_not_ready = Family::<ScheduleNotReady, Gauge>::default();
+        registry.register(
+            "backup_schedule_not_ready",
+            "1 for each CarillonBackupSchedule that is not Ready, by reason",
+            schedule_not_ready.clone(),
+        );
         let leader = Gauge::default();
         registry.register(
             "leader",
@@ -107,7 +144,10 @@ impl Telemetry {
             reconcile_duration,
             clusters,
             not_ready,
-            not_ready_now: Mutex::default(),
+            last_backup,
+            recoverable_since,
+            schedule_not_ready,
+            caches: OnceLock::new(),
             leader,
             watch_failures,
             leadership,
@@ -121,30 +161,62 @@ impl Telemetry {
         self.reconcile_duration.observe(took.as_secs_f64());
     }
 
-    pub fn clusters(&self, number: usize) {
-        self.clusters.set(i64::try_from(number).unwrap_or(i64::MAX));
+    /// Exports the state of the resources in these caches.
+    pub fn export(&self, caches: Caches) {
+        self.caches.get_or_init(|| Mutex::new(caches));
     }
 
-    /// Records why a CarillonCluster is not Ready; `None` if it is Ready or no longer exists.
-    pub fn not_ready(&self, key: &Key, reason: Option<&str>) {
-        let mut now = self
-            .not_ready_now
-            .lock()
-            .unwrap_or_else(|held| held.into_inner());
-        if now.get(key).map(|one| one.reason.as_str()) == reason {
-            return;
-        }
-        if let Some(before) = now.remove(key) {
-            self.not_ready.remove(&before);
-        }
-        if let Some(reason) = reason {
-            let labels = NotReady {
-                cluster_namespace: key.0.clone(),
-                cluster: key.1.clone(),
-                reason: reason.to_owned(),
+    fn read_resources(&self, caches: &Caches) {
+        self.not_ready.clear();
+        self.last_backup.clear();
+        self.recoverable_since.clear();
+        self.schedule_not_ready.clear();
+        self.clusters
+            .set(i64::try_from(caches.clusters.len()).unwrap_or(i64::MAX));
+        for found in caches.clusters.state() {
+            let (cluster_namespace, cluster) = key(&*found);
+            let name = ClusterName {
+                cluster_namespace,
+                cluster,
             };
-            self.not_ready.get_or_create(&labels).set(1);
-            now.insert(key.clone(), labels);
+            let status = found.0.as_ref().map(|cluster| cluster.status.as_ref());
+            if let Some(backups) = status.ok().flatten().and_then(|one| one.backups.as_ref()) {
+                let since_s = backups.recoverable_since.0.as_second();
+                self.recoverable_since.get_or_create(&name).set(since_s);
+                if let Some(last) = &backups.last_success_time {
+                    self.last_backup
+                        .get_or_create(&name)
+                        .set(last.0.as_second());
+                }
+            }
+            let reason = match status {
+                Ok(status) => status.and_then(|one| not_ready_reason(&one.conditions)),
+                Err(_) => Some("Unreadable".to_owned()),
+            };
+            if let Some(reason) = reason {
+                let ClusterName {
+                    cluster_namespace,
+                    cluster,
+                } = name;
+                let labels = NotReady {
+                    cluster_namespace,
+                    cluster,
+                    reason,
+                };
+                self.not_ready.get_or_create(&labels).set(1);
+            }
+        }
+        for found in caches.schedules.state() {
+            let status = found.0.as_ref().ok().and_then(|one| one.status.as_ref());
+            if let Some(reason) = status.and_then(|one| not_ready_reason(&one.conditions)) {
+                let (cluster_namespace, schedule) = key(&*found);
+                let labels = ScheduleNotReady {
+                    cluster_namespace,
+                    schedule,
+                    reason,
+                };
+                self.schedule_not_ready.get_or_create(&labels).set(1);
+            }
         }
     }
 
@@ -193,6 +265,12 @@ impl Telemetry {
     }
 }
 
+fn not_ready_reason(conditions: &[Condition]) -> Option<String> {
+    let mut all = conditions.iter();
+    let ready = all.find(|one| one.type_ == "Ready" && one.status != "True");
+    ready.map(|one| one.reason.clone())
+}
+
 pub fn router(telemetry: Arc<Telemetry>) -> Router {
     Router::new()
         .route("/healthz", get(healthz))
@@ -226,6 +304,11 @@ async fn metrics(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, String
     telemetry
         .leader
         .set(i64::from(telemetry.leadership.leads()));
+    let caches = telemetry.caches.get();
+    let caches = caches.map(|caches| caches.lock().unwrap_or_else(|held| held.into_inner()));
+    if let Some(caches) = &caches {
+        telemetry.read_resources(caches);
+    }
     let mut text = String::new();
     match encode(&mut text, &telemetry.registry) {
         Ok(()) => (StatusCode::OK, text),

@@ -1,7 +1,6 @@
 //! Tests of the generated objects: Kubernetes knows all fields, references between objects are
 //! valid, Pods are restricted, and the revision changes only with settings that need a restart.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -11,8 +10,10 @@ use carillon_operator::build::config::{self, NodeFiles};
 use carillon_operator::build::kinds::{DISRUPTION_BUDGET, Kind, Object};
 use carillon_operator::build::objects::{self, ObjectInputs};
 use carillon_operator::build::{Context, pod};
+use carillon_operator::maintenance::operator_changes;
 use carillon_operator::observe::{self, Objects};
-use carillon_operator_plan::{HostName, MemberName, NodeId, Start, Volume};
+use carillon_operator::tls;
+use carillon_operator_plan::{MemberName, NodeId, Start, Volume};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -33,6 +34,13 @@ fn cluster(change: impl Fn(&mut Value)) -> CarillonCluster {
                 "warm": {"size": "1Ti", "className": "large"}
             },
             "resources": {"requests": {"cpu": 1}},
+            "search": {"enabled": true},
+            "service": {
+                "type": "LoadBalancer",
+                "loadBalancerClass": "example.com/lb",
+                "loadBalancerSourceRanges": ["192.0.2.0/24"],
+                "externalTrafficPolicy": "Local"
+            },
             "tls": {"servingCertificate": {"secret": {"name": "public"}}},
             "auth": {
                 "jwks": {"name": "keys", "key": "jwks.json"},
@@ -110,10 +118,8 @@ fn members() -> Vec<MemberName> {
 fn all(cluster: &CarillonCluster) -> Vec<Object> {
     let context = context(cluster);
     let files = files(&context);
-    let zones = BTreeMap::from([(HostName("host-1".to_owned()), "a".to_owned())]);
     let inputs = ObjectInputs {
         members: &members(),
-        zones: &zones,
         files: &files,
         files_in_use: &[],
         has_pod_monitors: true,
@@ -589,6 +595,31 @@ fn node_binary() -> PathBuf {
         .join("carillon-node")
 }
 
+/// Writes the files that a Pod mounts from Secrets.
+fn write_credentials(etc: &Path) {
+    let now_s = k8s_openapi::jiff::Timestamp::now().as_second();
+    let ca = tls::create_ca("prod.chat", now_s).expect("a CA");
+    let subject = tls::Subject {
+        uri: tls::node_uri("prod.chat", "chat-0"),
+        hosts: vec!["chat-0.prod.svc".to_owned()],
+    };
+    let node = tls::issue(&ca, &subject, now_s).expect("a certificate");
+    let jwks = json!({"keys": [{"kty": "oct", "k": "A".repeat(43)}]}).to_string();
+    for (path, text) in [
+        ("tls/ca.crt", ca.certificate.as_str()),
+        ("tls/tls.crt", &node.certificate),
+        ("tls/tls.key", &node.key),
+        ("client-tls/tls.crt", &node.certificate),
+        ("client-tls/tls.key", &node.key),
+        ("auth/jwks", &jwks),
+        ("auth/api-keys", ""),
+    ] {
+        let path = etc.join(path);
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("made");
+        std::fs::write(path, text).expect("written");
+    }
+}
+
 #[test]
 fn node_accepts_the_generated_configuration() {
     let tracing = json!({"otlp_endpoint": "http://collector:4317", "sample_ratio": 0.01});
@@ -616,6 +647,7 @@ fn node_accepts_the_generated_configuration() {
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         (output.status.success(), said)
     };
+    write_credentials(folder.path());
     for (text, env) in [
         (&files.bootstrap, ("CARILLON_NODE__NODE_ID", "1")),
         (&files.join, ("CARILLON_NODE__JOIN__TOKEN", "secret")),
@@ -632,26 +664,110 @@ fn node_accepts_the_generated_configuration() {
 
 /// kind, k3s and most own clusters have no zones.
 #[test]
-fn kubernetes_node_without_zone_is_supported() {
+fn only_kubernetes_nodes_of_members_are_observed_also_without_a_zone() {
     let host = |name: &str, labels: Value| {
         let host = json!({"metadata": {"name": name, "labels": labels}});
         Arc::new(serde_json::from_value(host).expect("a Node"))
     };
+    let pod = |host: &str| {
+        Arc::new(serde_json::from_value(json!({"spec": {"nodeName": host}})).expect("a Pod"))
+    };
     let objects = Objects {
+        pods: vec![pod("host-0"), pod("host-1")],
         hosts: vec![
             host("host-0", json!({})),
             host("host-1", json!({"zone": "a"})),
+            host("host-2", json!({"zone": "b"})),
         ],
         ..Objects::default()
     };
     let by_zone = cluster(|object| object["spec"]["topology"] = json!({"zoneKey": "zone"}));
     let seen = observe::parse(&by_zone, &objects);
-    let zone = |name: &str| {
-        seen.zones
-            .get(&HostName(name.to_owned()))
-            .map(String::as_str)
+    let zones: Vec<&str> = seen.hosts.values().map(|host| host.zone.as_str()).collect();
+    assert_eq!((zones, seen.zones), (vec!["", "a"], 2));
+}
+
+#[test]
+fn pod_template_is_merged_by_name() {
+    let cluster = cluster(|object| {
+        object["spec"]["podTemplate"] = json!({
+            "env": [{"name": "AWS_REGION", "value": "mars"}],
+            "sidecars": [{"name": "agent", "image": "agent:1"}],
+            "volumes": [{"name": "scratch", "emptyDir": {}}],
+            "securityContext": {},
+            "topologySpreadConstraints": [{
+                "topologyKey": "kubernetes.io/hostname",
+                "maxSkew": 2,
+                "whenUnsatisfiable": "DoNotSchedule",
+            }],
+        });
+    });
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let mut pod = pod::pod(&context, &files(&context), &member, &Start::Join);
+    pod::relax_spread(&context, &mut pod);
+    let spec = &pod.body["spec"];
+    let with = |list: &Value, key: &str, value: &str| -> Vec<Value> {
+        let items = list.as_array().into_iter().flatten();
+        items.filter(|item| item[key] == value).cloned().collect()
     };
-    assert_eq!((zone("host-0"), zone("host-1")), (Some(""), Some("a")));
+    let (node, template) = (&spec["containers"][0], &cluster.spec.pod_template);
+    assert_eq!(with(&node["env"], "name", "AWS_REGION"), template.env);
+    assert_eq!(
+        with(&spec["containers"], "name", "agent"),
+        template.sidecars
+    );
+    let spread = &spec["topologySpreadConstraints"];
+    let by_host = with(spread, "topologyKey", "kubernetes.io/hostname");
+    assert_eq!(by_host, template.topology_spread_constraints);
+    assert_eq!(spec["securityContext"].get("runAsUser"), None);
+    assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
+    assert_eq!(node["resources"]["requests"]["memory"], "256Mi");
+    // The rules of the resource must know all names that the operator uses.
+    let volumes = spec["volumes"].as_array().into_iter().flatten();
+    let names: Vec<&str> = volumes.filter_map(|one| one["name"].as_str()).collect();
+    let is_reserved =
+        |name: &&str| carillon_crds::cluster::pod_template::NODE_VOLUMES.contains(name);
+    assert_eq!(
+        names
+            .into_iter()
+            .filter(|name| !is_reserved(name))
+            .collect::<Vec<_>>(),
+        ["scratch"]
+    );
+}
+
+#[test]
+fn change_of_the_operator_is_told_from_a_change_of_the_spec() {
+    let old = cluster(|_| ());
+    let member = MemberName::new("chat", 0);
+    let pod = pod::pod(
+        &context(&old),
+        &files(&context(&old)),
+        &member,
+        &Start::Join,
+    );
+    let objects = Objects {
+        pods: vec![Arc::new(serde_json::from_value(pod.body).expect("a Pod"))],
+        ..Objects::default()
+    };
+    let is_operator_change = |field: &str, value: Value| {
+        let new = cluster(|object| object["spec"][field] = value.clone());
+        let context = Context {
+            image: carillon_operator::resolve::image(&new.spec, "mirror/node"),
+            ..context(&new)
+        };
+        let (seen, desired) = (
+            observe::parse(&new, &objects),
+            pod::revision(&context, &files(&context)),
+        );
+        !operator_changes(&context, "mirror/node", &seen, &desired).is_empty()
+    };
+    assert!(is_operator_change("nodes", json!(5)));
+    assert!(!is_operator_change("version", json!("0.4.0")));
+    assert!(!is_operator_change(
+        "podTemplate",
+        json!({"annotations": {"restart": "2"}})
+    ));
 }
 
 #[test]

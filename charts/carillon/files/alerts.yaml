@@ -320,6 +320,15 @@ groups:
           summary: 'the CarillonCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace }} is not Ready: {{ $labels.reason }}'
           description: For 30 minutes the operator has not brought the cluster into the state that its spec describes.
           runbook_url: docs/runbooks/CarillonClusterNotReady.md
+      - alert: CarillonBackupFailing
+        expr: max by (namespace, cluster_namespace, schedule, reason) (carillon_operator_backup_schedule_not_ready) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the CarillonBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace }} makes no backups: {{ $labels.reason }}'
+          description: A restore would lose the changes since the last complete backup.
+          runbook_url: docs/runbooks/CarillonBackupFailing.md
       - alert: CarillonOperatorWatchErrors
         expr: sum by (namespace, job, kind) (rate(carillon_operator_watch_failures_total[5m])) > 0.02
         for: 15m

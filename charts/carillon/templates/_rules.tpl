@@ -4,10 +4,14 @@
      anyone who may create Pods can read them anyway. */}}
 {{- define "carillon.rules" -}}
 - apiGroups: [carillon.dev]
-  resources: [carillonclusters]
+  resources: [carillonclusters, carillonbackupschedules]
   verbs: [get, list, watch]
+# Schedules create and purge backups.
 - apiGroups: [carillon.dev]
-  resources: [carillonclusters/status]
+  resources: [carillonbackups]
+  verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [carillon.dev]
+  resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
   verbs: [get, update, patch]
 # For owner references with blockOwnerDeletion.
 - apiGroups: [carillon.dev]

@@ -46,6 +46,7 @@ spec:
             - --namespace={{ include "carillon.namespace" . }}
             {{- end }}
             - --lease-duration-seconds={{ .Values.leaseDurationSeconds }}
+            - --max-concurrent-rollouts={{ .Values.maxConcurrentRollouts }}
             - --log={{ .Values.logging.filter }}
             - --log-format={{ .Values.logging.format }}
           env:

@@ -109,7 +109,7 @@ subjects:
     namespace: {{ $release }}
 {{- end }}
 ---
-# Extends the built-in roles edit and view with CarillonClusters.
+# Extends the built-in roles edit and view with the resources of Carillon.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -120,7 +120,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -132,6 +132,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch]
 {{- end }}

@@ -625,3 +625,19 @@ tests:
               summary: the operator o in n cannot watch objects of the kind Pod
               description: The operator notices changes to these objects late or not at all.
               runbook_url: docs/runbooks/CarillonOperatorWatchErrors.md
+
+  - name: a scheduled backup fails, and the next one succeeds
+    interval: 1m
+    input_series:
+      - series: carillon_operator_backup_schedule_not_ready{namespace="n", job="o", cluster_namespace="chat", schedule="nightly", reason="BackupFailed"}
+        values: 1x20 stale
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CarillonBackupFailing
+        exp_alerts:
+          - exp_labels: {namespace: n, cluster_namespace: chat, schedule: nightly, reason: BackupFailed, severity: warning}
+            exp_annotations:
+              summary: 'the CarillonBackupSchedule nightly in chat makes no backups: BackupFailed'
+              description: A restore would lose the changes since the last complete backup.
+              runbook_url: docs/runbooks/CarillonBackupFailing.md
+      - {eval_time: 25m, alertname: CarillonBackupFailing}

@@ -6,10 +6,10 @@ use kube::core::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::DURATION_PATTERN;
+use super::schema::{DURATION_PATTERN, STORE_PATTERN};
 use super::security::SecretRef;
 
-/// Access to the object stores of backups, for 'carillon admin backup' and spec.restore. If unset,
+/// Access to the object stores of backups, for CarillonBackups and spec.restore. If unset,
 /// the nodes use the settings of spec.cold, or the identity of the Pods. A change restarts the
 /// nodes one by one.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -40,7 +40,7 @@ pub struct LogArchive {
     /// Bucket and prefix of the archive: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
     /// az://CONTAINER/PREFIX.
     #[schemars(
-        regex(pattern = r"^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$"),
+        regex(pattern = STORE_PATTERN),
         length(max = 255)
     )]
     pub store: String,
@@ -76,11 +76,11 @@ pub struct Restore {
     /// Bucket and prefix of the backups: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
     /// az://CONTAINER/PREFIX.
     #[schemars(
-        regex(pattern = r"^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$"),
+        regex(pattern = STORE_PATTERN),
         length(max = 255)
     )]
     pub store: String,
-    /// The backup, CLUSTER/NAME, as 'carillon admin backup list' shows it. If unset: the newest
+    /// The backup, CLUSTER/NAME, from status.backup of a CarillonBackup. If unset: the newest
     /// one. Required if the store has backups of several clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(

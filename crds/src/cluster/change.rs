@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::schema::{DURATION_PATTERN, yes};
 use crate::quantity::SIZE_PATTERN;
+use crate::schedule::SCHEDULE_PATTERN;
 
 /// The volume of each node.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -18,9 +19,9 @@ use crate::quantity::SIZE_PATTERN;
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
     /// Size of the volume, such as 100Gi. It can grow without downtime, also when the disk is full,
-    /// if the storage class allows expansion. It cannot shrink.
+    /// if the storage class allows expansion. If the volumes do not grow, you can set it back, down
+    /// to status.volumeSize.
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity(oldSelf)) >= 0").message("spec.storage.size must not shrink: Kubernetes cannot shrink volumes"))]
     pub size: String,
     /// Storage class. If unset: the default class of the Kubernetes cluster. Cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,9 +47,8 @@ pub struct Storage {
 )]
 #[serde(rename_all = "camelCase")]
 pub struct WarmStorage {
-    /// Size of the volume, such as 1Ti. It can grow, but not shrink.
+    /// Size of the volume, such as 1Ti. It can grow, and go back down to status.warmVolumeSize.
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity(oldSelf)) >= 0").message("spec.storage.warm.size must not shrink: Kubernetes cannot shrink volumes"))]
     pub size: String,
     /// Storage class. If unset: the default class of the Kubernetes cluster. Cannot be changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -85,6 +85,26 @@ pub struct UpdateStrategy {
     /// node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
+    /// When the nodes may restart for a change that comes from an upgrade of the operator. If
+    /// unset, such a change waits for the next rollout. Changes of the spec never wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub maintenance_window: Option<MaintenanceWindow>,
+}
+
+/// A recurring period in which the operator may restart nodes by itself.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct MaintenanceWindow {
+    /// Start of the window: a cron expression with five fields, such as '0 2 * * SAT'.
+    #[schemars(regex(pattern = SCHEDULE_PATTERN), length(max = 128))]
+    pub schedule: String,
+    /// Time zone of the schedule, such as Europe/Berlin. If unset: UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: Option<String>,
+    /// Length of the window. After its end, no further node stops.
+    #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
+    pub duration: Duration,
 }
 
 fn min_ready_duration_default() -> Duration {
@@ -97,6 +117,7 @@ impl Default for UpdateStrategy {
             paused: false,
             min_ready_duration: min_ready_duration_default(),
             canary: None,
+            maintenance_window: None,
         }
     }
 }

@@ -29,6 +29,17 @@ pub struct Tls {
     /// the new one. Nothing restarts.
     #[serde(default)]
     pub rotation: Rotation,
+    /// Further DNS names and IPv4 addresses in the nodes' certificates, such as that of a load
+    /// balancer, or NAME-client.NAMESPACE.svc with another cluster domain. Nothing restarts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 32),
+        inner(
+            regex(pattern = r"^(\*\.)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"),
+            length(max = 253)
+        )
+    )]
+    pub extra_names: Vec<String>,
     /// Certificate that clients see. If unset: the nodes' own certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serving_certificate: Option<ServingCertificate>,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::Toleration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -12,6 +11,7 @@ use super::backups::{Backups, Restore};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
 use super::cold::ColdTier;
 use super::media::Media;
+use super::pod_template::PodTemplate;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
 use super::status::CarillonClusterStatus;
@@ -47,7 +47,9 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     printcolumn(name = "Operation", type_ = "string", json_path = ".status.operation.summary", priority = 1, description = "Current operation."),
     validation = Rule::new(format!("size(self.metadata.name) <= {NAME_BYTES_MAX} && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")).message("metadata.name must be at most 40 lower-case letters, digits and '-', and begin with a letter: Services are named after it"),
     validation = Rule::new("!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + '-ca'").message("spec.tls.secret.name must not be the name of the CarillonCluster and -ca: the operator stores its own CA there"),
-    validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the CarillonCluster, '-' and a number")
+    validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the CarillonCluster, '-' and a number"),
+    validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
+    validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
 #[x_kube(
     validation = Rule::new("self.nodes >= self.replicationFactor").message("spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node"),
@@ -95,7 +97,9 @@ pub struct CarillonClusterSpec {
     pub topology: Topology,
     /// The volume of each node.
     pub storage: Storage,
-    /// CPU and memory of each node's container. A change restarts the nodes one by one.
+    /// CPU and memory of each node's container. Without a request or limit, it requests 100m of CPU
+    /// and 256Mi of memory. The node fits its caches to the memory limit. A change restarts the
+    /// nodes one by one.
     #[serde(default)]
     pub resources: Resources,
     /// Additional settings of the nodes, by section, as in docs/configuration.md. A change restarts
@@ -111,6 +115,9 @@ pub struct CarillonClusterSpec {
     /// Browser access. If unset, browsers cannot connect, and applications need gRPC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
+    /// Full-text search in messages.
+    #[serde(default)]
+    pub search: Search,
     /// Webhook events for your backend. If unset, the nodes send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhooks: Option<Webhooks>,
@@ -175,7 +182,8 @@ pub struct Topology {
     #[schemars(length(min = 1, max = 316))]
     pub zone_key: String,
     /// Preferred: spread the nodes over zones, but start a node in any zone rather than not at all.
-    /// Required: leave a node unscheduled if it would make the zones uneven.
+    /// Required: leave a new node unscheduled if it would make the zones uneven. A node that has
+    /// data starts wherever it can; the condition Spread reports the result.
     #[serde(default)]
     pub spread: Spread,
 }
@@ -272,8 +280,22 @@ fn section(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
 }
 
-/// The Service for clients.
+/// Full-text search in messages.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct Search {
+    /// Each node indexes the messages of its replicas, old ones included, on its volume. A change
+    /// restarts the nodes one by one.
+    #[serde(default)]
+    pub enabled: bool,
+}
+
+/// The Service for clients.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[x_kube(
+    validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges))").message("spec.service.type must be LoadBalancer for loadBalancerClass and loadBalancerSourceRanges"),
+    validation = Rule::new("self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)").message("spec.service.externalTrafficPolicy needs the type NodePort or LoadBalancer")
+)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientService {
     /// ClusterIP: reachable only from inside the Kubernetes cluster. NodePort and LoadBalancer:
@@ -284,6 +306,25 @@ pub struct ClientService {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
+    /// Implementation of the load balancer. Kubernetes allows no change while the type is
+    /// LoadBalancer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 316))]
+    pub load_balancer_class: Option<String>,
+    /// Networks that may connect through the load balancer, such as 192.0.2.0/24. If unset: all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128), inner(length(max = 43)))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// Local: the nodes see the addresses of clients, and so can limit each address. If unset:
+    /// Cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<TrafficPolicy>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrafficPolicy {
+    Cluster,
+    Local,
 }
 
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -313,56 +354,6 @@ impl Default for Monitoring {
         Monitoring {
             enabled: true,
             labels: BTreeMap::new(),
-        }
-    }
-}
-
-/// Additional fields of the nodes' Pods.
-#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(
-    validation = Rule::new("!has(self.labels) || self.labels.all(key, !key.startsWith('carillon.dev/') && !key.startsWith('app.kubernetes.io/'))").message("spec.podTemplate.labels must not begin with carillon.dev/ or app.kubernetes.io/: the operator sets these")
-)]
-#[serde(rename_all = "camelCase")]
-pub struct PodTemplate {
-    /// Additional labels.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    pub labels: BTreeMap<String, String>,
-    /// Additional annotations. A change restarts the nodes one by one; use it to request a restart.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    pub annotations: BTreeMap<String, String>,
-    /// Required labels of the Kubernetes nodes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(extend("maxProperties" = 32))]
-    pub node_selector: BTreeMap<String, String>,
-    /// Taints of Kubernetes nodes that the Pods tolerate.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 32))]
-    pub tolerations: Vec<Toleration>,
-    /// PriorityClass of the Pods.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 253))]
-    pub priority_class_name: Option<String>,
-    /// Maximum time for a Pod to drain and stop. The last third, at most 30 s, is for stopping.
-    #[serde(default = "termination_default")]
-    #[schemars(range(min = 5, max = 3600))]
-    pub termination_grace_period_seconds: u32,
-}
-
-fn termination_default() -> u32 {
-    90
-}
-
-impl Default for PodTemplate {
-    fn default() -> PodTemplate {
-        PodTemplate {
-            labels: BTreeMap::new(),
-            annotations: BTreeMap::new(),
-            node_selector: BTreeMap::new(),
-            tolerations: Vec::new(),
-            priority_class_name: None,
-            termination_grace_period_seconds: termination_default(),
         }
     }
 }

@@ -56,6 +56,17 @@ pub struct CarillonClusterStatus {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub members: Vec<MemberStatus>,
+    /// Size of the smallest data volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 24))]
+    pub volume_size: Option<String>,
+    /// Size of the smallest second volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 24))]
+    pub warm_volume_size: Option<String>,
+    /// What you can restore, if there is a complete CarillonBackup or a log archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups: Option<BackupsStatus>,
     /// Certificates that the operator has issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificateStatus>,
@@ -63,11 +74,26 @@ pub struct CarillonClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_policy: Option<DeletionPolicy>,
     /// Ready: everything matches the spec. Available: the cluster serves clients. Progressing: a
-    /// change is in progress. Degraded: something is missing or needs your action. The others are
-    /// ShardsHealthy, UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
+    /// change is in progress. Degraded: something is missing or needs your action. Reconciling and
+    /// Stalled are for GitOps tools. The others are ShardsHealthy, Spread, UpdatePending,
+    /// UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+/// What you can restore.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupsStatus {
+    /// The earliest point in time that a CarillonBackup or the log archive can restore.
+    pub recoverable_since: Time,
+    /// Name of the newest complete CarillonBackup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<String>,
+    /// Its point in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_success_time: Option<Time>,
 }
 
 /// Number of shards by state.

@@ -55,6 +55,10 @@ spec:
     minReadyDuration: 30s
     canary:
       soak: 10m
+    maintenanceWindow:
+      schedule: 0 2 * * SAT
+      timeZone: Europe/Berlin
+      duration: 4h
   failureReplacement:
     after: 10m
     maxAtOnce: 1

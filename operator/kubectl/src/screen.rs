@@ -22,11 +22,13 @@ const EVENTS_SHOWN: usize = 8;
 const EXPIRES_SOON_S: i64 = 7 * 86_400;
 
 /// Conditions, with the status that indicates a problem.
-const OF_CONCERN: [(&str, &str); 8] = [
+const OF_CONCERN: [(&str, &str); 10] = [
     ("Ready", "False"),
     ("Available", "False"),
     ("Degraded", "True"),
     ("ShardsHealthy", "False"),
+    ("Spread", "False"),
+    ("UpdatePending", "True"),
     ("UpgradeBlocked", "True"),
     ("StorageResizing", "True"),
     ("CertificatesValid", "False"),
@@ -112,6 +114,11 @@ fn head(cluster: &CarillonCluster, namespace: &str, now_s: i64, paint: Paint) ->
     }
     if let Some(address) = &status.client_address {
         facts.push(format!("clients {address}"));
+    }
+    let backups = status.backups.as_ref();
+    if let Some(last) = backups.and_then(|backups| backups.last_success_time.as_ref()) {
+        let age_s = u64::try_from(now_s - last.0.as_second()).unwrap_or_default();
+        facts.push(format!("last backup {} ago", duration(age_s)));
     }
     if let Some(certificates) = &status.certificates {
         let left_s = certificates.next_not_after.0.as_second() - now_s;

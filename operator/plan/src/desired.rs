@@ -15,6 +15,9 @@ pub struct DesiredState {
     pub replication_factor: u32,
     /// Revision of new Pods. Pods of other revisions are outdated.
     pub revision: Revision,
+    /// Other revisions that match the spec, too: an earlier operator has built them. Their Pods
+    /// are not outdated while they run.
+    pub tolerated: BTreeSet<Revision>,
     /// Size of the data volume of each member.
     pub volume: Size,
     /// Size of the second volume of each member, if there is one.
@@ -29,8 +32,17 @@ pub struct DesiredState {
     pub standby: bool,
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
-    /// Why Pods of `revision` could not start. No Pod is replaced for it then.
-    pub preflight_failure: Option<String>,
+    pub preflight: Preflight,
+}
+
+/// Whether Pods of the desired revision can start.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Preflight {
+    Passed,
+    /// The result is not known yet. No running member stops.
+    Running,
+    /// With the reason. No Pod is replaced.
+    Failed(String),
 }
 
 impl DesiredState {

@@ -24,15 +24,13 @@ pub fn plan(
         .count();
     let makes_room = makes_room(desired, observed, members, useful);
     for member in members.leaving() {
-        // Other leaving members take its replicas.
-        let useful = match makes_room == Some(&member.name) {
-            true => usize::MAX,
-            false => useful,
-        };
+        // If it makes room, other leaving members take its replicas.
+        let may_drain =
+            useful >= desired.replication_factor as usize || makes_room == Some(&member.name);
         match member.node {
             None => remove(member, observed, plan),
             Some(node) if gone(node) && !node.up => withdraw(member, node, observed, plan),
-            Some(node) => empty(desired, member, node, useful, plan),
+            Some(node) => empty(desired, member, node, (!may_drain).then_some(useful), plan),
         }
     }
 }
@@ -78,12 +76,13 @@ fn kind(member: &Member<'_>) -> OperationKind {
     }
 }
 
-/// The node still has replicas, or its process still runs.
+/// The node still has replicas, or its process still runs. `too_few` is the number of members that
+/// could take its replicas, if they are not enough.
 fn empty(
     desired: &DesiredState,
     member: &Member<'_>,
     node: &NodeObservation,
-    useful: usize,
+    too_few: Option<usize>,
     plan: &mut Plan,
 ) {
     let name = Some(&member.name);
@@ -127,7 +126,7 @@ fn empty(
                 force: true,
             });
         }
-        _ if useful < desired.replication_factor as usize => {
+        _ if let Some(useful) = too_few => {
             plan.operation(kind(member), name, "waiting for other members", None);
             plan.blocker(
                 BlockerKind::DisruptionNotAllowed,

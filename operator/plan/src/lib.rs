@@ -33,7 +33,7 @@ mod steps;
 pub mod versions;
 mod volumes;
 
-pub use desired::{DesiredState, Replacement, Size, UpdateStrategy};
+pub use desired::{DesiredState, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members};
 pub use observed::{
     Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, MemberName, NodeId,
@@ -51,8 +51,14 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     if let Some(reason) = &desired.unsupported_upgrade {
         plan.blocker(BlockerKind::UnsupportedUpgrade, None, reason.clone());
     }
-    if let Some(reason) = &desired.preflight_failure {
-        plan.blocker(BlockerKind::PreflightFailed, None, reason.clone());
+    match &desired.preflight {
+        Preflight::Passed => {}
+        Preflight::Running => {
+            let reason = "a Pod checks the new spec";
+            plan.operation(OperationKind::RollingUpdate, None, reason, None);
+            plan.blocker(BlockerKind::PreflightRunning, None, reason);
+        }
+        Preflight::Failed(reason) => plan.blocker(BlockerKind::PreflightFailed, None, reason),
     }
     let members = Members::of(desired, observed);
     bootstrap::clear_ended(observed, &mut plan);
@@ -72,6 +78,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     match &observed.cluster {
         Err(reason) => {
             rolling_update::replace_broken(desired, &members, observed, &mut plan);
+            volumes::report_data_loss(observed, &mut plan);
             nodes::troubles(&members, &mut plan);
             plan.blocker(BlockerKind::ClusterUnreachable, None, reason.clone());
         }

@@ -85,16 +85,20 @@ impl Member<'_> {
 
     /// The member's Pod does not match the spec.
     pub fn outdated(&self, desired: &DesiredState) -> bool {
-        self.pod.is_some_and(|pod| pod.revision != desired.revision)
+        self.pod.is_some_and(|pod| {
+            let is_tolerated = pod.started && desired.tolerated.contains(&pod.revision);
+            pod.revision != desired.revision && !is_tolerated
+        })
     }
 
     /// The Kubernetes node of the member's Pod, or of its volume while the Pod has none.
-    fn host(&self) -> Option<&HostName> {
+    pub fn host(&self) -> Option<&HostName> {
         let of_pod = self.pod.and_then(|pod| pod.host.as_ref());
         of_pod.or_else(|| self.claim?.host.as_ref())
     }
 
-    fn zone<'o>(&self, observed: &'o ObservedState) -> Option<&'o str> {
+    /// The zone of that Kubernetes node; empty if it has none.
+    pub fn zone<'o>(&self, observed: &'o ObservedState) -> Option<&'o str> {
         Some(&observed.hosts.get(self.host()?)?.zone)
     }
 

@@ -8,7 +8,7 @@
 //!   clients.
 //! * Only the member whose turn it is may be drained.
 
-use crate::desired::DesiredState;
+use crate::desired::{DesiredState, Preflight};
 use crate::leaving::progress;
 use crate::members::{Member, MemberDisposition, Members};
 use crate::observed::{ClusterObservation, Drain, NodeObservation, NodeState, ObservedState, Pod};
@@ -34,7 +34,7 @@ pub fn replace_broken(
     observed: &ObservedState,
     plan: &mut Plan,
 ) {
-    if desired.update_strategy.paused || desired.preflight_failure.is_some() {
+    if desired.update_strategy.paused || matches!(desired.preflight, Preflight::Failed(_)) {
         return;
     }
     // Include members that are being removed: the cluster may need their data until the removal is
@@ -91,7 +91,7 @@ pub fn plan(
             member.outdated(desired) && pod.is_some_and(|pod| !broken(member, pod, observed))
         })
         .collect();
-    if desired.preflight_failure.is_some() {
+    if desired.preflight != Preflight::Passed {
         return release(desired, members, None, plan);
     }
     let turn = match desired.update_strategy.paused || members.leaving().next().is_some() {

@@ -125,6 +125,10 @@ pub enum BlockerKind {
     UnsupportedUpgrade,
     /// Pods of the spec could not start, so no member restarts for it.
     PreflightFailed,
+    /// No member restarts until the preflight has a result.
+    PreflightRunning,
+    /// No volume has the cluster's data any more.
+    DataLost,
     /// The Kubernetes node of a member is not ready.
     KubernetesNodeNotReady,
     /// The cluster is unreachable.

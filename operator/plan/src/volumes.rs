@@ -28,6 +28,18 @@ pub fn clear_stale(observed: &ObservedState, plan: &mut Plan) {
     }
 }
 
+/// Reports that the volumes of an unreachable cluster are all new, so it cannot come back.
+pub fn report_data_loss(observed: &ObservedState, plan: &mut Plan) {
+    // The claims of a new cluster get their marks a moment after it has its ID.
+    let may_have_data = observed.claims.values().any(|claim| claim.node.is_some())
+        || observed.pods.values().any(|pod| pod.bootstraps);
+    if !may_have_data {
+        let reason = "all volumes with the cluster's data were deleted. Delete the CarillonCluster \
+                      and its new volume claims, and create it again with spec.restore";
+        plan.blocker(BlockerKind::DataLost, None, reason);
+    }
+}
+
 /// Expands volumes to their desired size. This needs neither a drain nor a restart, so it also
 /// works when the disk is so full that the node cannot run.
 pub fn grow(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
@@ -78,8 +90,16 @@ impl VolumeGrowth<'_> {
         let Some(capacity_bytes) = self.capacity_bytes else {
             return;
         };
-        let target_bytes = self.target_bytes(capacity_bytes);
-        if target_bytes > self.requested_bytes {
+        let bytes_max = self.wanted.bytes_max.unwrap_or(self.wanted.bytes);
+        // The size was set back during an expansion, probably because that has failed.
+        let is_set_back = capacity_bytes < self.requested_bytes && bytes_max < self.requested_bytes;
+        let target_bytes = match is_set_back {
+            // Kubernetes accepts a lower request only if it is above the capacity.
+            true if bytes_max <= capacity_bytes => return,
+            true => bytes_max,
+            false => self.target_bytes(capacity_bytes),
+        };
+        if target_bytes != self.requested_bytes {
             plan.operation(OperationKind::Resizing, Some(member), "growing", None);
             plan.step(Step::GrowVolume {
                 member: member.clone(),

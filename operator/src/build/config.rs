@@ -143,6 +143,9 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         }
         set("auth", Value::Object(table));
     }
+    if spec.search.enabled {
+        set("search", json!({"enabled": true}));
+    }
     if let Some(webhooks) = &spec.webhooks {
         set("webhooks", self::webhooks(webhooks));
     }

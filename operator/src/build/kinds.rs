@@ -45,6 +45,18 @@ pub const POD_MONITOR: Kind = Kind {
     plural: "podmonitors",
 };
 
+pub const BACKUP: Kind = Kind {
+    group: "carillon.dev",
+    version: "v1alpha1",
+    kind: "CarillonBackup",
+    plural: "carillonbackups",
+};
+pub const BACKUP_SCHEDULE: Kind = Kind {
+    kind: "CarillonBackupSchedule",
+    plural: "carillonbackupschedules",
+    ..BACKUP
+};
+
 /// Kinds that the operator watches for external changes. The API of PodMonitors may not exist.
 pub const WATCHED: [Kind; 6] = [
     SERVICE,

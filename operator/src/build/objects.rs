@@ -1,10 +1,7 @@
 //! The objects that do not belong to one member: Services, configuration and others. [`all`]
 //! returns all that must exist. The operator deletes the others.
 
-use std::collections::BTreeMap;
-
-use carillon_crds::cluster::ServiceType;
-use carillon_operator_plan::{HostName, MemberName};
+use carillon_operator_plan::MemberName;
 use serde_json::{Value, json};
 
 use super::config::{BOOTSTRAP_FILE, JOIN_FILE, NodeFiles};
@@ -29,8 +26,6 @@ pub const PRUNED: [Kind; 5] = [
 pub struct ObjectInputs<'a> {
     /// Current members, and those that are about to be created.
     pub members: &'a [MemberName],
-    /// Zone of each Kubernetes node; empty if it has none.
-    pub zones: &'a BTreeMap<HostName, String>,
     pub files: &'a NodeFiles,
     /// Hashes of the configurations that existing Pods use.
     pub files_in_use: &'a [String],
@@ -48,7 +43,6 @@ pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
         ),
         client_service(context),
         admin_service(context),
-        zones(context, inputs.zones),
         config(context, inputs.files),
     ];
     all.extend(
@@ -82,19 +76,23 @@ fn client_service(context: &Context<'_>) -> Object {
     if !service.annotations.is_empty() {
         metadata["annotations"] = json!(service.annotations);
     }
-    let kind = match service.r#type {
-        ServiceType::ClusterIP => "ClusterIP",
-        ServiceType::NodePort => "NodePort",
-        ServiceType::LoadBalancer => "LoadBalancer",
-    };
     let mut ports = vec![port("client", CLIENT_PORT)];
     let web = context.cluster.spec.web.as_ref();
     ports.extend(web.map(|_| port("web", WEB_PORT)));
-    let spec = json!({
-        "type": kind,
+    let mut spec = json!({
+        "type": service.r#type,
         "selector": context.selector(),
         "ports": ports,
     });
+    if let Some(class) = &service.load_balancer_class {
+        spec["loadBalancerClass"] = json!(class);
+    }
+    if !service.load_balancer_source_ranges.is_empty() {
+        spec["loadBalancerSourceRanges"] = json!(service.load_balancer_source_ranges);
+    }
+    if let Some(policy) = service.external_traffic_policy {
+        spec["externalTrafficPolicy"] = json!(policy);
+    }
     Object::new(SERVICE, name, metadata, json!({"spec": spec}))
 }
 
@@ -135,23 +133,6 @@ fn member_service(context: &Context<'_>, member: &MemberName) -> Object {
 
 fn port(name: &str, number: u16) -> Value {
     json!({"name": name, "port": number, "targetPort": name, "protocol": "TCP"})
-}
-
-/// The zone of each Kubernetes node, one per line. A Carillon node looks up its own zone there
-/// after its Pod was scheduled.
-fn zones(context: &Context<'_>, zones: &BTreeMap<HostName, String>) -> Object {
-    let name = names::zones(context.name);
-    let lines: String = zones
-        .iter()
-        .map(|(host, zone)| format!("{} {zone}\n", host.0))
-        .collect();
-    let metadata = context.metadata(&name);
-    Object::new(
-        CONFIG_MAP,
-        name,
-        metadata,
-        json!({"data": {"zones": lines}}),
-    )
 }
 
 fn config(context: &Context<'_>, files: &NodeFiles) -> Object {

@@ -1,6 +1,6 @@
 //! The Pod and the volume claims of a member.
 
-use carillon_crds::cluster::{DeletionPolicy, Media, Spread};
+use carillon_crds::cluster::{Media, Spread};
 use carillon_crds::quantity;
 use carillon_operator_plan::{MemberName, Revision, Start, Volume};
 use serde_json::{Value, json};
@@ -11,13 +11,17 @@ use super::config::{
 };
 use super::kinds::{CLAIM, Object, POD};
 use super::{
-    ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, MEMBER_LABEL, NODE_CONTAINER, PEER_PORT,
-    REVISION_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, names,
+    ADMIN_PORT, CLIENT_PORT, CLUSTER_LABEL, Context, FIELD_MANAGER, HTTP_PORT, LEAVING_LABEL,
+    MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, PEER_PORT, PLACEMENT_ANNOTATION,
+    PREFLIGHT_LABEL, REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
+    WEB_PORT, ZONE_KEY_ANNOTATION, names,
 };
+use crate::ownership;
 
 /// The container of `kubectl logs` and `kubectl exec`.
 const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 const PROGRAM: &str = "carillon-node";
+const HOST_VARIABLE: &str = "CARILLON_NODE__PLACEMENT__HOST";
 /// Prefix of the environment variables for the cold tier.
 const COLD_ENVIRONMENT: &str = "CARILLON_COLD_";
 /// Prefix of the environment variables for backups.
@@ -29,6 +33,8 @@ const USER: u32 = 10_001;
 const STARTUP_FAILURES_MAX: u32 = 180;
 /// Seconds until Kubernetes evicts a Pod from an unreachable Kubernetes node.
 const TOLERATION_S: u32 = 30;
+/// The request for each resource that has neither a request nor a limit in the spec.
+const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
 
 /// Hash of all settings whose change needs a restart. Two Pods of one revision differ only in their
 /// member, and in how they start with an empty volume.
@@ -53,12 +59,146 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
     metadata["annotations"][DEFAULT_CONTAINER_ANNOTATION] = json!(NODE_CONTAINER);
     metadata["annotations"][REVISION_ANNOTATION] = json!(revision(context, files).0);
     metadata["annotations"][VERSION_ANNOTATION] = json!(context.version);
+    metadata["annotations"][SPEC_ANNOTATION] = json!(effective_spec(context));
+    metadata["annotations"][ZONE_KEY_ANNOTATION] = json!(context.cluster.spec.topology.zone_key);
     metadata["annotations"][START_ANNOTATION] = json!(match start {
         Start::Bootstrap { .. } => "bootstrap",
         Start::Join => "join",
     });
     let rest = json!({"spec": spec(context, files, member, start)});
     Object::new(POD, member.to_string(), metadata, rest)
+}
+
+/// The spec as JSON, with the release that the Pod runs if an upgrade is blocked.
+fn effective_spec(context: &Context<'_>) -> String {
+    let mut spec = context.cluster.spec.clone();
+    if spec.version != context.version {
+        (spec.version, spec.image) = (context.version.clone(), Some(context.image.clone()));
+    }
+    json!(spec).to_string()
+}
+
+/// Lets the Pod of a member with data start although the zones are uneven. Its volume may bind it
+/// to one zone, and then it would wait for ever.
+pub fn relax_spread(context: &Context<'_>, pod: &mut Object) {
+    let own = &context
+        .cluster
+        .spec
+        .pod_template
+        .topology_spread_constraints;
+    let constraints = pod.body["spec"]["topologySpreadConstraints"].as_array_mut();
+    for constraint in constraints.into_iter().flatten() {
+        if !own.contains(constraint) {
+            constraint["whenUnsatisfiable"] = json!("ScheduleAnyway");
+        }
+    }
+}
+
+/// A Pod that runs the node's own check with the image, the configuration and the Secrets of the
+/// spec. It needs a Kubernetes node that the members may use, but none of their volumes or room.
+pub fn preflight(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Object {
+    let name = names::preflight(context.name, &revision(context, files));
+    let mut metadata = context.metadata(&name);
+    // Without the labels that Services and the disruption budget select.
+    metadata["labels"] = json!({
+        CLUSTER_LABEL: context.name,
+        MANAGED_BY_LABEL: FIELD_MANAGER,
+        PREFLIGHT_LABEL: "true",
+    });
+    // The check does not depend on the zone, and does not wait for one.
+    metadata["annotations"] = json!({PLACEMENT_ANNOTATION: format!("{name} ")});
+    let mut pod = spec(context, files, member, &Start::Join);
+    let mut node = pod["containers"][0].take();
+    merge_by(
+        "name",
+        &mut node["env"],
+        &[json!({"name": HOST_VARIABLE, "value": name})],
+    );
+    let is_file =
+        |one: &&Value| !["data", "warm"].contains(&one["name"].as_str().unwrap_or_default());
+    let files_of = |all: Value| {
+        all.as_array()
+            .iter()
+            .copied()
+            .flatten()
+            .filter(is_file)
+            .cloned()
+            .collect()
+    };
+    pod["volumes"] = files_of(volumes(context, files, member));
+    pod["containers"] = json!([{
+        "name": NODE_CONTAINER,
+        "image": node["image"],
+        "imagePullPolicy": node["imagePullPolicy"],
+        "command": [PROGRAM, "--check", "--config", format!("{CONFIG_DIR}/{JOIN_FILE}")],
+        "env": node["env"],
+        "envFrom": node["envFrom"],
+        "resources": {
+            "requests": {"cpu": "10m", "memory": "32Mi"},
+            "limits": {"cpu": "1", "memory": "128Mi"},
+        },
+        "terminationMessagePolicy": node["terminationMessagePolicy"],
+        "securityContext": node["securityContext"],
+        "volumeMounts": files_of(mounts(context)),
+    }]);
+    // The next attempt reads a corrected Secret.
+    pod["restartPolicy"] = json!("OnFailure");
+    pod["terminationGracePeriodSeconds"] = json!(0);
+    pod["affinity"] = json!({"nodeAffinity": pod["affinity"]["nodeAffinity"]});
+    pod["topologySpreadConstraints"] = json!([]);
+    pod["initContainers"] = json!([]);
+    Object::new(POD, name, metadata, json!({"spec": pod}))
+}
+
+/// Adds items to a list. They replace those that have the same value of `key`.
+fn merge_by(key: &str, list: &mut Value, items: &[Value]) {
+    if let Value::Array(list) = list {
+        list.retain(|old| items.iter().all(|new| new[key] != old[key]));
+        list.extend_from_slice(items);
+    }
+}
+
+/// Applies the parts of `spec.podTemplate` that have the form of a Pod.
+fn apply_template(context: &Context<'_>, pod: &mut Value) {
+    let template = &context.cluster.spec.pod_template;
+    let node = &mut pod["containers"][0];
+    merge_by("name", &mut node["env"], &template.env);
+    merge_by(
+        "mountPath",
+        &mut node["volumeMounts"],
+        &template.volume_mounts,
+    );
+    merge_by("name", &mut pod["containers"], &template.sidecars);
+    merge_by("name", &mut pod["volumes"], &template.volumes);
+    let spread = &mut pod["topologySpreadConstraints"];
+    merge_by("topologyKey", spread, &template.topology_spread_constraints);
+    if !template.init_containers.is_empty() {
+        pod["initContainers"] = json!(template.init_containers);
+    }
+    if let Some(affinity) = &template.affinity {
+        pod["affinity"] = affinity.clone();
+    }
+    if let Some(class) = &template.runtime_class_name {
+        pod["runtimeClassName"] = json!(class);
+    }
+    if let (Some(Value::Object(given)), Value::Object(security)) =
+        (&template.security_context, &mut pod["securityContext"])
+    {
+        security
+            .retain(|field, _| !["runAsUser", "runAsGroup", "fsGroup"].contains(&field.as_str()));
+        security.extend(given.clone());
+    }
+}
+
+fn resources(context: &Context<'_>) -> Value {
+    let given = &context.cluster.spec.resources;
+    let mut resources = json!(given);
+    for (name, amount) in DEFAULT_REQUESTS {
+        if !given.requests.contains_key(name) && !given.limits.contains_key(name) {
+            resources["requests"][name] = json!(amount);
+        }
+    }
+    resources
 }
 
 fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &Start) -> Value {
@@ -106,6 +246,7 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
     if !spec.image_pull_secrets.is_empty() {
         pod["imagePullSecrets"] = json!(spec.image_pull_secrets);
     }
+    apply_template(context, &mut pod);
     pod
 }
 
@@ -120,7 +261,10 @@ fn spread(context: &Context<'_>) -> Value {
             "maxSkew": 1,
             "topologyKey": key,
             "whenUnsatisfiable": otherwise,
-            "labelSelector": {"matchLabels": context.selector()},
+            "labelSelector": {
+                "matchLabels": context.selector(),
+                "matchExpressions": [{"key": LEAVING_LABEL, "operator": "DoesNotExist"}],
+            },
             // Ignore Kubernetes nodes and zones that cannot run members.
             "nodeTaintsPolicy": "Honor",
         })
@@ -155,7 +299,7 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         "env": environment(context, member, start),
         "envFrom": credentials(context),
         "ports": ports,
-        "resources": spec.resources,
+        "resources": resources(context),
         "startupProbe": {
             "exec": is_live,
             "periodSeconds": 10,
@@ -192,7 +336,7 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
     let host = names::host(member.as_str(), context.namespace);
     let mut all = vec![
         json!({
-            "name": "CARILLON_NODE__PLACEMENT__HOST",
+            "name": HOST_VARIABLE,
             "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}},
         }),
         json!({
@@ -323,7 +467,10 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
             "name": "config",
             "configMap": {"name": names::config(context.name, &files.hash())},
         }),
-        json!({"name": "zones", "configMap": {"name": names::zones(context.name)}}),
+        json!({"name": "zones", "downwardAPI": {"items": [{
+            "path": "zones",
+            "fieldRef": {"fieldPath": format!("metadata.annotations['{PLACEMENT_ANNOTATION}']")},
+        }]}}),
         secret("tls", &names::member_tls(member)),
     ];
     if spec.storage.warm.is_some() {
@@ -365,7 +512,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
 /// A claim of a member. The deletion policy decides whether the CarillonCluster owns it.
 pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: u64) -> Object {
     let name = names::claim(member, volume);
-    let is_owned = context.cluster.spec.deletion_policy == DeletionPolicy::Delete;
+    let is_owned = ownership::owns_volumes(context.cluster);
     let mut metadata = context.retainable_metadata(&name, is_owned);
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
     let mut spec = json!({

@@ -21,7 +21,8 @@ pub fn disruption_budget(context: &Context<'_>, members: usize) -> Option<Object
     let budget = json!({
         "minAvailable": members.max(spec.nodes as usize).saturating_sub(1),
         "selector": {"matchLabels": context.selector()},
-        "unhealthyPodEvictionPolicy": "AlwaysAllow",
+        // A member without a quorum is not ready, but it may have the last replica of a shard.
+        "unhealthyPodEvictionPolicy": "IfHealthyBudget",
     });
     Some(Object::new(
         DISRUPTION_BUDGET,

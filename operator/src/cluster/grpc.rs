@@ -1,15 +1,19 @@
 //! The admin API over gRPC with mutual TLS.
 
+mod backups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carillon_operator_plan::{MemberName, NodeId, NodeState};
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
+use k8s_openapi::jiff::Timestamp;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 use tonic::{Code, Request, Status};
 
+pub use self::backups::BackupProgress;
 use super::report::{self, Answers};
 use super::{Admin, AdminError, ClusterReport, Connect, Credentials, Endpoint, MemberAddresses};
 use crate::build::{ADMIN_PORT, FIELD_MANAGER};
@@ -23,6 +27,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 const REACH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a handshake and one call that each member answers without the others.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval of HTTP/2 pings during a call, and their timeout.
+const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
 pub struct Grpc;
 
@@ -33,39 +39,19 @@ pub struct GrpcAdmin {
 impl Connect for Grpc {
     type Admin = GrpcAdmin;
 
-    /// Connects to the first member that knows its cluster. The next member is tried after
-    /// `TURN`, because many members may be unreachable.
     async fn connect(
         &self,
         endpoints: &[Endpoint],
         credentials: &Credentials,
     ) -> Result<GrpcAdmin, AdminError> {
-        if endpoints.is_empty() {
-            return Err(AdminError::Unreachable(
-                "there are no members yet".to_owned(),
-            ));
-        }
-        let turns = (0u32..).zip(endpoints).map(|(turn, endpoint)| {
-            Box::pin(async move {
-                tokio::time::sleep(TURN * turn).await;
-                let reached = tokio::time::timeout(REACH_TIMEOUT, reach(endpoint, credentials));
-                let reached = match reached.await {
-                    Ok(reached) => reached,
-                    Err(_) => Err(format!("no answer within {REACH_TIMEOUT:?}")),
-                };
-                reached.map_err(|reason| format!("{}: {reason}", endpoint.host))
-            })
-        });
-        let first = futures_util::future::select_ok(turns).await;
-        let (admin, _) = first.map_err(AdminError::Unreachable)?;
-        Ok(admin)
+        connect(endpoints, credentials, CALL_TIMEOUT).await
     }
 
     /// Makes a call, because only its answer proves the whole handshake: with TLS 1.3, a client
     /// does not know earlier whether the server accepted its certificate.
     async fn prove(&self, endpoint: &Endpoint, credentials: &Credentials) -> Result<(), String> {
         let asked = async {
-            let mut client = AdminClient::new(channel(endpoint, credentials).await?);
+            let mut client = AdminClient::new(channel(endpoint, credentials, CALL_TIMEOUT).await?);
             let asked = client
                 .get_cluster(request(proto::GetClusterRequest {}))
                 .await;
@@ -78,8 +64,41 @@ impl Connect for Grpc {
     }
 }
 
-async fn reach(endpoint: &Endpoint, credentials: &Credentials) -> Result<GrpcAdmin, String> {
-    let mut client = AdminClient::new(channel(endpoint, credentials).await?);
+/// Connects to the first member that knows its cluster. The next member is tried after
+/// `TURN`, because many members may be unreachable.
+async fn connect(
+    endpoints: &[Endpoint],
+    credentials: &Credentials,
+    call_timeout: Duration,
+) -> Result<GrpcAdmin, AdminError> {
+    if endpoints.is_empty() {
+        return Err(AdminError::Unreachable(
+            "there are no members yet".to_owned(),
+        ));
+    }
+    let turns = (0u32..).zip(endpoints).map(|(turn, endpoint)| {
+        Box::pin(async move {
+            tokio::time::sleep(TURN * turn).await;
+            let reached =
+                tokio::time::timeout(REACH_TIMEOUT, reach(endpoint, credentials, call_timeout));
+            let reached = match reached.await {
+                Ok(reached) => reached,
+                Err(_) => Err(format!("no answer within {REACH_TIMEOUT:?}")),
+            };
+            reached.map_err(|reason| format!("{}: {reason}", endpoint.host))
+        })
+    });
+    let first = futures_util::future::select_ok(turns).await;
+    let (admin, _) = first.map_err(AdminError::Unreachable)?;
+    Ok(admin)
+}
+
+async fn reach(
+    endpoint: &Endpoint,
+    credentials: &Credentials,
+    call_timeout: Duration,
+) -> Result<GrpcAdmin, String> {
+    let mut client = AdminClient::new(channel(endpoint, credentials, call_timeout).await?);
     let asked = client
         .get_cluster(request(proto::GetClusterRequest {}))
         .await;
@@ -93,7 +112,11 @@ async fn reach(endpoint: &Endpoint, credentials: &Credentials) -> Result<GrpcAdm
     Ok(GrpcAdmin { client })
 }
 
-async fn channel(endpoint: &Endpoint, credentials: &Credentials) -> Result<Channel, String> {
+async fn channel(
+    endpoint: &Endpoint,
+    credentials: &Credentials,
+    call_timeout: Duration,
+) -> Result<Channel, String> {
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(&credentials.ca))
         .identity(Identity::from_pem(
@@ -105,7 +128,9 @@ async fn channel(endpoint: &Endpoint, credentials: &Credentials) -> Result<Chann
     Channel::from_shared(format!("https://{address}"))
         .map_err(|error| error.to_string())?
         .connect_timeout(CONNECT_TIMEOUT)
-        .timeout(CALL_TIMEOUT)
+        .timeout(call_timeout)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE)
         .tls_config(tls)
         .map_err(|error| describe(&error))?
         .connect()
@@ -274,6 +299,17 @@ impl Admin for GrpcAdmin {
             )),
             token => Ok(token),
         }
+    }
+
+    async fn archived_since(
+        &self,
+        store: &str,
+        cluster_id: &str,
+    ) -> Result<Option<Timestamp>, AdminError> {
+        let mut archives = self.list_backups(store).await?.log_archives.into_iter();
+        let own = archives.find(|archive| archive.cluster_id == cluster_id);
+        // Rounded up to a second, which is what Kubernetes stores.
+        Ok(own.and_then(|own| Timestamp::from_second((own.from_ms + 999) / 1_000).ok()))
     }
 }
 

@@ -24,7 +24,6 @@ fn used_by(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Vec
         (SECRET, names::member_tls(member)),
         (SECRET, names::join_secret(context.name)),
         (SERVICE_ACCOUNT, context.name.to_owned()),
-        (CONFIG_MAP, names::zones(context.name)),
         (CONFIG_MAP, names::config(context.name, &files.hash())),
     ];
     let warm = context.cluster.spec.storage.warm.as_ref();

@@ -1,7 +1,7 @@
 //! Runs the steps of a plan.
 
 use carillon_crds::CarillonCluster;
-use carillon_operator_plan::{DesiredState, Plan, Step, Volume, plan};
+use carillon_operator_plan::{DesiredState, MemberDisposition, Members, Plan, Step, Volume, plan};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use kube::core::Resource;
@@ -14,19 +14,45 @@ use crate::apply_cache::ApplyCache;
 use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::{CLAIM, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, NODE_ANNOTATION, RELEASED_ANNOTATION, WARM_ANNOTATION,
-    names, pod,
+    CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, Context, LEAVING_LABEL, NODE_ANNOTATION,
+    RELEASED_ANNOTATION, WARM_ANNOTATION, names, pod,
 };
 use crate::cluster::{Admin, AdminError, Connect};
 use crate::observe::Objects;
 use crate::resolve::{self, Target};
 
 impl<C: Connect> Reconciler<C> {
+    /// Labels the Pods of members that are being removed, before their successors are scheduled.
+    /// Otherwise the zone of such a Pod would count as taken.
+    pub(super) async fn label_leaving_pods(
+        &self,
+        context: &Context<'_>,
+        desired: &DesiredState,
+        observation: &Observation<C::Admin>,
+    ) -> Result<(), ReconcileError> {
+        for member in Members::of(desired, &observation.observed).all {
+            let leaves = member.disposition != MemberDisposition::Stays;
+            let is_labelled = observation.kubernetes.leaving.contains(&member.name);
+            let Some(pod) = member.pod.filter(|_| leaves != is_labelled) else {
+                continue;
+            };
+            self.must_lead()?;
+            let change = json!({"metadata": {"labels": {LEAVING_LABEL: leaves.then_some("true")}}});
+            let name = member.name.as_str();
+            let patch = apply::merge(&self.client, context.namespace, POD, name, &pod.uid, change);
+            if let Err(error) = patch.await {
+                tracing::info!(%error, "cannot label Pod; will retry");
+            }
+        }
+        Ok(())
+    }
+
     /// Runs the steps of a plan in order. Before a disruptive step, everything is read and planned
     /// again. The step runs only if the new plan still contains it.
     pub(super) async fn execute(
         &self,
         cluster: &CarillonCluster,
+        desired: &DesiredState,
         planned: &Plan,
         observation: &Observation<C::Admin>,
         cache: &ApplyCache,
@@ -38,17 +64,16 @@ impl<C: Connect> Reconciler<C> {
                 let Some((cluster, fresh)) = self.observe_again(cluster, cache).await? else {
                     return Ok(());
                 };
-                let (desired, files, target) = self.desire(&cluster, &fresh)?;
-                if !plan(&desired, &fresh.observed).steps.contains(step) {
+                let (mut fresh_desired, files, target) = self.desire(&cluster, &fresh)?;
+                fresh_desired.tolerated = desired.tolerated.clone();
+                if !plan(&fresh_desired, &fresh.observed).steps.contains(step) {
                     tracing::info!(?step, "step no longer needed");
                     continue;
                 }
-                self.take(&cluster, &target, &files, step, fresh.admin.as_ref())
-                    .await
+                self.take(&cluster, &target, &files, step, &fresh).await
             } else {
                 let (_, files, target) = self.desire(cluster, observation)?;
-                self.take(cluster, &target, &files, step, observation.admin.as_ref())
-                    .await
+                self.take(cluster, &target, &files, step, observation).await
             };
             match done {
                 Ok(()) => self.events.step(cluster, step).await,
@@ -116,11 +141,16 @@ impl<C: Connect> Reconciler<C> {
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), &namespace);
         let hosts: Api<Node> = Api::all(self.client.clone());
-        let objects = Objects {
+        let mut objects = Objects {
             pods: shared(pods.list(&ours).await?.items),
             claims: shared(claims.list(&ours).await?.items),
-            hosts: shared(hosts.list(&ListParams::default()).await?.items),
+            ..Objects::default()
         };
+        let mut found = Vec::new();
+        for name in objects.host_names() {
+            found.extend(hosts.get_opt(name).await?);
+        }
+        objects.hosts = shared(found);
         let observation = self.observe(&fresh, &objects, cache).await;
         Ok(Some((fresh, observation)))
     }
@@ -131,12 +161,13 @@ impl<C: Connect> Reconciler<C> {
         target: &Target,
         files: &NodeFiles,
         step: &Step,
-        admin: Option<&C::Admin>,
+        observation: &Observation<C::Admin>,
     ) -> Result<(), ReconcileError> {
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
         let context = context(cluster, &name, &namespace, target);
         let (client, namespace) = (&self.client, namespace.as_str());
         tracing::info!(?step, "running step");
+        let admin = observation.admin.as_ref();
         let admin = admin.ok_or_else(|| AdminError::Unreachable("no member answered".to_owned()));
         match step {
             Step::CreateVolume {
@@ -148,7 +179,11 @@ impl<C: Connect> Reconciler<C> {
                 self.applier.create(cluster, &claim).await?;
             }
             Step::CreatePod { member, start } => {
-                let pod = pod::pod(&context, files, member, start);
+                let mut pod = pod::pod(&context, files, member, start);
+                let claim = observation.observed.claims.get(member);
+                if claim.is_some_and(|claim| claim.node.is_some()) {
+                    pod::relax_spread(&context, &mut pod);
+                }
                 self.applier.create(cluster, &pod).await?;
             }
             Step::GrowVolume {
@@ -160,7 +195,12 @@ impl<C: Connect> Reconciler<C> {
                 let size = carillon_crds::quantity::text(*bytes);
                 let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
                 let name = names::claim(member, *volume);
-                apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
+                match apply::merge(client, namespace, CLAIM, &name, uid, change).await {
+                    Err(error) if error.is_forbidden() => {
+                        return Err(ReconcileError::NotExpandable(error));
+                    }
+                    result => result?,
+                }
             }
             Step::MarkVolume {
                 member,

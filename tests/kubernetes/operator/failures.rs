@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{Kind, Test, Trial, is_ready};
+use carillon_e2e::chat::{Kind, Test, Trial, is, is_ready, message};
 use carillon_e2e::{Fault, until, until_any, while_operators_are_killed};
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
@@ -107,8 +107,10 @@ async fn member_with_deleted_volume_is_replaced() -> anyhow::Result<()> {
                     let what = "to be Ready with another node";
                     trial.chat.until(what, REPLACE_LIMIT, other).await
                 };
-                while_operators_are_killed("a volume is deleted", FAULT_SHORTEST, replacing)
-                    .await?;
+                let seen =
+                    while_operators_are_killed("a volume is deleted", FAULT_SHORTEST, replacing)
+                        .await?;
+                ensure!(is(&seen, "Spread", "True"), "{}", message(&seen, "Spread"));
             }
             Ok(())
         })

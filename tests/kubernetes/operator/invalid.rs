@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::Cluster;
 use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec, without_disruptions};
+use carillon_e2e::{Bed, Cluster};
 use http::Request;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
@@ -49,6 +50,10 @@ fn wrong_from_the_start() -> Vec<(Value, &'static str)> {
         (
             json!({"podTemplate": {"labels": {"carillon.dev/member": "x"}}}),
             "must not begin with carillon.dev/",
+        ),
+        (
+            json!({"podTemplate": {"volumes": [{"name": "data", "emptyDir": {}}]}}),
+            "must not use the names of the node's volumes",
         ),
         (json!({"nodez": 3}), "unknown field"),
         (
@@ -130,6 +135,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         "nodes": 1,
         "replicationFactor": 1,
         "shards": 2,
+        "storage": {"className": Bed::find().map(|_| "fixed")},
         "podTemplate": {"nodeSelector": {"carillon.test/nowhere": "true"}},
     });
     let chat = ChatCluster::create(&cluster, "unplaced", &wanted).await?;
@@ -172,5 +178,25 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         chat.becomes(right).await?;
         ensure!(uids().await? == before, "{said}, but the member restarted");
     }
+
+    if Bed::find().is_some() {
+        chat.change(json!({"storage": {"size": "2Gi"}})).await?;
+        let is_rejected = |seen: &CarillonCluster| reason(seen) == "VolumeNotExpandable";
+        chat.until("to report its storage class", SAID_LIMIT, is_rejected)
+            .await?;
+        chat.becomes(json!({"storage": {"size": "1Gi"}})).await?;
+    }
+
+    // The only volume is lost.
+    let claims = chat.namespace.api::<PersistentVolumeClaim>();
+    claims
+        .delete("data-chat-0", &DeleteParams::default())
+        .await?;
+    let pods = chat.namespace.api::<Pod>();
+    pods.delete("chat-0", &DeleteParams::default().grace_period(0))
+        .await?;
+    let is_lost = |seen: &CarillonCluster| reason(seen) == "DataLost";
+    chat.until("to report the loss", SAID_LIMIT, is_lost)
+        .await?;
     chat.remove().await
 }

@@ -2,11 +2,13 @@
 //! disrupted and repaired. Each test has its own namespace and cluster. A test that disrupts shared
 //! Kubernetes nodes runs alone.
 
+mod backups;
 mod command;
 mod create;
 mod disks;
 mod failures;
 mod invalid;
+mod maintenance;
 mod neighbours;
 mod retain;
 mod rolling_update;

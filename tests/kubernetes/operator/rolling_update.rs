@@ -96,90 +96,41 @@ async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
-async fn unpullable_image_stops_rollout_after_one_member() -> anyhow::Result<()> {
-    let test = "an image that does not start";
-    let spec = json!({"updateStrategy": {"canary": {"soak": "5s"}}});
-    Test::new(test, spec, Kind::Planned)
-        .run(async |trial| {
-            let chat = &trial.chat;
-            chat.change(json!({"image": "carillon.test/nothing:1"}))
-                .await?;
-            let stuck = |seen: &CarillonCluster| {
-                let operation = seen.status.as_ref().and_then(|s| s.operation.as_ref());
-                let why = operation.and_then(|one| one.blocked_reason.as_ref());
-                why.is_some_and(|why| why.contains("pull") || why.contains("Pull"))
-            };
-            let seen = chat
-                .until(
-                    "to report that the image cannot be pulled",
-                    STEP_LIMIT,
-                    stuck,
-                )
-                .await?;
-            ensure!(
-                is(&seen, "Available", "True"),
-                "{}",
-                message(&seen, "Available")
-            );
-            ensure!(is(&seen, "Ready", "False"), "{}", message(&seen, "Ready"));
-            tokio::time::sleep(QUIET).await;
-            let pods = chat.pods().await?;
-            let of_it = |pod: &&Pod| {
-                let spec = pod.spec.as_ref();
-                spec.is_some_and(|spec| {
-                    let image = spec.containers[0].image.as_deref();
-                    image == Some("carillon.test/nothing:1")
-                })
-            };
-            let count = pods.iter().filter(of_it).count();
-            ensure!(
-                count == 1,
-                "{count} members have the image that does not start"
-            );
-            trial.check_progress().await?;
-            chat.becomes(json!({"image": image()?})).await?;
-            Ok(())
-        })
-        .await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a Kubernetes: make e2e"]
-async fn invalid_setting_stops_rollout_at_canary() -> anyhow::Result<()> {
-    let test = "a setting that nodes reject";
+async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::Result<()> {
+    let test = "specs that nodes reject";
     let spec = json!({"updateStrategy": {"canary": {"soak": SOAK_S.to_string() + "s"}}});
+    const SECRET: &str = "carillon_pasted-by-mistake";
     Test::new(test, spec, Kind::Planned)
+        .with_secret(json!({"metadata": {"name": "pasted"}, "stringData": {"jwks": format!("{{\"keys\": {SECRET:?}}}")}}))
         .run(async |trial| {
             let chat = &trial.chat;
+            let before = pod_uids(chat).await?;
             let filter = |filter| json!({"config": {"logging": {"filter": filter}}});
-            let stopped = |seen: &CarillonCluster| {
-                is(seen, "Ready", "False")
-                    && ["PodNotStarting", "CanaryFailed"].contains(&reason(seen))
-            };
-            let fails = async {
-                chat.change(filter("not=a=filter")).await?;
-                let what = "to report that a member does not start";
-                chat.until(what, STEP_LIMIT, stopped).await
-            };
-            let seen =
-                while_operators_are_killed("a canary fails", RESTART_SHORTEST, fails).await?;
-            println!("{}", message(&seen, "Ready"));
-            tokio::time::sleep(QUIET).await;
-            trial.check_progress().await?;
-            let seen = chat.until("a status", STEP_LIMIT, |_| true).await?;
-            ensure!(
-                updated(&seen) <= 1,
-                "the rollout continued after the failure: {:?}",
-                seen.status
-            );
-            ensure!(
-                is(&seen, "Available", "True"),
-                "the cluster is not available"
-            );
+            for (wrong, said, right) in [
+                (json!({"image": "carillon.test/nothing:1"}), "ImagePull", json!({"image": image()?})),
+                (filter(json!("not=a=filter")), "logging.filter", filter(json!(null))),
+                (
+                    json!({"auth": {"jwks": {"name": "pasted", "key": "jwks"}}}),
+                    "not a JSON Web Key Set",
+                    json!({"auth": {"jwks": null}}),
+                ),
+            ] {
+                chat.change(wrong).await?;
+                let is_rejected = |seen: &CarillonCluster| {
+                    reason(seen) == "PreflightFailed" && message(seen, "Ready").contains(said)
+                };
+                let seen = chat.until(said, STEP_LIMIT, is_rejected).await?;
+                let message = message(&seen, "Ready");
+                println!("{message}");
+                ensure!(is(&seen, "Stalled", "True") && !message.contains(SECRET), "{message}");
+                chat.becomes(right).await?;
+            }
+            ensure!(pod_uids(chat).await? == before, "a member has restarted");
             // With a valid setting, the operator observes the first member before it restarts the
             // others.
             let began = Instant::now();
-            chat.becomes(filter("info")).await?;
+            let changes = chat.becomes(filter(json!("info")));
+            while_operators_are_killed("a canary soaks", ROLLING_UPDATE_SHORTEST, changes).await?;
             let took = began.elapsed();
             ensure!(
                 took.as_secs() > SOAK_S,
@@ -404,7 +355,7 @@ async fn certificate_ends_at(chat: &ChatCluster, member: &str) -> anyhow::Result
         .context("the metric of the certificate is missing")
 }
 
-async fn pod_uids(chat: &ChatCluster) -> anyhow::Result<Vec<Option<String>>> {
+pub async fn pod_uids(chat: &ChatCluster) -> anyhow::Result<Vec<Option<String>>> {
     let pods = chat.pods().await?;
     Ok(pods.into_iter().map(|pod| pod.metadata.uid).collect())
 }

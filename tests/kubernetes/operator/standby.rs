@@ -5,6 +5,7 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use carillon_crds::CarillonCluster;
 use carillon_e2e::chat::{ChatCluster, Kind, NAME, READY_LIMIT, Test, is_ready, message, reason};
 use carillon_proto::v1;
 use carillon_tests::access::Chat;
@@ -16,7 +17,7 @@ use tonic::Code;
 use crate::command::command;
 use crate::rolling_update::second_image;
 
-const ANN: &str = "standby-ann";
+pub const ANN: &str = "standby-ann";
 const BEA: &str = "standby-bea";
 /// Time limit until the standby has a new message.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(90);
@@ -24,28 +25,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CREDENTIALS: &str = "object-store";
 
 /// Returns the settings of the object store.
-fn backups(endpoint: &str) -> Value {
+pub fn backups(endpoint: &str) -> Value {
     json!({"endpoint": endpoint, "region": "us-east-1", "secret": {"name": CREDENTIALS}})
 }
 
-fn credentials() -> Value {
+pub fn credentials() -> Value {
     json!({
         "metadata": {"name": CREDENTIALS},
         "stringData": {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"},
     })
 }
 
-async fn client(chat: &ChatCluster) -> anyhow::Result<Chat> {
+pub async fn client(chat: &ChatCluster) -> anyhow::Result<Chat> {
     let target = chat.access().await?.target(&chat.address().await?)?;
     Ok(target.chat())
 }
 
-fn said(text: &str) -> v1::SendMessageRequest {
+pub fn said(text: &str) -> v1::SendMessageRequest {
     rpc::send_request(&rpc::direct_id(ANN, BEA), text, rpc::text(text))
 }
 
 /// Waits until a user can read a message on this cluster.
-async fn reads(chat: &ChatCluster, text: &str) -> anyhow::Result<()> {
+pub async fn reads(chat: &ChatCluster, text: &str) -> anyhow::Result<()> {
     let deadline = Instant::now() + FOLLOW_LIMIT;
     let mut client = client(chat).await?;
     loop {
@@ -64,7 +65,7 @@ async fn reads(chat: &ChatCluster, text: &str) -> anyhow::Result<()> {
         }
         ensure!(
             Instant::now() < deadline,
-            "{text} is not on the standby: {read:?}"
+            "{text} is not in the cluster: {read:?}"
         );
         sleep(POLL_INTERVAL).await;
     }
@@ -96,6 +97,12 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             let mut here = client(&trial.chat).await?;
             here.send_message(rpc::as_user(ANN, said("here"))).await?;
             reads(&standby, "here").await?;
+            let is_recoverable =
+                |seen: &CarillonCluster| seen.status.iter().any(|one| one.backups.is_some());
+            trial
+                .chat
+                .until("to report its log archive", FOLLOW_LIMIT, is_recoverable)
+                .await?;
             let mut there = client(&standby).await?;
             let rejected = there.send_message(rpc::as_user(ANN, said("there"))).await;
             rpc::assert_rejected(rejected, Code::Unavailable, "STANDBY");

@@ -585,12 +585,50 @@ spec:
                   terminationGracePeriodSeconds: 90
                 description: Additional fields of the nodes' Pods. A change restarts the nodes one by one.
                 properties:
+                  affinity:
+                    description: Affinity, as in a Pod.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   annotations:
                     additionalProperties:
                       type: string
                     description: Additional annotations. A change restarts the nodes one by one; use it to request a restart.
                     maxProperties: 32
                     type: object
+                  env:
+                    description: Environment variables of the node's container. They replace the operator's of the same name.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  initContainers:
+                    description: Init containers, as in a Pod.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   labels:
                     additionalProperties:
                       type: string
@@ -608,6 +646,34 @@ spec:
                     maxLength: 253
                     nullable: true
                     type: string
+                  runtimeClassName:
+                    description: RuntimeClass of the Pods.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                  securityContext:
+                    description: |-
+                      Security context, as in a Pod. If it is set, the operator chooses no user and no group. Set
+                      it to {} on OpenShift, which assigns them.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  sidecars:
+                    description: Containers that run beside the node.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   terminationGracePeriodSeconds:
                     default: 90
                     description: Maximum time for a Pod to drain and stop. The last third, at most 30 s, is for stopping.
@@ -639,10 +705,71 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                  topologySpreadConstraints:
+                    description: |-
+                      Further constraints, as in a Pod. One with the topologyKey of the zones or of the hosts
+                      replaces the operator's.
+                    items:
+                      properties:
+                        topologyKey:
+                          description: Unique in this list. All other fields are as in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - topologyKey
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - topologyKey
+                    x-kubernetes-list-type: map
+                  volumeMounts:
+                    description: Further mounts of the node's container.
+                    items:
+                      properties:
+                        mountPath:
+                          description: Unique in this list. All other fields are as in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - mountPath
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - mountPath
+                    x-kubernetes-list-type: map
+                  volumes:
+                    description: Further volumes, as in a Pod.
+                    items:
+                      properties:
+                        name:
+                          description: Unique in this list. All other fields are as in a Pod.
+                          maxLength: 512
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                 type: object
                 x-kubernetes-validations:
                 - message: 'spec.podTemplate.labels must not begin with carillon.dev/ or app.kubernetes.io/: the operator sets these'
                   rule: '!has(self.labels) || self.labels.all(key, !key.startsWith(''carillon.dev/'') && !key.startsWith(''app.kubernetes.io/''))'
+                - message: 'spec.podTemplate must not have a container named node: that is the node''s'
+                  rule: (!has(self.sidecars) || self.sidecars.all(one, one.name != 'node')) && (!has(self.initContainers) || self.initContainers.all(one, one.name != 'node'))
+                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth and webhooks'
+                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks"]))'
+                - message: 'spec.podTemplate.volumeMounts must not be in /etc/carillon or /var/lib/carillon: these have the node''s files'
+                  rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'') && !one.mountPath.startsWith(''/var/lib/carillon''))'
+                - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config'
+                  rule: '!has(self.env) || self.env.all(one, !one.name.startsWith(''CARILLON_NODE__'') && !one.name.startsWith(''CARILLON_DEV''))'
               replicationFactor:
                 default: 3
                 description: |-
@@ -657,7 +784,10 @@ spec:
                   rule: self % 2 == 1
               resources:
                 default: {}
-                description: CPU and memory of each node's container. A change restarts the nodes one by one.
+                description: |-
+                  CPU and memory of each node's container. Without a request or limit, it requests 100m of CPU
+                  and 256Mi of memory. The node fits its caches to the memory limit. A change restarts the
+                  nodes one by one.
                 properties:
                   limits:
                     additionalProperties:
@@ -678,7 +808,7 @@ spec:
                 properties:
                   backup:
                     description: |-
-                      The backup, CLUSTER/NAME, as 'carillon admin backup list' shows it. If unset: the newest
+                      The backup, CLUSTER/NAME, from status.backup of a CarillonBackup. If unset: the newest
                       one. Required if the store has backups of several clusters.
                     maxLength: 129
                     nullable: true
@@ -727,6 +857,18 @@ spec:
                     maxItems: 12
                     type: array
                 type: object
+              search:
+                default:
+                  enabled: false
+                description: Full-text search in messages.
+                properties:
+                  enabled:
+                    default: false
+                    description: |-
+                      Each node indexes the messages of its replicas, old ones included, on its volume. A change
+                      restarts the nodes one by one.
+                    type: boolean
+                type: object
               service:
                 default:
                   type: ClusterIP
@@ -738,6 +880,31 @@ spec:
                     description: Annotations of the Service. Many load balancers are configured with them.
                     maxProperties: 32
                     type: object
+                  externalTrafficPolicy:
+                    description: |-
+                      Local: the nodes see the addresses of clients, and so can limit each address. If unset:
+                      Cluster.
+                    enum:
+                    - Cluster
+                    - Local
+                    - null
+                    nullable: true
+                    type: string
+                  loadBalancerClass:
+                    description: |-
+                      Implementation of the load balancer. Kubernetes allows no change while the type is
+                      LoadBalancer.
+                    maxLength: 316
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: 'Networks that may connect through the load balancer, such as 192.0.2.0/24. If unset: all.'
+                    items:
+                      maxLength: 43
+                      type: string
+                    maxItems: 128
+                    type: array
                   type:
                     default: ClusterIP
                     description: |-
@@ -749,6 +916,11 @@ spec:
                     - LoadBalancer
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: spec.service.type must be LoadBalancer for loadBalancerClass and loadBalancerSourceRanges
+                  rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges))
+                - message: spec.service.externalTrafficPolicy needs the type NodePort or LoadBalancer
+                  rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               shards:
                 description: |-
                   Initial number of shards. If unset: twice the replicationFactor, or more on nodes with more
@@ -785,13 +957,11 @@ spec:
                   size:
                     description: |-
                       Size of the volume, such as 100Gi. It can grow without downtime, also when the disk is full,
-                      if the storage class allows expansion. It cannot shrink.
+                      if the storage class allows expansion. If the volumes do not grow, you can set it back, down
+                      to status.volumeSize.
                     maxLength: 24
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
-                    x-kubernetes-validations:
-                    - message: 'spec.storage.size must not shrink: Kubernetes cannot shrink volumes'
-                      rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                   warm:
                     description: |-
                       A second, larger and cheaper volume for each node. Rarely read data moves there
@@ -817,13 +987,10 @@ spec:
                         nullable: true
                         type: string
                       size:
-                        description: Size of the volume, such as 1Ti. It can grow, but not shrink.
+                        description: Size of the volume, such as 1Ti. It can grow, and go back down to status.warmVolumeSize.
                         maxLength: 24
                         pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                         type: string
-                        x-kubernetes-validations:
-                        - message: 'spec.storage.warm.size must not shrink: Kubernetes cannot shrink volumes'
-                          rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                     required:
                     - size
                     type: object
@@ -849,6 +1016,16 @@ spec:
                     overlap: 600s
                 description: Certificates of the nodes.
                 properties:
+                  extraNames:
+                    description: |-
+                      Further DNS names and IPv4 addresses in the nodes' certificates, such as that of a load
+                      balancer, or NAME-client.NAMESPACE.svc with another cluster domain. Nothing restarts.
+                    items:
+                      maxLength: 253
+                      pattern: ^(\*\.)?[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      type: string
+                    maxItems: 32
+                    type: array
                   mode:
                     default: Operator
                     description: |-
@@ -935,7 +1112,8 @@ spec:
                     default: Preferred
                     description: |-
                       Preferred: spread the nodes over zones, but start a node in any zone rather than not at all.
-                      Required: leave a node unscheduled if it would make the zones uneven.
+                      Required: leave a new node unscheduled if it would make the zones uneven. A node that has
+                      data starts wherever it can; the condition Spread reports the result.
                     enum:
                     - Preferred
                     - Required
@@ -970,6 +1148,32 @@ spec:
                         type: string
                     required:
                     - soak
+                    type: object
+                  maintenanceWindow:
+                    description: |-
+                      When the nodes may restart for a change that comes from an upgrade of the operator. If
+                      unset, such a change waits for the next rollout. Changes of the spec never wait.
+                    nullable: true
+                    properties:
+                      duration:
+                        description: Length of the window. After its end, no further node stops.
+                        maxLength: 24
+                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        type: string
+                      schedule:
+                        description: 'Start of the window: a cron expression with five fields, such as ''0 2 * * SAT''.'
+                        maxLength: 128
+                        pattern: ^(@[a-z]+|\S+( +\S+){4})$
+                        type: string
+                      timeZone:
+                        description: 'Time zone of the schedule, such as Europe/Berlin. If unset: UTC.'
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - duration
+                    - schedule
                     type: object
                   minReadyDuration:
                     default: 10s
@@ -1116,6 +1320,26 @@ spec:
             description: Current state of the cluster.
             nullable: true
             properties:
+              backups:
+                description: What you can restore, if there is a complete CarillonBackup or a log archive.
+                nullable: true
+                properties:
+                  lastSuccess:
+                    description: Name of the newest complete CarillonBackup.
+                    nullable: true
+                    type: string
+                  lastSuccessTime:
+                    description: Its point in time.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  recoverableSince:
+                    description: The earliest point in time that a CarillonBackup or the log archive can restore.
+                    format: date-time
+                    type: string
+                required:
+                - recoverableSince
+                type: object
               certificates:
                 description: Certificates that the operator has issued.
                 nullable: true
@@ -1158,8 +1382,9 @@ spec:
                 default: []
                 description: |-
                   Ready: everything matches the spec. Available: the cluster serves clients. Progressing: a
-                  change is in progress. Degraded: something is missing or needs your action. The others are
-                  ShardsHealthy, UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
+                  change is in progress. Degraded: something is missing or needs your action. Reconciling and
+                  Stalled are for GitOps tools. The others are ShardsHealthy, Spread, UpdatePending,
+                  UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1383,6 +1608,16 @@ spec:
                 format: uint32
                 minimum: 0.0
                 type: integer
+              volumeSize:
+                description: Size of the smallest data volume.
+                maxLength: 24
+                nullable: true
+                type: string
+              warmVolumeSize:
+                description: Size of the smallest second volume.
+                maxLength: 24
+                nullable: true
+                type: string
             type: object
         required:
         - spec
@@ -1395,6 +1630,10 @@ spec:
           rule: '!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + ''-ca'''
         - message: 'spec.scaleIn.candidates must be names of members: the name of the CarillonCluster, ''-'' and a number'
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + ''-''))'
+        - message: 'spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes'
+          rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)
+        - message: 'spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes'
+          rule: '!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)'
     served: true
     storage: true
     subresources:

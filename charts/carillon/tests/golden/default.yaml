@@ -97,10 +97,14 @@ metadata:
     helm.sh/chart: carillon-0.3.0
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters]
+    resources: [carillonclusters, carillonbackupschedules]
     verbs: [get, list, watch]
+  # Schedules create and purge backups.
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/status]
+    resources: [carillonbackups]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [carillon.dev]
+    resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
     verbs: [get, update, patch]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
@@ -126,7 +130,7 @@ rules:
     verbs: [create, patch]
 ---
 # Source: carillon/templates/rbac.yaml
-# Extends the built-in roles edit and view with CarillonClusters.
+# Extends the built-in roles edit and view with the resources of Carillon.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -143,7 +147,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -162,7 +166,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -335,6 +339,7 @@ spec:
           args:
             - --image-repository=carillon.dev/carillon-node
             - --lease-duration-seconds=15
+            - --max-concurrent-rollouts=3
             - --log=info
             - --log-format=json
           env:

@@ -123,10 +123,14 @@ metadata:
     helm.sh/chart: carillon-0.3.0
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters]
+    resources: [carillonclusters, carillonbackupschedules]
     verbs: [get, list, watch]
+  # Schedules create and purge backups.
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/status]
+    resources: [carillonbackups]
+    verbs: [get, list, watch, create, patch, delete]
+  - apiGroups: [carillon.dev]
+    resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
     verbs: [get, update, patch]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
@@ -152,7 +156,7 @@ rules:
     verbs: [create, patch]
 ---
 # Source: carillon/templates/rbac.yaml
-# Extends the built-in roles edit and view with CarillonClusters.
+# Extends the built-in roles edit and view with the resources of Carillon.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -169,7 +173,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -188,7 +192,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale]
+    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -366,6 +370,7 @@ spec:
           args:
             - --image-repository=registry.example.com/carillon-node
             - --lease-duration-seconds=15
+            - --max-concurrent-rollouts=3
             - --log=info,carillon_operator=debug
             - --log-format=text
           env:
@@ -828,6 +833,17 @@ spec:
         expr: max by (namespace, cluster_namespace, cluster, reason) (carillon_operator_cluster_not_ready)
           > 0
         for: 30m
+        labels:
+          severity: warning
+      - alert: CarillonBackupFailing
+        annotations:
+          description: A restore would lose the changes since the last complete backup.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonBackupFailing.md
+          summary: 'the CarillonBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace
+            }} makes no backups: {{ $labels.reason }}'
+        expr: max by (namespace, cluster_namespace, schedule, reason) (carillon_operator_backup_schedule_not_ready)
+          > 0
+        for: 5m
         labels:
           severity: warning
       - alert: CarillonOperatorWatchErrors

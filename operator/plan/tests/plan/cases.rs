@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use carillon_operator_plan::{
     BlockerKind, Claim, ClusterObservation, ClusterSettings, DesiredState, Disk, Drain, Host,
-    HostName, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Plan, Pod,
+    HostName, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Plan, Pod, Preflight,
     Replacement, Revision, Size, Start, Step, Uid, UpdateStrategy, Volume, plan,
 };
 
@@ -41,7 +41,8 @@ fn desired(nodes: u32) -> DesiredState {
         paused: false,
         standby: false,
         unsupported_upgrade: None,
-        preflight_failure: None,
+        tolerated: Default::default(),
+        preflight: Preflight::Passed,
     }
 }
 
@@ -478,7 +479,7 @@ fn lost_members_are_replaced_up_to_max_at_once() {
 fn failed_preflight_stops_no_member_and_ends_a_drain() {
     let mut rejected = desired(3);
     rejected.revision = Revision("newer".to_owned());
-    rejected.preflight_failure = Some("the Secret keys does not exist".to_owned());
+    rejected.preflight = Preflight::Failed("the Secret keys does not exist".to_owned());
     let mut seen = observed(3);
     let planned = plan(&rejected, &seen);
     assert_eq!(planned.steps, []);
@@ -601,4 +602,26 @@ fn standby_members_restart_one_at_a_time() {
     assert!(deleted(&plan(&wanted, &seen)).is_empty());
     pod_of(&mut seen, 0).started = true;
     assert_eq!(deleted(&plan(&wanted, &seen)), [&member(1)]);
+}
+
+#[test]
+fn pods_of_an_earlier_operator_are_replaced_only_when_they_do_not_run() {
+    let mut tolerant = desired(3);
+    tolerant.revision = Revision("of the new operator".to_owned());
+    tolerant.tolerated.insert(pod(0).revision);
+    let mut seen = observed(3);
+    assert!(plan(&tolerant, &seen).is_empty());
+    let crashed = pod_of(&mut seen, 1);
+    (crashed.started, crashed.ready_since_s) = (false, None);
+    assert_eq!(deleted(&plan(&tolerant, &seen)), [&member(1)]);
+}
+
+#[test]
+fn no_member_is_drained_while_the_preflight_runs() {
+    let mut changed = desired(3);
+    changed.revision = Revision("newer".to_owned());
+    assert!(!plan(&changed, &observed(3)).steps.is_empty());
+    changed.preflight = Preflight::Running;
+    let planned = plan(&changed, &observed(3));
+    assert!(planned.steps.is_empty() && !planned.is_empty());
 }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use carillon_operator_plan::{
-    DesiredState, HostName, MemberName, ObservedState, Replacement, Revision, Size, UpdateStrategy,
-    WarmClaim,
+    DesiredState, HostName, MemberName, ObservedState, Preflight, Replacement, Revision, Size,
+    UpdateStrategy, WarmClaim,
 };
 
 use crate::cluster::Cluster;
@@ -94,7 +94,8 @@ impl World {
                 paused: false,
                 standby: false,
                 unsupported_upgrade: None,
-                preflight_failure: None,
+                tolerated: Default::default(),
+                preflight: Preflight::Passed,
             },
             hosts: hosts.collect(),
             claims: BTreeMap::new(),

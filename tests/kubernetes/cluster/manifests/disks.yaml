@@ -1,5 +1,5 @@
-# Storage classes of the cluster's own disks (kube/disks.go). All of them can grow. This one is a
-# disk of a single node, and is lost with it.
+# Storage classes of the cluster's own disks (kube/disks.go). This one is a disk of a single node,
+# and is lost with it.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata:
@@ -40,4 +40,13 @@ provisioner: carillon.test/disk
 parameters: {reach: any, sized: "true"}
 volumeBindingMode: WaitForFirstConsumer
 allowVolumeExpansion: true
+reclaimPolicy: Delete
+---
+# A disk that cannot grow.
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {name: fixed}
+provisioner: carillon.test/disk
+parameters: {reach: any}
+volumeBindingMode: WaitForFirstConsumer
 reclaimPolicy: Delete

@@ -1,11 +1,11 @@
 //! Tests of decisions about volumes.
 
 use carillon_operator_plan::{
-    Claim, DesiredState, Disk, HostName, NodeId, NodeState, ObservedState, Pod, Revision, Size,
-    Start, Step, Uid, Volume, WarmClaim, plan,
+    BlockerKind, Claim, DesiredState, Disk, HostName, NodeId, NodeState, ObservedState, Pod,
+    Revision, Size, Start, Step, Uid, Volume, WarmClaim, plan,
 };
 
-use super::{claim, deleted, desired, member, observed, of, pod, pod_of};
+use super::{claim, deleted, desired, is_blocked_by, member, observed, of, pod, pod_of};
 
 #[test]
 fn volumes_expand_while_the_cluster_is_unreachable() {
@@ -241,4 +241,27 @@ fn second_volumes_expand_and_are_deleted_before_data_volumes() {
     seen.warm.remove(&member(3));
     let then = delete(Volume::Data, claim(3).uid);
     assert_eq!(plan(&desired, &seen).steps, [then]);
+}
+
+#[test]
+fn failed_expansion_ends_when_the_size_is_set_back() {
+    let mut seen = observed(1);
+    let stuck = seen.claims.get_mut(&member(0)).expect("member exists");
+    stuck.requested_bytes = 10 << 50;
+    assert!(plan(&desired(1), &seen).is_empty());
+    let mut smaller = desired(1);
+    smaller.volume.bytes = 20 << 30;
+    let steps = plan(&smaller, &seen).steps;
+    assert!(matches!(steps[..], [Step::GrowVolume { bytes, .. }] if bytes == 20 << 30));
+}
+
+#[test]
+fn loss_of_the_last_volume_is_reported() {
+    let mut seen = observed(1);
+    seen.cluster = Err("no member answers".to_owned());
+    let is_lost =
+        |seen: &ObservedState| is_blocked_by(&plan(&desired(1), seen), BlockerKind::DataLost);
+    assert!(!is_lost(&seen));
+    seen.claims.get_mut(&member(0)).expect("member exists").node = None;
+    assert!(is_lost(&seen));
 }

@@ -1,0 +1,22 @@
+# A backup each night. The last seven stay, and all of the last 30 days.
+apiVersion: carillon.dev/v1alpha1
+kind: CarillonBackupSchedule
+metadata:
+  name: nightly
+spec:
+  cluster: chat
+  store: s3://example-backups/chat
+  schedule: 0 3 * * *
+  timeZone: Europe/Berlin
+  retention:
+    keepLast: 7
+    keepWithin: 720h
+---
+# One backup now. It stays until you set spec.purge.
+apiVersion: carillon.dev/v1alpha1
+kind: CarillonBackup
+metadata:
+  name: before-upgrade
+spec:
+  cluster: chat
+  store: s3://example-backups/chat

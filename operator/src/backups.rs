@@ -1,0 +1,290 @@
+//! Runs `CarillonBackup`s and `CarillonBackupSchedule`s (decision 0059).
+//!
+//! The nodes copy the data. The operator holds the admin call that drives them, and writes its
+//! progress to the status. The name of a backup in the store follows from its resource, so the next
+//! operator continues with the files that exist.
+
+pub mod schedule;
+mod status;
+
+use std::time::Duration;
+
+use carillon_crds::backup::{BackupPhase, CarillonBackupStatus};
+use carillon_crds::{CarillonBackup, CarillonBackupSchedule, quantity};
+use carillon_operator_plan::Uid;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{Patch, PatchParams, PostParams};
+use kube::{Api, Client, ResourceExt};
+use serde::Serialize;
+use serde_json::json;
+use tracing::Instrument;
+
+pub use self::status::summary;
+use crate::apply::{self, ApplyError};
+use crate::build::FIELD_MANAGER;
+use crate::build::kinds::{BACKUP, BACKUP_SCHEDULE, Kind};
+use crate::caches::{self, Caches};
+use crate::cluster::AdminError;
+use crate::cluster::grpc::{BackupProgress, GrpcAdmin};
+use crate::lease::Leadership;
+use crate::queue::Key;
+use crate::watches::key;
+use crate::work_queue::Reconciliation;
+use crate::{observe, secrets};
+
+/// Label with the schedule that has created a backup.
+pub const SCHEDULE_LABEL: &str = "carillon.dev/schedule";
+/// Interval in which a running backup writes its progress, and checks whether it is still wanted.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// Time until the next look at a resource without a known deadline. Watches report its changes.
+const IDLE: Duration = Duration::from_secs(60);
+/// Timeout of one reconciliation of a schedule.
+const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, thiserror::Error)]
+enum BackupError {
+    #[error("the CarillonCluster {0} does not exist in this namespace")]
+    NoCluster(String),
+    #[error("the CarillonCluster {0} is not created yet, or is a standby")]
+    NotCreated(String),
+    #[error("{0}")]
+    Admin(#[from] AdminError),
+    #[error("{0}")]
+    Secrets(#[from] secrets::SecretsError),
+    #[error("{0}")]
+    Apply(#[from] ApplyError),
+    #[error("{}", apply::told(.0))]
+    Kube(#[from] Box<kube::Error>),
+    #[error("the backup is no longer wanted, or this operator is not the leader")]
+    Cancelled,
+}
+
+#[derive(Clone)]
+pub struct Backups {
+    pub client: Client,
+    pub caches: Caches,
+    pub leadership: Leadership,
+}
+
+impl Backups {
+    /// Returns the next attempt of a backup or of its purge; `None` if it needs none.
+    pub fn begin_backup(&self, key: &Key) -> Option<Reconciliation> {
+        let backup = caches::resource(&self.caches.backups, key)?;
+        if has_ended(&backup) && !backup.spec.purge {
+            return None;
+        }
+        let span = tracing::info_span!("backup", namespace = key.0, backup = key.1);
+        let this = self.clone();
+        let task = async move {
+            let log = |error: &_| tracing::warn!(%error, "backup attempt failed");
+            let result = this.attempt(&backup).await;
+            result.inspect_err(log).ok().map(|()| IDLE)
+        };
+        Some(Box::pin(task.instrument(span)))
+    }
+
+    /// Returns the reconciliation of a schedule; `None` if it does not exist.
+    pub fn begin_schedule(&self, key: &Key) -> Option<Reconciliation> {
+        let schedule = caches::resource(&self.caches.schedules, key)?;
+        let span = tracing::info_span!("schedule", namespace = key.0, schedule = key.1);
+        let this = self.clone();
+        let task = async move {
+            let log = |error: &_| tracing::warn!(%error, "cannot run backup schedule");
+            let result = tokio::time::timeout(SCHEDULE_TIMEOUT, this.run_schedule(&schedule));
+            result.await.ok()?.inspect_err(log).ok()
+        };
+        Some(Box::pin(task.instrument(span)))
+    }
+
+    async fn attempt(&self, cached: &CarillonBackup) -> Result<(), BackupError> {
+        // The cache may not have the result of the last attempt yet.
+        let api = Api::<CarillonBackup>::namespaced(self.client.clone(), &key(cached).0);
+        let backup = api.get_opt(&cached.name_any()).await.map_err(Box::new)?;
+        let Some(mut backup) = backup.filter(|one| one.spec.purge || !has_ended(one)) else {
+            return Ok(());
+        };
+        let result = match backup.spec.purge {
+            true => self.purge(&backup).await,
+            false => self.create(&mut backup).await,
+        };
+        match &result {
+            Ok(()) | Err(BackupError::Cancelled) => {}
+            Err(error) => {
+                let is_final = matches!(error, BackupError::Admin(AdminError::Rejected(_)));
+                let status =
+                    status::after_error(&backup, &error.to_string(), is_final, Timestamp::now());
+                self.update(&mut backup, status).await?;
+            }
+        }
+        result
+    }
+
+    /// Connects to the cluster of a backup. Also returns the cluster's ID.
+    async fn connect(&self, backup: &CarillonBackup) -> Result<(GrpcAdmin, String), BackupError> {
+        let key = (key(backup).0, backup.spec.cluster.clone());
+        let cluster = caches::resource(&self.caches.clusters, &key);
+        let cluster = cluster.ok_or_else(|| BackupError::NoCluster(key.1.clone()))?;
+        let id = cluster
+            .status
+            .as_ref()
+            .and_then(|one| one.cluster_id.clone());
+        let credentials = secrets::credentials(&self.client, &key.0, &key.1).await?;
+        let (Some(id), Some(credentials)) = (id, credentials) else {
+            return Err(BackupError::NotCreated(key.1));
+        };
+        let endpoints = observe::parse(&cluster, &self.caches.objects(&key)).endpoints;
+        Ok((
+            GrpcAdmin::for_long_calls(&endpoints, &credentials).await?,
+            id,
+        ))
+    }
+
+    async fn create(&self, backup: &mut CarillonBackup) -> Result<(), BackupError> {
+        let (admin, cluster_id) = self.connect(backup).await?;
+        let name = status::name_in_store(backup);
+        // Record the name first, so that a purge finds the files of any attempt.
+        let started = status::started(backup, format!("{cluster_id}/{name}"), Timestamp::now());
+        self.update(backup, started).await?;
+        let rate = backup
+            .spec
+            .max_upload_rate
+            .as_deref()
+            .and_then(quantity::bytes);
+        let store = backup.spec.store.clone();
+        let (report, progress) = tokio::sync::watch::channel(BackupProgress::default());
+        let mut copy =
+            std::pin::pin!(admin.create_backup(&store, &cluster_id, &name, rate, &report));
+        let done = loop {
+            // Dropping the call ends the copy.
+            if let Ok(done) = tokio::time::timeout(PROGRESS_INTERVAL, &mut copy).await {
+                break done?;
+            }
+            let current = caches::resource(&self.caches.backups, &key(backup));
+            let is_wanted = current.is_some_and(|now| now.uid() == backup.uid() && !now.spec.purge);
+            if !is_wanted || !self.leadership.leads() {
+                return Err(BackupError::Cancelled);
+            }
+            let progress = *progress.borrow();
+            let status = status::running(backup, progress, Timestamp::now());
+            self.update(backup, status).await?;
+        };
+        tracing::info!(bytes = done.bytes, "backup complete");
+        let status = status::succeeded(backup, &done, Timestamp::now());
+        self.update(backup, status).await
+    }
+
+    async fn purge(&self, backup: &CarillonBackup) -> Result<(), BackupError> {
+        let stored = backup.status.as_ref().and_then(|one| one.backup.as_ref());
+        if let Some((cluster_id, name)) = stored.and_then(|stored| stored.split_once('/')) {
+            let (admin, _) = self.connect(backup).await?;
+            self.must_lead()?;
+            admin
+                .delete_backup(&backup.spec.store, cluster_id, name)
+                .await?;
+        }
+        let ((namespace, name), uid) = (key(backup), Uid(backup.uid().unwrap_or_default()));
+        apply::delete(&self.client, &namespace, BACKUP, &name, &uid, None).await?;
+        tracing::info!("backup purged");
+        Ok(())
+    }
+
+    async fn run_schedule(
+        &self,
+        resource: &CarillonBackupSchedule,
+    ) -> Result<Duration, BackupError> {
+        let (namespace, name) = key(resource);
+        let is_its = |backup: &CarillonBackup| backup.labels().get(SCHEDULE_LABEL) == Some(&name);
+        let (backups, now) = (self.caches.backups(&namespace, is_its), Timestamp::now());
+        let plan = schedule::plan(resource, &backups, now);
+        if let Some(backup) = &plan.create {
+            self.must_lead()?;
+            let api = Api::<CarillonBackup>::namespaced(self.client.clone(), &namespace);
+            match api.create(&PostParams::default(), backup).await {
+                Err(kube::Error::Api(status)) if status.code == 409 => {}
+                result => drop(result.map_err(Box::new)?),
+            }
+        }
+        for backup in plan.purge {
+            self.must_lead()?;
+            let (uid, change) = (
+                Uid(backup.uid().unwrap_or_default()),
+                json!({"spec": {"purge": true}}),
+            );
+            apply::merge(
+                &self.client,
+                &namespace,
+                BACKUP,
+                &backup.name_any(),
+                &uid,
+                change,
+            )
+            .await?;
+        }
+        if resource.status.as_ref() != Some(&plan.status) {
+            self.write_status(BACKUP_SCHEDULE, resource, &plan.status)
+                .await?;
+        }
+        let next = plan
+            .status
+            .next_schedule_time
+            .map(|next| next.0.duration_since(now));
+        Ok(next.map_or(IDLE, |next| next.unsigned_abs().min(IDLE)))
+    }
+
+    async fn update(
+        &self,
+        backup: &mut CarillonBackup,
+        status: CarillonBackupStatus,
+    ) -> Result<(), BackupError> {
+        if backup.status.as_ref() != Some(&status) {
+            self.write_status(BACKUP, backup, &status).await?;
+            backup.status = Some(status);
+        }
+        Ok(())
+    }
+
+    async fn write_status(
+        &self,
+        kind: Kind,
+        resource: &impl ResourceExt,
+        status: &impl Serialize,
+    ) -> Result<(), BackupError> {
+        self.must_lead()?;
+        let ((namespace, name), api) = (key(resource), apply::resource(kind));
+        let body = json!({
+            "apiVersion": api.api_version,
+            "kind": kind.kind,
+            "metadata": {"name": name, "uid": resource.uid()},
+            "status": status,
+        });
+        let params = PatchParams::apply(FIELD_MANAGER).force();
+        let api = apply::api(&self.client, &namespace, kind);
+        let written = api.patch_status(&name, &params, &Patch::Apply(&body)).await;
+        written.map(drop).map_err(|error| Box::new(error).into())
+    }
+
+    fn must_lead(&self) -> Result<(), BackupError> {
+        self.leadership
+            .leads()
+            .then_some(())
+            .ok_or(BackupError::Cancelled)
+    }
+}
+
+fn phase(backup: &CarillonBackup) -> BackupPhase {
+    backup
+        .status
+        .as_ref()
+        .map(|one| one.phase)
+        .unwrap_or_default()
+}
+
+fn has_ended(backup: &CarillonBackup) -> bool {
+    matches!(phase(backup), BackupPhase::Succeeded | BackupPhase::Failed)
+}
+
+/// The point in time of a backup that can be restored.
+fn point_in_time(backup: &CarillonBackup) -> Option<Timestamp> {
+    let status = backup.status.as_ref().filter(|_| !backup.spec.purge)?;
+    Some(status.point_in_time.as_ref()?.0)
+}

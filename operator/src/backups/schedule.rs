@@ -1,0 +1,228 @@
+//! Decides which backup a schedule creates, and which ones it purges. Pure.
+//!
+//! Invariants:
+//! * A schedule never purges its newest complete backup of a cluster in a store, nor one that runs.
+//! * A failed backup displaces no complete one.
+//! * The name of a backup follows from its scheduled time, so no time gets two.
+
+use std::cmp::Reverse;
+
+use carillon_crds::backup::{BackupPhase, CarillonBackupScheduleStatus, CarillonBackupSpec};
+use carillon_crds::schedule::Schedule;
+use carillon_crds::{CarillonBackup, CarillonBackupSchedule};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::{SCHEDULE_LABEL, has_ended, phase, point_in_time};
+use crate::conditions::{self, condition_state};
+
+/// Number of the newest failed backups that stay, so that people can read their errors.
+const FAILED_KEPT: usize = 3;
+
+/// The changes that a schedule needs now.
+pub struct SchedulePlan<'a> {
+    pub create: Option<CarillonBackup>,
+    pub purge: Vec<&'a CarillonBackup>,
+    pub status: CarillonBackupScheduleStatus,
+}
+
+/// Plans a schedule. `backups` are those with its label.
+pub fn plan<'a>(
+    resource: &CarillonBackupSchedule,
+    backups: &'a [CarillonBackup],
+    now: Timestamp,
+) -> SchedulePlan<'a> {
+    let (spec, before) = (&resource.spec, resource.status.clone().unwrap_or_default());
+    // Backups of another cluster or in another store are from an earlier spec, and stay.
+    let is_current = |one: &&CarillonBackup| {
+        !one.spec.purge && (&one.spec.cluster, &one.spec.store) == (&spec.cluster, &spec.store)
+    };
+    let mut backups: Vec<&CarillonBackup> = backups.iter().filter(is_current).collect();
+    backups.sort_by_key(|one| Reverse((one.creation_timestamp(), one.name_any())));
+
+    let schedule = Schedule::parse(&spec.schedule, spec.time_zone.as_deref());
+    let active = schedule.as_ref().ok().filter(|_| !spec.suspend);
+    let handled = before
+        .last_schedule_time
+        .clone()
+        .or(resource.creation_timestamp());
+    let due = active
+        .and_then(|schedule| schedule.last(now))
+        .filter(|due| {
+            handled.is_none_or(|handled| handled.0 < *due)
+                && backups.iter().all(|one| has_ended(one))
+        });
+
+    let failed = backups.iter().find(|one| has_ended(one));
+    let failed = failed.filter(|one| phase(one) == BackupPhase::Failed);
+    let (is_ready, reason, message) = match (&schedule, failed) {
+        (Err(error), _) => (false, "InvalidSpec", format!("spec.{error}")),
+        (Ok(_), _) if spec.suspend => (true, "Suspended", "spec.suspend is true".to_owned()),
+        (Ok(_), Some(failed)) => (false, "BackupFailed", failure(failed)),
+        (Ok(_), None) => (true, "Scheduled", "the next backup is scheduled".to_owned()),
+    };
+    let states = [
+        condition_state("Ready", is_ready, reason, &message),
+        condition_state("Stalled", !is_ready, reason, &message),
+    ];
+    let generation = resource.metadata.generation;
+    SchedulePlan {
+        create: due.map(|due| backup(resource, due)),
+        purge: active
+            .map(|_| expired(resource, &backups, now))
+            .unwrap_or_default(),
+        status: CarillonBackupScheduleStatus {
+            observed_generation: generation,
+            last_schedule_time: due.map(Time).or(before.last_schedule_time),
+            next_schedule_time: active.and_then(|schedule| schedule.next(now)).map(Time),
+            last_success_time: backups.iter().find_map(|one| point_in_time(one)).map(Time),
+            conditions: conditions::with_times(states, generation, &Time(now), &before.conditions),
+        },
+    }
+}
+
+fn failure(backup: &CarillonBackup) -> String {
+    let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
+    let error = conditions.next().map_or("", |ready| &ready.message);
+    format!(
+        "the CarillonBackup {} has failed: {error}",
+        backup.name_any()
+    )
+}
+
+/// Returns the backups that the retention does not keep. `backups` begins with the newest.
+fn expired<'a>(
+    resource: &CarillonBackupSchedule,
+    backups: &[&'a CarillonBackup],
+    now: Timestamp,
+) -> Vec<&'a CarillonBackup> {
+    let retention = &resource.spec.retention;
+    let in_phase = |wanted| {
+        backups
+            .iter()
+            .copied()
+            .filter(move |one| phase(one) == wanted)
+    };
+    let is_recent = |backup: &CarillonBackup| {
+        let age = point_in_time(backup).map(|at| now.duration_since(at).unsigned_abs());
+        age.zip(retention.keep_within)
+            .is_some_and(|(age, within)| age < std::time::Duration::from(within))
+    };
+    let complete = in_phase(BackupPhase::Succeeded).skip(retention.keep_last.max(1) as usize);
+    let failed = in_phase(BackupPhase::Failed).skip(FAILED_KEPT);
+    complete
+        .filter(|one| !is_recent(one))
+        .chain(failed)
+        .collect()
+}
+
+/// The backup has no owner: it describes files that outlive the schedule.
+fn backup(resource: &CarillonBackupSchedule, due: Timestamp) -> CarillonBackup {
+    let spec = CarillonBackupSpec {
+        cluster: resource.spec.cluster.clone(),
+        store: resource.spec.store.clone(),
+        max_upload_rate: resource.spec.max_upload_rate.clone(),
+        purge: false,
+    };
+    let name = format!("{}-{}", resource.name_any(), due.strftime("%Y%m%d-%H%M"));
+    let mut backup = CarillonBackup::new(&name, spec);
+    backup
+        .labels_mut()
+        .insert(SCHEDULE_LABEL.to_owned(), resource.name_any());
+    backup
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn night(day: u32) -> String {
+        format!("2027-01-{day:02}T03:00:00Z")
+    }
+
+    fn nightly(change: Value) -> CarillonBackupSchedule {
+        let mut spec = json!({"cluster": "chat", "store": "s3://b", "schedule": "0 3 * * *"});
+        spec.as_object_mut()
+            .expect("an object")
+            .extend(change.as_object().cloned().expect("an object"));
+        let metadata = json!({"name": "nightly", "creationTimestamp": "2027-01-01T12:00:00Z"});
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec})).expect("valid")
+    }
+
+    /// One backup for each night from January 2 on.
+    fn backups(phases: &[&str]) -> Vec<CarillonBackup> {
+        let backup = |(day, phase): (u32, &&str)| {
+            let point_in_time = (*phase == "Succeeded").then(|| night(day));
+            json!({
+                "metadata": {"name": day.to_string(), "creationTimestamp": night(day)},
+                "spec": {"cluster": "chat", "store": "s3://b"},
+                "status": {"phase": phase, "pointInTime": point_in_time},
+            })
+        };
+        serde_json::from_value((2..).zip(phases).map(backup).collect()).expect("valid")
+    }
+
+    fn created(resource: &mut CarillonBackupSchedule, phases: &[&str], day: u32) -> Option<String> {
+        let backups = backups(phases);
+        let plan = plan(resource, &backups, night(day).parse().expect("a time"));
+        resource.status = Some(plan.status);
+        plan.create.map(|backup| backup.name_any())
+    }
+
+    fn purged(change: Value, phases: &[&str]) -> Vec<String> {
+        let backups = backups(phases);
+        let plan = plan(
+            &nightly(change),
+            &backups,
+            night(10).parse().expect("a time"),
+        );
+        plan.purge.iter().map(|backup| backup.name_any()).collect()
+    }
+
+    #[test]
+    fn each_time_gets_one_backup_after_the_previous_one_has_ended() {
+        let resource = &mut nightly(json!({}));
+        assert_eq!(created(resource, &[], 1), None, "before its creation");
+        assert_eq!(
+            created(resource, &[], 2).as_deref(),
+            Some("nightly-20270102-0300")
+        );
+        assert_eq!(created(resource, &[], 2), None);
+        assert_eq!(created(resource, &["Running"], 3), None);
+        assert_eq!(
+            created(resource, &["Failed"], 5).as_deref(),
+            Some("nightly-20270105-0300")
+        );
+        let ready = &resource.status.as_ref().expect("a status").conditions[0];
+        assert_eq!((&*ready.status, &*ready.reason), ("False", "BackupFailed"));
+        assert_eq!(
+            created(&mut nightly(json!({"suspend": true})), &[], 2),
+            None
+        );
+    }
+
+    #[test]
+    fn retention_counts_only_complete_backups() {
+        let phases = [
+            "Succeeded",
+            "Succeeded",
+            "Succeeded",
+            "Failed",
+            "Failed",
+            "Failed",
+            "Failed",
+            "Running",
+        ];
+        assert_eq!(
+            purged(json!({"retention": {"keepLast": 1}}), &phases),
+            ["3", "2", "5"]
+        );
+        let week = json!({"retention": {"keepLast": 1, "keepWithin": "170h"}});
+        assert_eq!(purged(week, &phases), ["2", "5"]);
+        let moved = json!({"retention": {"keepLast": 1}, "store": "s3://other"});
+        assert_eq!(purged(moved, &phases), [""; 0]);
+    }
+}

@@ -1,0 +1,198 @@
+//! Derives the status of a backup, and the backups in the status of a cluster. Pure.
+
+use carillon_crds::backup::{BackupPhase, CarillonBackupStatus};
+use carillon_crds::cluster::BackupsStatus;
+use carillon_crds::{CarillonBackup, quantity};
+use carillon_proto::admin::Backup;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+
+use super::{has_ended, point_in_time};
+use crate::cluster::grpc::BackupProgress;
+use crate::conditions::{self, condition_state};
+
+/// A backup fails with the first error after this time without progress.
+const STALL_MAX: SignedDuration = SignedDuration::from_hours(1);
+/// Number of characters of the UID in a name. Backups of the same second differ in them.
+const UID_CHARACTERS: usize = 8;
+
+fn created_at(backup: &CarillonBackup) -> Timestamp {
+    backup
+        .creation_timestamp()
+        .map(|time| time.0)
+        .unwrap_or_default()
+}
+
+/// The name of a backup in its store. It begins with the time, because backups are sorted by name.
+pub fn name_in_store(backup: &CarillonBackup) -> String {
+    let uid: String = backup
+        .uid()
+        .unwrap_or_default()
+        .chars()
+        .take(UID_CHARACTERS)
+        .collect();
+    format!(
+        "{}-{uid}",
+        created_at(backup).strftime("%Y-%m-%dT%H-%M-%SZ")
+    )
+}
+
+/// Rounds a size up to a unit in which it has two to five digits.
+fn size(bytes: u64) -> String {
+    let shift = [40, 30, 20, 10]
+        .into_iter()
+        .find(|shift| bytes >> shift >= 10);
+    quantity::text(bytes.next_multiple_of(1 << shift.unwrap_or(0)))
+}
+
+/// A time as Kubernetes stores it: in whole seconds.
+fn time(at: Timestamp) -> Time {
+    Time(Timestamp::from_second(at.as_second()).unwrap_or(at))
+}
+
+fn in_phase(
+    backup: &CarillonBackup,
+    phase: BackupPhase,
+    (reason, message): (&str, &str),
+    now: Timestamp,
+) -> CarillonBackupStatus {
+    let before = backup.status.clone().unwrap_or_default();
+    let is_ready = phase == BackupPhase::Succeeded && !backup.spec.purge;
+    let states = [
+        condition_state("Ready", is_ready, reason, message),
+        condition_state("Stalled", phase == BackupPhase::Failed, reason, message),
+    ];
+    let generation = backup.metadata.generation;
+    CarillonBackupStatus {
+        observed_generation: generation,
+        phase,
+        conditions: conditions::with_times(states, generation, &time(now), &before.conditions),
+        ..before
+    }
+}
+
+/// The status before an attempt. The error of the last one stays until there is progress.
+pub fn started(backup: &CarillonBackup, stored: String, now: Timestamp) -> CarillonBackupStatus {
+    let first = || running(backup, BackupProgress::default(), now);
+    CarillonBackupStatus {
+        backup: Some(stored),
+        ..backup.status.clone().unwrap_or_else(first)
+    }
+}
+
+pub fn running(
+    backup: &CarillonBackup,
+    progress: BackupProgress,
+    now: Timestamp,
+) -> CarillonBackupStatus {
+    if let Some(before) = backup
+        .status
+        .as_ref()
+        .filter(|_| progress == BackupProgress::default())
+    {
+        return before.clone();
+    }
+    let why = ("Running", "the nodes copy their data");
+    let mut status = in_phase(backup, BackupPhase::Running, why, now);
+    if progress.percent > status.percent {
+        (status.percent, status.last_progress_time) = (progress.percent, Some(time(now)));
+    }
+    status
+}
+
+pub fn succeeded(backup: &CarillonBackup, done: &Backup, now: Timestamp) -> CarillonBackupStatus {
+    let why = ("Succeeded", "the backup is complete");
+    CarillonBackupStatus {
+        percent: 100,
+        last_progress_time: Some(time(now)),
+        size: Some(size(done.bytes)),
+        new_size: Some(size(done.new_bytes)),
+        point_in_time: Timestamp::from_millisecond(done.taken_at_ms).ok().map(time),
+        ..in_phase(backup, BackupPhase::Succeeded, why, now)
+    }
+}
+
+/// The status after a failed attempt. `is_final` means that another one cannot succeed.
+pub fn after_error(
+    backup: &CarillonBackup,
+    error: &str,
+    is_final: bool,
+    now: Timestamp,
+) -> CarillonBackupStatus {
+    let progress = backup
+        .status
+        .as_ref()
+        .and_then(|one| one.last_progress_time.as_ref());
+    let progress = progress.map_or_else(|| created_at(backup), |time| time.0);
+    let (phase, reason) = if backup.spec.purge {
+        let phase = has_ended(backup).then(|| super::phase(backup));
+        (phase.unwrap_or_default(), "PurgeFailed")
+    } else if is_final || now.duration_since(progress) > STALL_MAX {
+        (BackupPhase::Failed, "Failed")
+    } else {
+        (BackupPhase::Pending, "Retrying")
+    };
+    in_phase(backup, phase, (reason, error), now)
+}
+
+/// What the backups of the cluster with this ID, and its log archive, can restore.
+pub fn summary(
+    cluster_id: &str,
+    backups: &[CarillonBackup],
+    archived_since: Option<Timestamp>,
+) -> Option<BackupsStatus> {
+    // An earlier cluster may have had the same name.
+    let is_its = |backup: &&CarillonBackup| {
+        let stored = backup.status.as_ref().and_then(|one| one.backup.as_ref());
+        stored.is_some_and(|stored| stored.split('/').next() == Some(cluster_id))
+    };
+    let complete = backups.iter().filter(is_its);
+    let complete = complete.filter_map(|one| Some((point_in_time(one)?, one.name_any())));
+    let times = complete.clone().map(|(at, _)| at);
+    let (last_success_time, last_success) = complete.max().unzip();
+    Some(BackupsStatus {
+        recoverable_since: time(times.chain(archived_since).min()?),
+        last_success,
+        last_success_time: last_success_time.map(time),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn backup_fails_after_an_hour_without_progress() {
+        let backup = json!({
+            "metadata": {"name": "b", "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z"},
+            "spec": {"cluster": "chat", "store": "s3://b"},
+        });
+        let mut backup: CarillonBackup = serde_json::from_value(backup).expect("valid");
+        assert_eq!(name_in_store(&backup), "2027-01-05T03-00-00Z-0123abcd");
+        let at = |time: &str| format!("2027-01-05T{time}:00Z").parse().expect("a time");
+        let phase =
+            |backup: &_, is_final, time| after_error(backup, "down", is_final, at(time)).phase;
+        assert_eq!(phase(&backup, false, "03:59"), BackupPhase::Pending);
+        assert_eq!(phase(&backup, true, "03:01"), BackupPhase::Failed);
+        let progress = BackupProgress {
+            percent: 40,
+            bytes: 1,
+        };
+        backup.status = Some(running(&backup, progress, at("03:50")));
+        // The next attempt gets only as far.
+        backup.status = Some(running(&backup, progress, at("04:40")));
+        assert_eq!(phase(&backup, false, "04:45"), BackupPhase::Pending);
+        assert_eq!(phase(&backup, false, "04:55"), BackupPhase::Failed);
+    }
+
+    #[test]
+    fn sizes_are_rounded_up() {
+        assert_eq!(
+            [900, 1_500_000, 12_300_000_000].map(size),
+            ["900", "1465Ki", "12Gi"]
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! The objects that the watches have seen.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use carillon_crds::{CarillonBackup, CarillonBackupSchedule, CarillonCluster};
+use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
+use kube::Resource;
+use kube::core::DeserializeGuard;
+use kube::runtime::reflector::{ObjectRef, Store};
+
+use crate::build::CLUSTER_LABEL;
+use crate::observe::Objects;
+use crate::queue::Key;
+
+/// A cache of resources. One that the operator cannot read does not stop the watch.
+pub type Resources<K> = Store<DeserializeGuard<K>>;
+
+#[derive(Clone)]
+pub struct Caches {
+    pub clusters: Resources<CarillonCluster>,
+    pub backups: Resources<CarillonBackup>,
+    pub schedules: Resources<CarillonBackupSchedule>,
+    pub pods: Store<Pod>,
+    pub claims: Store<PersistentVolumeClaim>,
+    pub hosts: Store<Node>,
+}
+
+impl Caches {
+    /// Returns the objects of one CarillonCluster, and all Kubernetes nodes.
+    pub fn objects(&self, key: &Key) -> Objects {
+        let is_its = |label: Option<(&str, &str)>| label == Some((key.0.as_str(), key.1.as_str()));
+        Objects {
+            pods: self.pods.state_filter(|pod| is_its(cluster_label(pod))),
+            claims: self
+                .claims
+                .state_filter(|claim| is_its(cluster_label(claim))),
+            hosts: self.hosts.state(),
+            backups: self.backups(&key.0, |backup| backup.spec.cluster == key.1),
+        }
+    }
+
+    /// Returns the selected backups of a namespace.
+    pub fn backups(
+        &self,
+        namespace: &str,
+        is_selected: impl Fn(&CarillonBackup) -> bool,
+    ) -> Vec<CarillonBackup> {
+        let found = self.backups.state_filter(|one| {
+            one.meta().namespace.as_deref() == Some(namespace)
+                && one.0.as_ref().is_ok_and(&is_selected)
+        });
+        found.iter().filter_map(|one| one.0.clone().ok()).collect()
+    }
+}
+
+/// The namespace of an object, and the CarillonCluster that its label names.
+pub fn cluster_label<K: Resource>(object: &K) -> Option<(&str, &str)> {
+    let meta = object.meta();
+    Some((
+        meta.namespace.as_ref()?,
+        meta.labels.as_ref()?.get(CLUSTER_LABEL)?,
+    ))
+}
+
+/// Returns a namespaced object.
+pub fn get<K>(cache: &Store<K>, (namespace, name): &Key) -> Option<Arc<K>>
+where
+    K: Resource<DynamicType = ()> + Clone,
+{
+    cache.get(&ObjectRef::new(name).within(namespace))
+}
+
+/// Returns a resource. Logs one that the operator cannot read; its next change is tried again.
+pub fn resource<K>(cache: &Resources<K>, key: &Key) -> Option<K>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug,
+{
+    let found = get(cache, key)?.0.clone();
+    let kind = K::kind(&());
+    let log = |error: &_| tracing::error!(%kind, ?key, %error, "cannot read resource");
+    found.inspect_err(log).ok()
+}

@@ -1,0 +1,105 @@
+//! The admin calls for backups. They last as long as the object store needs.
+
+use std::time::Duration;
+
+use carillon_proto::admin as proto;
+use tokio::sync::watch;
+use tonic_types::StatusExt as _;
+
+use super::{GrpcAdmin, admin_error, connect, request};
+use crate::cluster::{AdminError, Credentials, Endpoint};
+
+/// Timeout until the first response of such a call. Keep-alive pings detect a dead member sooner.
+const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// The number of slots, in which `CreateBackupResponse` counts the progress.
+const SLOTS: u32 = 4_096;
+
+/// The progress of one attempt.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BackupProgress {
+    pub percent: u32,
+    pub bytes: u64,
+}
+
+impl GrpcAdmin {
+    /// Connects to a member for the calls of this module.
+    pub async fn for_long_calls(
+        endpoints: &[Endpoint],
+        credentials: &Credentials,
+    ) -> Result<GrpcAdmin, AdminError> {
+        connect(endpoints, credentials, LONG_CALL_TIMEOUT).await
+    }
+
+    /// Creates or continues a backup, or returns it if it is complete. Dropping the future
+    /// interrupts it.
+    pub async fn create_backup(
+        &self,
+        store: &str,
+        cluster_id: &str,
+        name: &str,
+        bytes_per_s_max: Option<u64>,
+        progress: &watch::Sender<BackupProgress>,
+    ) -> Result<proto::Backup, AdminError> {
+        let asked = proto::CreateBackupRequest {
+            store: store.to_owned(),
+            name: name.to_owned(),
+            bytes_per_s_max: bytes_per_s_max.unwrap_or_default(),
+        };
+        let interrupted = |why: &str| AdminError::BackupInterrupted(why.to_owned());
+        let mut answers = match self.client.clone().create_backup(request(asked)).await {
+            Ok(answers) => answers.into_inner(),
+            Err(status) => match status
+                .get_details_error_info()
+                .map(|info| info.reason)
+                .as_deref()
+            {
+                Some("BACKUP_EXISTS") => {
+                    let mut all = self.list_backups(store).await?.backups.into_iter();
+                    let found = all.find(|one| one.cluster_id == cluster_id && one.name == name);
+                    return found.ok_or_else(|| interrupted("somebody has deleted it"));
+                }
+                Some("BACKUP_INTERRUPTED") => return Err(interrupted(status.message())),
+                _ => return Err(admin_error(status)),
+            },
+        };
+        loop {
+            let answer = answers.message().await;
+            let answer = answer.map_err(|status| interrupted(status.message()))?;
+            let answer = answer.ok_or_else(|| interrupted("the member has stopped"))?;
+            if let Some(done) = answer.done {
+                return Ok(done);
+            }
+            progress.send_replace(BackupProgress {
+                percent: answer.slots * 100 / SLOTS,
+                bytes: answer.bytes,
+            });
+        }
+    }
+
+    pub(super) async fn list_backups(
+        &self,
+        store: &str,
+    ) -> Result<proto::ListBackupsResponse, AdminError> {
+        let asked = proto::ListBackupsRequest {
+            store: store.to_owned(),
+        };
+        let answer = self.client.clone().list_backups(request(asked)).await;
+        Ok(answer.map_err(admin_error)?.into_inner())
+    }
+
+    /// Deletes a backup, and the files that no other backup needs.
+    pub async fn delete_backup(
+        &self,
+        store: &str,
+        cluster_id: &str,
+        name: &str,
+    ) -> Result<(), AdminError> {
+        let asked = proto::DeleteBackupsRequest {
+            store: store.to_owned(),
+            cluster_id: cluster_id.to_owned(),
+            names: vec![name.to_owned()],
+        };
+        let answer = self.client.clone().delete_backups(request(asked)).await;
+        answer.map(drop).map_err(admin_error)
+    }
+}

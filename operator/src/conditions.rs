@@ -1,0 +1,50 @@
+//! Conditions of a status. Pure.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+
+/// A condition without its times.
+pub struct ConditionState {
+    pub kind: &'static str,
+    pub holds: bool,
+    pub reason: String,
+    pub message: String,
+}
+
+pub fn condition_state(
+    kind: &'static str,
+    holds: bool,
+    reason: &str,
+    message: impl Into<String>,
+) -> ConditionState {
+    ConditionState {
+        kind,
+        holds,
+        reason: reason.to_owned(),
+        message: message.into(),
+    }
+}
+
+/// Adds the times. A condition whose status is unchanged keeps its transition time.
+pub fn with_times(
+    states: impl IntoIterator<Item = ConditionState>,
+    generation: Option<i64>,
+    now: &Time,
+    before: &[Condition],
+) -> Vec<Condition> {
+    let with_time = |state: ConditionState| {
+        let status = if state.holds { "True" } else { "False" };
+        let mut before = before.iter();
+        let same = before.find(|known| known.type_ == state.kind && known.status == status);
+        Condition {
+            type_: state.kind.to_owned(),
+            status: status.to_owned(),
+            reason: state.reason,
+            message: state.message,
+            observed_generation: generation,
+            last_transition_time: same
+                .map_or(now, |known| &known.last_transition_time)
+                .clone(),
+        }
+    };
+    states.into_iter().map(with_time).collect()
+}

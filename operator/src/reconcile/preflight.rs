@@ -1,0 +1,141 @@
+//! Runs the preflight of a spec, and decides when a change of the operator is rolled out.
+
+use std::time::Instant;
+
+use carillon_operator_plan::{DesiredState, MemberName, ObservedState, Preflight, Uid};
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+
+use super::{ReconcileError, Reconciler};
+use crate::apply_cache::ApplyCache;
+use crate::build::config::NodeFiles;
+use crate::build::kinds::POD;
+use crate::build::{Context, names, pod};
+use crate::cluster::Connect;
+use crate::observe::Kubernetes;
+use crate::watches::key;
+use crate::{apply, maintenance, preflight};
+
+/// Returns a running member that must stop for the spec, unless another one shows that it works.
+fn needs_check<'a>(desired: &DesiredState, observed: &'a ObservedState) -> Option<&'a MemberName> {
+    let mut pods = observed.pods.values();
+    let works = pods.any(|pod| pod.revision == desired.revision && pod.ready_since_s.is_some());
+    let mut running = observed
+        .pods
+        .iter()
+        .filter(|(_, pod)| pod.started && !works);
+    let outdated = running.find(|(_, pod)| {
+        pod.revision != desired.revision && !desired.tolerated.contains(&pod.revision)
+    });
+    outdated.map(|(member, _)| member)
+}
+
+impl<C: Connect> Reconciler<C> {
+    /// Tolerates the Pods of an earlier operator, unless their turn has come. Returns when they
+    /// will restart, human-readable, if they must wait.
+    pub(super) fn hold_back_operator_changes(
+        &self,
+        context: &Context<'_>,
+        kubernetes: &Kubernetes,
+        desired: &mut DesiredState,
+    ) -> Option<&'static str> {
+        let (key, repository) = (key(context.cluster), &self.image_repository);
+        let changes =
+            maintenance::operator_changes(context, repository, kubernetes, &desired.revision);
+        if changes.is_empty() {
+            self.rollouts.end(&key);
+            return None;
+        }
+        let strategy = &context.cluster.spec.update_strategy;
+        let when = match desired.paused || strategy.paused {
+            true => {
+                self.rollouts.end(&key);
+                "after the pause"
+            }
+            false => {
+                let window = strategy.maintenance_window.as_ref();
+                self.rollouts.admit(&key, window, Timestamp::now()).err()?
+            }
+        };
+        desired.tolerated = changes;
+        Some(when)
+    }
+
+    /// Checks the Secrets and the Pods of the spec, and reads the result of its preflight Pod.
+    pub(super) async fn preflight(
+        &self,
+        context: &Context<'_>,
+        files: &NodeFiles,
+        (desired, observed): (&DesiredState, &ObservedState),
+        kubernetes: &Kubernetes,
+        cache: &mut ApplyCache,
+    ) -> Preflight {
+        if !cache.has_passed_preflight(&desired.revision) {
+            let mut pods = observed.pods.iter();
+            let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
+            let outdated = outdated.map(|(member, _)| member);
+            if let Err(error) = preflight::check(&self.client, context, files, outdated).await {
+                return Preflight::Failed(error.to_string());
+            }
+            cache.preflight_passed = Some((desired.revision.clone(), Instant::now()));
+        }
+        let is_skipped = cache.preflight_pod_rejected.as_ref() == Some(&desired.revision);
+        if is_skipped || needs_check(desired, observed).is_none() {
+            return Preflight::Passed;
+        }
+        let name = names::preflight(context.name, &desired.revision);
+        let mut pods = kubernetes.preflight_pods.iter();
+        let pod = pods.find(|pod| pod.name_any() == name);
+        pod.map_or(Preflight::Running, |pod| preflight::result(pod))
+    }
+
+    /// Creates the preflight Pod of the spec while it is needed, and deletes all others.
+    pub(super) async fn update_preflight_pods(
+        &self,
+        context: &Context<'_>,
+        files: &NodeFiles,
+        (desired, observed): (&DesiredState, &ObservedState),
+        kubernetes: &Kubernetes,
+        cache: &mut ApplyCache,
+    ) -> Result<(), ReconcileError> {
+        let member = needs_check(desired, observed);
+        let name = names::preflight(context.name, &desired.revision);
+        for pod in &kubernetes.preflight_pods {
+            if member.is_none() || pod.name_any() != name || preflight::was_evicted(pod) {
+                self.must_lead()?;
+                let uid = Uid(pod.uid().unwrap_or_default());
+                apply::delete(
+                    &self.client,
+                    context.namespace,
+                    POD,
+                    &pod.name_any(),
+                    &uid,
+                    Some(0),
+                )
+                .await?;
+            }
+        }
+        let exists = kubernetes
+            .preflight_pods
+            .iter()
+            .any(|pod| pod.name_any() == name);
+        let Some(member) = member.filter(|_| desired.preflight == Preflight::Running && !exists)
+        else {
+            return Ok(());
+        };
+        self.must_lead()?;
+        let pod = pod::preflight(context, files, member);
+        match self.applier.create(context.cluster, &pod).await {
+            // A quota or a LimitRange may allow the members, but not this Pod.
+            Err(error) if error.is_forbidden() => {
+                cache.preflight_pod_rejected = Some(desired.revision.clone());
+                let note = format!("the rollout continues without its preflight Pod: {error}");
+                self.events
+                    .warning(context.cluster, "PreflightSkipped", &note)
+                    .await;
+                Ok(())
+            }
+            result => Ok(result?),
+        }
+    }
+}

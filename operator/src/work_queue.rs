@@ -1,0 +1,71 @@
+//! Runs the reconciliations of one kind of resource when its [`Queue`] says that they are due.
+
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use futures_util::future::BoxFuture;
+use rand::Rng as _;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use crate::queue::{Key, Queue};
+
+/// Interval in which a standby operator checks whether it has become the leader.
+pub const LEADS_POLL: Duration = Duration::from_secs(1);
+
+/// Results in the time until the next reconciliation, or in `None` after a failure.
+pub type Reconciliation = BoxFuture<'static, Option<Duration>>;
+
+/// A queue that watches fill. It has at most one entry for each resource.
+#[derive(Default)]
+pub struct WorkQueue {
+    queue: Mutex<Queue>,
+    touched: Notify,
+}
+
+impl WorkQueue {
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(|held| held.into_inner())
+    }
+
+    /// Records that a resource or one of its objects has changed.
+    pub fn touch(&self, key: Key) {
+        self.queue().touch(key, Instant::now());
+        self.touched.notify_one();
+    }
+
+    /// Starts reconciliations while `may_start` holds, at most `concurrent_max` at a time. `begin`
+    /// returns `None` for a resource that no longer exists. Dropping the future aborts them all.
+    pub async fn run(
+        &self,
+        concurrent_max: usize,
+        may_start: &(dyn Fn() -> bool + Sync),
+        begin: &(dyn Fn(&Key) -> Option<Reconciliation> + Sync),
+    ) {
+        let mut running: JoinSet<(Key, Option<Duration>)> = JoinSet::new();
+        loop {
+            let mut wake_at = Instant::now() + LEADS_POLL;
+            while may_start() && running.len() < concurrent_max {
+                // The lock keeps a watch from reporting the resource before its entry is removed.
+                let mut queue = self.queue();
+                let Some(key) = queue.take(Instant::now()) else {
+                    wake_at = queue.next_due().map_or(wake_at, |due| due.min(wake_at));
+                    break;
+                };
+                match begin(&key) {
+                    Some(task) => drop(running.spawn(async move { (key, task.await) })),
+                    None => queue.remove(&key),
+                }
+            }
+            // Cancel-safe: each arm either takes a result or only waits.
+            tokio::select! {
+                () = self.touched.notified() => {}
+                () = tokio::time::sleep_until(wake_at.into()) => {}
+                Some(Ok((key, result))) = running.join_next() => {
+                    let jitter = rand::rng().random::<f64>();
+                    self.queue().done(&key, result, Instant::now(), jitter);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Tells each node its zone.
+//!
+//! A Pod cannot read the labels of its Kubernetes node. So the operator copies the zone into an
+//! annotation when the Pod is scheduled. The kubelet writes it to the node's
+//! `placement.zones_file`, and the node waits for that.
+
+use std::time::Duration;
+
+use carillon_operator_plan::Uid;
+use k8s_openapi::api::core::v1::Pod;
+use kube::runtime::reflector::ObjectRef;
+use kube::{Client, ResourceExt};
+use serde_json::json;
+
+use crate::apply;
+use crate::build::kinds::POD;
+use crate::build::{PLACEMENT_ANNOTATION, ZONE_KEY_ANNOTATION};
+use crate::caches::{self, Caches};
+use crate::queue::Key;
+use crate::work_queue::Reconciliation;
+
+/// Timeout of the request. After this time the cache has its result, too.
+const PATCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether a Pod is scheduled, and does not know its zone yet.
+pub fn waits(pod: &Pod) -> bool {
+    let has = |key| pod.annotations().contains_key(key);
+    let is_scheduled = pod.spec.iter().any(|spec| spec.node_name.is_some());
+    is_scheduled && has(ZONE_KEY_ANNOTATION) && !has(PLACEMENT_ANNOTATION)
+}
+
+/// Annotates a Pod that waits. Returns `None` if there is nothing to do, or its Kubernetes node is
+/// not known yet.
+pub fn begin(client: &Client, caches: &Caches, key: &Key) -> Option<Reconciliation> {
+    let pod = caches::get(&caches.pods, key).filter(|pod| waits(pod))?;
+    let host_name = pod.spec.as_ref()?.node_name.as_ref()?;
+    let host = caches.hosts.get(&ObjectRef::new(host_name))?;
+    // Without the label, the node is in no zone.
+    let zone = host
+        .labels()
+        .get(pod.annotations().get(ZONE_KEY_ANNOTATION)?);
+    let placement = format!("{host_name} {}", zone.map_or("", String::as_str));
+    let change = json!({"metadata": {"annotations": {PLACEMENT_ANNOTATION: placement}}});
+    let (client, (namespace, name), uid) = (client.clone(), key.clone(), Uid(pod.uid()?));
+    Some(Box::pin(async move {
+        let patch = apply::merge(&client, &namespace, POD, &name, &uid, change);
+        let result = tokio::time::timeout(PATCH_TIMEOUT, patch).await.ok()?;
+        let log = |error: &_| tracing::warn!(namespace, %error, "cannot tell a Pod its zone");
+        result.inspect_err(log).ok().map(|()| PATCH_TIMEOUT)
+    }))
+}

@@ -1,0 +1,134 @@
+//! A schedule backs a cluster up, another namespace restores it, and the retention purges it.
+
+use std::env;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use carillon_crds::backup::BackupPhase;
+use carillon_crds::{CarillonBackup, CarillonBackupSchedule, CarillonCluster};
+use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, without_disruptions};
+use carillon_e2e::{Cluster, until, until_gone};
+use carillon_tests::rpc;
+use kube::api::{ListParams, Patch, PatchParams};
+use serde_json::{Value, json};
+
+use crate::standby::{ANN, backups, client, credentials, reads, said};
+
+const SCHEDULE: &str = "minutely";
+/// Time limit for a backup: a minute until it is due, and operators that are killed meanwhile.
+const BACKUP_LIMIT: Duration = Duration::from_secs(180);
+
+fn one_node(endpoint: &str) -> Value {
+    json!({"nodes": 1, "replicationFactor": 1, "shards": 2, "backups": backups(endpoint)})
+}
+
+/// Returns the listing of all objects with this prefix in the bucket.
+async fn listing(endpoint: &str, prefix: &str) -> anyhow::Result<String> {
+    let answer = reqwest::get(format!("{endpoint}/chat?list-type=2&prefix={prefix}")).await?;
+    Ok(answer.error_for_status()?.text().await?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyhow::Result<()> {
+    let test = "backups";
+    let _turn = without_disruptions().await;
+    let (Ok(endpoint), Some(cluster)) = (
+        env::var("CARILLON_S3"),
+        Cluster::with_operators(test).await?,
+    ) else {
+        println!("SKIPPED: {test}: this needs CARILLON_S3 and Kubernetes nodes");
+        return Ok(());
+    };
+    let prefix = format!("{:08x}", rand::random::<u32>());
+    let (store, mut spec) = (format!("s3://chat/{prefix}"), one_node(&endpoint));
+    let chat = ChatCluster::create_with(&cluster, "backups", &spec, vec![credentials()]).await?;
+    chat.ready().await?;
+    client(&chat)
+        .await?
+        .send_message(rpc::as_user(ANN, said("kept")))
+        .await?;
+
+    // The retention counts a backup with the schedule's label, whoever has created it.
+    let all = chat.namespace.api::<CarillonBackup>();
+    let labels = json!({"carillon.dev/schedule": SCHEDULE});
+    let first = json!({
+        "metadata": {"name": "first", "labels": labels},
+        "spec": {"cluster": NAME, "store": store},
+    });
+    chat.namespace.create::<CarillonBackup>(first).await?;
+    let is_complete = |seen: &CarillonBackup| {
+        seen.status
+            .iter()
+            .any(|one| one.phase == BackupPhase::Succeeded)
+    };
+    let first = until(&all, "first", "to succeed", BACKUP_LIMIT, is_complete).await?;
+    let first = first
+        .status
+        .and_then(|status| status.backup)
+        .context("no name")?;
+    let (_, first) = first.split_once('/').context("no cluster")?;
+    ensure!(
+        listing(&endpoint, &prefix)
+            .await?
+            .contains(&format!("{first}/manifest.json")),
+        "{first} is not in the store"
+    );
+
+    let schedule = json!({
+        "metadata": {"name": SCHEDULE},
+        "spec": {"cluster": NAME, "store": store, "schedule": "* * * * *", "retention": {"keepLast": 1}},
+    });
+    chat.namespace
+        .create::<CarillonBackupSchedule>(schedule)
+        .await?;
+    until_gone(&all, "first", BACKUP_LIMIT).await?;
+    // From here on no further backup displaces the one to restore.
+    let schedules = chat.namespace.api::<CarillonBackupSchedule>();
+    let suspend = Patch::Merge(json!({"spec": {"suspend": true}}));
+    schedules
+        .patch(SCHEDULE, &PatchParams::default(), &suspend)
+        .await?;
+    let is_suspended = |seen: &CarillonBackupSchedule| {
+        seen.status
+            .iter()
+            .any(|one| one.observed_generation == seen.metadata.generation)
+    };
+    until(
+        &schedules,
+        SCHEDULE,
+        "to be suspended",
+        BACKUP_LIMIT,
+        is_suspended,
+    )
+    .await?;
+    let mut complete = all.list(&ListParams::default()).await?.items;
+    complete.retain(|one| is_complete(one) && !one.spec.purge);
+    let last = complete
+        .pop()
+        .and_then(|one| one.status)
+        .context("no backup is left")?;
+    ensure!(last.percent == 100 && last.size.is_some(), "{last:?}");
+    let has_backup = |seen: &CarillonCluster| {
+        let backups = seen.status.as_ref().and_then(|one| one.backups.as_ref());
+        backups
+            .and_then(|one| one.last_success.as_ref())
+            .is_some_and(|name| name.starts_with(SCHEDULE))
+    };
+    chat.until("to report its last backup", READY_LIMIT, has_backup)
+        .await?;
+    // Later backups may refer to files of the first one, but its manifest must be gone.
+    let objects = listing(&endpoint, &prefix).await?;
+    ensure!(
+        !objects.contains(&format!("{first}/manifest.json")),
+        "{objects}"
+    );
+
+    spec["restore"] = json!({"store": store, "backup": last.backup});
+    let restored =
+        ChatCluster::create_with(&cluster, "restored", &spec, vec![credentials()]).await?;
+    restored.ready().await?;
+    reads(&restored, "kept").await?;
+    restored.remove().await?;
+    chat.remove().await
+}
