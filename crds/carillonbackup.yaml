@@ -166,7 +166,7 @@ spec:
                 nullable: true
                 type: string
               size:
-                description: Size of all files, rounded up.
+                description: Size of all files so far, rounded up.
                 nullable: true
                 type: string
             type: object

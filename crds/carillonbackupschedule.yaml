@@ -60,7 +60,9 @@ spec:
                 properties:
                   keepLast:
                     default: 7
-                    description: Number of the newest complete backups to keep.
+                    description: |-
+                      Number of the newest complete backups to keep. If the cluster was recreated, as many of the
+                      earlier one stay, until you purge them.
                     format: uint32
                     maximum: 1000.0
                     minimum: 1.0
@@ -105,7 +107,7 @@ spec:
             properties:
               conditions:
                 default: []
-                description: 'Ready: the schedule is valid, and its last backup that has ended is complete.'
+                description: 'Ready: the schedule is valid, its cluster exists, and its last attempt has not failed.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -111,7 +111,7 @@ pub struct CarillonBackupStatus {
     /// When the progress last increased. A backup fails after an hour of errors without progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_progress_time: Option<Time>,
-    /// Size of all files, rounded up.
+    /// Size of all files so far, rounded up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub size: Option<String>,
     /// Size of the files that no earlier backup has, rounded up.
@@ -190,7 +190,8 @@ pub struct CarillonBackupScheduleSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// Number of the newest complete backups to keep.
+    /// Number of the newest complete backups to keep. If the cluster was recreated, as many of the
+    /// earlier one stay, until you purge them.
     #[serde(default = "keep_last_default")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep_last: u32,
@@ -229,7 +230,7 @@ pub struct CarillonBackupScheduleStatus {
     /// Point in time of the newest complete backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success_time: Option<Time>,
-    /// Ready: the schedule is valid, and its last backup that has ended is complete.
+    /// Ready: the schedule is valid, its cluster exists, and its last attempt has not failed.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

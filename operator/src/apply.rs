@@ -84,10 +84,10 @@ impl ApplyError {
         }
     }
 
-    /// Whether a policy of the namespace, or the storage class, does not allow the request.
+    /// Whether the API server, an admission policy or a quota does not allow the request.
     pub fn is_forbidden(&self) -> bool {
         let error = self.request().filter(|error| !namespace_ends(error));
-        matches!(error, Some(kube::Error::Api(status)) if status.code == 403)
+        matches!(error, Some(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422))
     }
 
     /// Whether the object was deleted or replaced in the meantime. The caller must observe again.

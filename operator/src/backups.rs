@@ -7,6 +7,8 @@
 pub mod schedule;
 mod status;
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use carillon_crds::backup::{BackupPhase, CarillonBackupStatus};
@@ -27,8 +29,7 @@ use crate::caches::{self, Caches};
 use crate::cluster::AdminError;
 use crate::cluster::grpc::{BackupProgress, GrpcAdmin};
 use crate::lease::Leadership;
-use crate::queue::Key;
-use crate::watches::key;
+use crate::queue::{Key, key};
 use crate::work_queue::Reconciliation;
 use crate::{observe, secrets};
 
@@ -36,7 +37,9 @@ use crate::{observe, secrets};
 pub const SCHEDULE_LABEL: &str = "carillon.dev/schedule";
 /// Interval in which a running backup writes its progress, and checks whether it is still wanted.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// Time until the next look at a resource without a known deadline. Watches report its changes.
+/// Time until a backup that waits for another one asks again.
+const TURN_POLL: Duration = Duration::from_secs(10);
+/// Maximum time until the next look at a schedule. Watches report changes at once.
 const IDLE: Duration = Duration::from_secs(60);
 /// Timeout of one reconciliation of a schedule.
 const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -64,6 +67,25 @@ pub struct Backups {
     pub client: Client,
     pub caches: Caches,
     pub leadership: Leadership,
+    /// The clusters with a running backup. One at a time, so no cluster takes all places.
+    pub busy: Arc<Mutex<BTreeSet<Key>>>,
+}
+
+/// Marks a cluster as busy until it is dropped.
+struct Turn<'a>(&'a Mutex<BTreeSet<Key>>, Key);
+
+impl<'a> Turn<'a> {
+    fn take(busy: &'a Mutex<BTreeSet<Key>>, cluster: Key) -> Option<Turn<'a>> {
+        let mut all = busy.lock().unwrap_or_else(|held| held.into_inner());
+        all.insert(cluster.clone()).then(|| Turn(busy, cluster))
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let mut all = self.0.lock().unwrap_or_else(|held| held.into_inner());
+        all.remove(&self.1);
+    }
 }
 
 impl Backups {
@@ -78,7 +100,7 @@ impl Backups {
         let task = async move {
             let log = |error: &_| tracing::warn!(%error, "backup attempt failed");
             let result = this.attempt(&backup).await;
-            result.inspect_err(log).ok().map(|()| IDLE)
+            result.inspect_err(log).ok().map(|()| TURN_POLL)
         };
         Some(Box::pin(task.instrument(span)))
     }
@@ -140,6 +162,11 @@ impl Backups {
     }
 
     async fn create(&self, backup: &mut CarillonBackup) -> Result<(), BackupError> {
+        let Some(_turn) = Turn::take(&self.busy, (key(backup).0, backup.spec.cluster.clone()))
+        else {
+            let status = status::waiting(backup, Timestamp::now());
+            return self.update(backup, status).await;
+        };
         let (admin, cluster_id) = self.connect(backup).await?;
         let name = status::name_in_store(backup);
         // Record the name first, so that a purge finds the files of any attempt.
@@ -174,8 +201,7 @@ impl Backups {
     }
 
     async fn purge(&self, backup: &CarillonBackup) -> Result<(), BackupError> {
-        let stored = backup.status.as_ref().and_then(|one| one.backup.as_ref());
-        if let Some((cluster_id, name)) = stored.and_then(|stored| stored.split_once('/')) {
+        if let Some((cluster_id, name)) = stored_as(backup) {
             let (admin, _) = self.connect(backup).await?;
             self.must_lead()?;
             admin
@@ -195,7 +221,11 @@ impl Backups {
         let (namespace, name) = key(resource);
         let is_its = |backup: &CarillonBackup| backup.labels().get(SCHEDULE_LABEL) == Some(&name);
         let (backups, now) = (self.caches.backups(&namespace, is_its), Timestamp::now());
-        let plan = schedule::plan(resource, &backups, now);
+        let cluster = caches::get(
+            &self.caches.clusters,
+            &(namespace.clone(), resource.spec.cluster.clone()),
+        );
+        let plan = schedule::plan(resource, &backups, cluster.is_some(), now);
         if let Some(backup) = &plan.create {
             self.must_lead()?;
             let api = Api::<CarillonBackup>::namespaced(self.client.clone(), &namespace);
@@ -287,4 +317,9 @@ fn has_ended(backup: &CarillonBackup) -> bool {
 fn point_in_time(backup: &CarillonBackup) -> Option<Timestamp> {
     let status = backup.status.as_ref().filter(|_| !backup.spec.purge)?;
     Some(status.point_in_time.as_ref()?.0)
+}
+
+/// The cluster ID and the name of a backup in its store, once it has started.
+fn stored_as(backup: &CarillonBackup) -> Option<(&str, &str)> {
+    backup.status.as_ref()?.backup.as_ref()?.split_once('/')
 }

@@ -14,6 +14,7 @@ pub mod pod;
 pub mod policies;
 
 use carillon_crds::CarillonCluster;
+use carillon_crds::cluster::DeletionPolicy;
 pub use carillon_crds::cluster::pod_template::NODE_CONTAINER;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
@@ -107,6 +108,11 @@ impl Context<'_> {
     fn owner(&self) -> OwnerReference {
         self.cluster.controller_owner_ref(&()).unwrap_or_default()
     }
+}
+
+/// Whether the volumes are deleted with the CarillonCluster.
+pub fn owns_volumes(cluster: &CarillonCluster) -> bool {
+    cluster.spec.deletion_policy == DeletionPolicy::Delete
 }
 
 /// Hash for names and annotations. Its eight characters are enough to distinguish the objects of

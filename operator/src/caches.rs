@@ -71,7 +71,7 @@ where
     cache.get(&ObjectRef::new(name).within(namespace))
 }
 
-/// Returns a resource. Logs one that the operator cannot read; its next change is tried again.
+/// Returns a resource. Logs one that the operator cannot read; its next change is read again.
 pub fn resource<K>(cache: &Resources<K>, key: &Key) -> Option<K>
 where
     K: Resource<DynamicType = ()> + Clone + Debug,

@@ -52,8 +52,13 @@ pub enum AdminError {
     #[error("the cluster rejected the request: {0}")]
     Rejected(String),
     /// Another attempt continues with the files that exist.
-    #[error("the backup was interrupted: {0}")]
+    #[error(
+        "a node or the store has failed; if this repeats, check the bucket, and the credentials in \
+         spec.backups of the CarillonCluster: {0}"
+    )]
     BackupInterrupted(String),
+    #[error("its files stay while another backup of the cluster runs in this store")]
+    CleanupDeferred,
     /// The members are a standby of another cluster.
     #[error(
         "the members are a standby of cluster {other}; to promote them, run: kubectl carillon \

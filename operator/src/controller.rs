@@ -16,10 +16,10 @@ use crate::backups::{Backups, SCHEDULE_LABEL};
 use crate::build::kinds::{Kind, WATCHED};
 use crate::caches::{self, Caches, cluster_label};
 use crate::cluster::Connect;
-use crate::queue::Key;
+use crate::queue::{Key, key};
 use crate::reconcile::{ReconcileError, Reconciler};
 use crate::telemetry::Telemetry;
-use crate::watches::{self, Watches, all, key, ours};
+use crate::watches::{self, Watches, all, ours};
 use crate::work_queue::{Reconciliation, WorkQueue};
 use crate::{apply, zones};
 
@@ -144,6 +144,7 @@ impl<C: Connect> Controller<C> {
             client: client.clone(),
             caches: self.caches.clone(),
             leadership: leadership.clone(),
+            busy: Arc::default(),
         };
         let may_start = || leadership.leads() && self.telemetry.synced();
         let cluster = |key: &Key| self.begin(key);

@@ -263,6 +263,21 @@ fn last_exit(pod: &Pod) -> Option<String> {
     Some(format!("{reason} (exit code {})", exit.exit_code))
 }
 
+/// Returns why an init container or a sidecar does not run.
+fn other_containers_trouble(pod: &Pod) -> Option<String> {
+    let status = pod.status.as_ref()?;
+    let all = [&status.init_container_statuses, &status.container_statuses];
+    all.into_iter().flatten().flatten().find_map(|container| {
+        let waiting = container.state.as_ref()?.waiting.as_ref()?;
+        let reason = waiting
+            .reason
+            .as_deref()
+            .filter(|one| !ON_ITS_WAY.contains(one))?;
+        let message = waiting.message.as_deref().unwrap_or_default();
+        Some(format!("container {}: {reason}: {message}", container.name))
+    })
+}
+
 pub fn parse_pod(pod: &Pod) -> plan::Pod {
     let status = pod.status.as_ref();
     let phase = status
@@ -325,7 +340,9 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         restarts: container
             .map(|container| u32::try_from(container.restart_count).unwrap_or_default())
             .unwrap_or_default(),
-        trouble: unscheduled.or(waiting),
+        trouble: unscheduled
+            .or(waiting)
+            .or_else(|| other_containers_trouble(pod)),
         disk_at_exit: container.and_then(|container| disk_at_exit(container, "data")),
         warm_disk_at_exit: container.and_then(|container| disk_at_exit(container, "warm")),
     }

@@ -4,13 +4,15 @@
 //! CarillonCluster owns (decision 0057).
 
 use carillon_crds::CarillonCluster;
-use carillon_crds::cluster::{DeletionPolicy, TlsMode};
+use carillon_crds::cluster::TlsMode;
 use carillon_operator_plan::{MemberName, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 
 use crate::build::kinds::{CLAIM, Kind, POD, SECRET};
-use crate::build::{CLUSTER_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MEMBER_LABEL, names};
+use crate::build::{
+    CLUSTER_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MEMBER_LABEL, names, owns_volumes,
+};
 
 /// The relation of an object to a CarillonCluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,11 +74,6 @@ pub fn member(cluster: &str, kind: Kind, object: &ObjectMeta) -> Option<MemberNa
         _ => false,
     };
     has_its_name.then_some(member)
-}
-
-/// Whether the volumes are deleted with the CarillonCluster.
-pub fn owns_volumes(cluster: &CarillonCluster) -> bool {
-    cluster.spec.deletion_policy == DeletionPolicy::Delete
 }
 
 /// Whether the CA Secret is deleted with the CarillonCluster. An own CA stays with the volumes, so

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use carillon_crds::quantity;
 use carillon_operator_plan::{MemberName, Preflight, Start};
 use k8s_openapi::api::core::v1::{KeyToPath, Pod, PodSpec, Secret};
 use kube::api::PostParams;
@@ -13,6 +14,14 @@ use crate::build::{Context, names, pod};
 use crate::ca::{CERTIFICATE, KEY};
 use crate::observe;
 
+/// The scheduler's reasons for a Kubernetes node that cannot take one more Pod. It may still
+/// take a member in place of the old one, so they do not stop a rollout.
+const NODE_IS_FULL: [&str; 3] = [
+    "existing pods anti-affinity",
+    "Too many pods",
+    "Insufficient",
+];
+
 /// Why the Pods of a spec could not start. The text says what to change.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
@@ -22,6 +31,8 @@ pub enum PreflightError {
     MissingKey { name: String, key: String },
     #[error("the API server rejects the Pods of this spec: {}", told(.0))]
     RejectedPod(Box<kube::Error>),
+    #[error("the new Pod would exceed {0} of a ResourceQuota; raise it, or lower spec.resources")]
+    Quota(String),
     #[error("cannot read the Secret {name}: {}", told(.source))]
     Unreadable {
         name: String,
@@ -78,6 +89,53 @@ fn provided_secrets(context: &Context<'_>, member: &MemberName, pod: &Pod) -> Se
     all
 }
 
+/// Parses a quantity of memory or CPU, in thousandths.
+fn thousandths(text: &str) -> Option<u64> {
+    match text.strip_suffix('m') {
+        Some(number) => number.parse().ok(),
+        None => quantity::bytes(text)?.checked_mul(1_000),
+    }
+}
+
+/// Returns a resource that exceeds a quota, even without the `old` Pod. `error` ends like
+/// `requested: limits.cpu=2, used: limits.cpu=3, limited: limits.cpu=4`.
+fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
+    let amounts = |title: &str| -> Option<BTreeMap<&str, u64>> {
+        let list = error.split_once(title)?.1.split(", ").next()?;
+        let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
+        pairs
+            .map(|(name, amount)| Some((name, thousandths(amount)?)))
+            .collect()
+    };
+    let (used, limited) = (amounts("used: ")?, amounts("limited: ")?);
+    let freed = |resource: &str| {
+        let (kind, name) = resource.split_once('.').unwrap_or(("requests", resource));
+        let containers = old
+            .containers
+            .iter()
+            .chain(old.init_containers.iter().flatten());
+        let amounts = containers.filter_map(|container| {
+            let resources = container.resources.as_ref()?;
+            let amounts = if kind == "limits" {
+                &resources.limits
+            } else {
+                &resources.requests
+            };
+            thousandths(&amounts.as_ref()?.get(name)?.0)
+        });
+        // The number of Pods does not change.
+        (!resource.ends_with("pods")).then(|| amounts.sum::<u64>())
+    };
+    amounts("requested: ")?
+        .into_iter()
+        .find_map(|(resource, requested)| {
+            let growth = requested
+                .checked_sub(freed(resource)?)
+                .filter(|growth| *growth > 0)?;
+            (used.get(resource)? + growth > *limited.get(resource)?).then(|| resource.to_owned())
+        })
+}
+
 /// Checks the Secrets of a spec. For `outdated`, a member whose Pod does not match the spec, also
 /// asks the API server whether it would accept the new Pod.
 ///
@@ -119,10 +177,12 @@ pub async fn check(
         Ok(_) => Ok(()),
         // The old Pod still has the name and its share of a quota. The API server checks both after
         // the Pod's validity.
-        Err(kube::Error::Api(status))
-            if status.code == 409 || status.message.contains("exceeded quota") =>
-        {
-            Ok(())
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+        Err(kube::Error::Api(status)) if status.message.contains("exceeded quota") => {
+            let old = pods.get_opt(member.as_str()).await;
+            let old = old.map_err(|error| PreflightError::RejectedPod(Box::new(error)))?;
+            let exceeded = old.and_then(|old| exceeded_resource(&status.message, &old.spec?));
+            exceeded.map_or(Ok(()), |resource| Err(PreflightError::Quota(resource)))
         }
         Err(error) => Err(PreflightError::RejectedPod(Box::new(error))),
     }
@@ -140,6 +200,9 @@ pub fn result(pod: &Pod) -> Preflight {
         observe::parse_pod(pod).trouble,
     ) {
         (Some(error), _) => Preflight::Failed(format!("the node rejects this spec: {error}")),
+        (None, Some(trouble)) if NODE_IS_FULL.iter().any(|one| trouble.contains(one)) => {
+            Preflight::Passed
+        }
         (None, Some(trouble)) => {
             Preflight::Failed(format!("a Pod of this spec cannot start: {trouble}"))
         }
@@ -159,6 +222,24 @@ mod tests {
 
     use super::*;
     use crate::build::config;
+
+    #[test]
+    fn quota_counts_what_the_old_pod_frees() {
+        let resources = json!({"requests": {"cpu": "100m", "memory": "256Mi"}});
+        let old = json!({"containers": [{"name": "node", "resources": resources}]});
+        let old = serde_json::from_value(old).expect("a Pod");
+        let exceeded = |memory: &str| {
+            let error = format!(
+                "pods \"chat-0\" is forbidden: exceeded quota: q, \
+                 requested: cpu=100m,pods=1,requests.memory={memory}, \
+                 used: cpu=300m,pods=3,requests.memory=768Mi, \
+                 limited: cpu=300m,pods=3,requests.memory=1Gi"
+            );
+            exceeded_resource(&error, &old)
+        };
+        assert_eq!(exceeded("512Mi"), None);
+        assert_eq!(exceeded("513Mi").as_deref(), Some("requests.memory"));
+    }
 
     #[test]
     fn all_secrets_of_the_spec_are_required_with_their_keys() {

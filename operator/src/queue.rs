@@ -6,8 +6,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use kube::ResourceExt;
+
 /// Namespace and name of a resource.
 pub type Key = (String, String);
+
+/// The namespace and name of an object.
+pub fn key<K: ResourceExt>(object: &K) -> Key {
+    (object.namespace().unwrap_or_default(), object.name_any())
+}
 
 /// Changes within this time share one reconciliation.
 const GATHER: Duration = Duration::from_millis(300);

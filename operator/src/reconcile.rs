@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use carillon_crds::cluster::TlsMode;
 use carillon_crds::validate::validate;
 use carillon_crds::{CarillonCluster, CarillonClusterStatus};
-use carillon_operator_plan::{DesiredState, MemberName, ObservedState, Plan, plan};
+use carillon_operator_plan::{DesiredState, MemberName, ObservedState, Plan, Preflight, plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -262,6 +262,11 @@ impl<C: Connect> Reconciler<C> {
             desired.preflight = preflight.await;
             planned = plan(&desired, observed);
         }
+        // This rollout stops no member, so another one may have its turn. One with a failed canary
+        // keeps it: the operator's change may break other clusters, too.
+        if observed.cluster.is_err() || matches!(desired.preflight, Preflight::Failed(_)) {
+            self.rollouts.end(&(namespace.clone(), name.clone()));
+        }
         // Also while the cluster is paused: it can be deleted then.
         let owners = self.update_owners(cluster, objects, &mut cache).await;
         let deletion_policy = owners.is_ok().then_some(cluster.spec.deletion_policy);
@@ -371,11 +376,11 @@ impl<C: Connect> Reconciler<C> {
         }
         self.label_leaving_pods(context, desired, observation)
             .await?;
-        self.execute(context.cluster, desired, &planned, observation, cache)
-            .await?;
+        let executed = self.execute(context.cluster, desired, &planned, observation, cache);
+        let executed = executed.await;
         let (states, kubernetes) = ((desired, &observation.observed), &observation.kubernetes);
         let preflight = self.update_preflight_pods(context, files, states, kubernetes, cache);
-        result.and(preflight.await)
+        executed.and(result).and(preflight.await)
     }
 
     fn target(&self, cluster: &CarillonCluster, observation: &Observation<C::Admin>) -> Target {

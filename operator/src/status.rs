@@ -29,7 +29,7 @@ use crate::resolve::Target;
 
 /// Reason of the conditions of a standby.
 const STANDBY: &str = "Standby";
-/// The reasons of `Ready` that end only when somebody acts.
+/// The reasons of `Ready` that end only when a user acts.
 const STALLING: [&str; 7] = [
     "InvalidSpec",
     "NameConflict",

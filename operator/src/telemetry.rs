@@ -22,7 +22,7 @@ use prometheus_client::registry::Registry;
 
 use crate::caches::Caches;
 use crate::lease::Leadership;
-use crate::watches::key;
+use crate::queue::key;
 
 /// A watch counts as stale if it fails for longer than this.
 pub const STALE_AFTER: Duration = Duration::from_secs(600);

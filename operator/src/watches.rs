@@ -17,14 +17,14 @@ use kube::core::{DynamicObject, PartialObjectMeta};
 use kube::runtime::WatchStreamExt;
 use kube::runtime::reflector::store::Writer;
 use kube::runtime::watcher::{self, Event};
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use crate::build::CLUSTER_LABEL;
 use crate::build::kinds::Kind;
 use crate::known::ObjectVersions;
-use crate::queue::Key;
+use crate::queue::{Key, key};
 use crate::telemetry::Telemetry;
 
 /// Number of objects in one page of a list. Only one page has whole objects at a time.
@@ -38,11 +38,6 @@ pub fn all() -> watcher::Config {
 /// Selects the objects of CarillonClusters.
 pub fn ours() -> watcher::Config {
     all().labels(CLUSTER_LABEL)
-}
-
-/// The namespace and name of an object.
-pub fn key<K: ResourceExt>(object: &K) -> Key {
-    (object.namespace().unwrap_or_default(), object.name_any())
 }
 
 /// Keeps the labels, the taints and the readiness of a Kubernetes node.
@@ -146,7 +141,7 @@ impl Watches {
     }
 
     /// Watches objects outside of the members, and calls `changed` with the CarillonCluster of one
-    /// that somebody else has changed. It receives only metadata, and [`ObjectVersions`] stores a
+    /// that was changed externally. It receives only metadata, and [`ObjectVersions`] stores a
     /// hash of it. A failure neither delays other work nor ends the process.
     pub fn external_changes(
         &self,

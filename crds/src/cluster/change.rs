@@ -91,7 +91,7 @@ pub struct UpdateStrategy {
     pub maintenance_window: Option<MaintenanceWindow>,
 }
 
-/// A recurring period in which the operator may restart nodes by itself.
+/// A recurring period in which the operator may restart nodes for its own changes.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {

@@ -557,7 +557,16 @@ fn without_input(error: config::ConfigError) -> config::ConfigError {
             let field = key.as_deref().unwrap_or("a field");
             Message(format!("{field} must be {expected}"))
         }
-        other => other,
+        // Serde's form is `invalid type: string "TEXT", expected …`.
+        other => {
+            let text = other.to_string();
+            let before = text.split_once(" \"").map(|(before, _)| before);
+            let after = text.rsplit_once("\", expected").map(|(_, after)| after);
+            match before.zip(after) {
+                Some((before, after)) => Message(format!("{before}, expected{after}")),
+                None => other,
+            }
+        }
     }
 }
 

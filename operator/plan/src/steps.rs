@@ -127,7 +127,7 @@ pub enum BlockerKind {
     PreflightFailed,
     /// No member restarts until the preflight has a result.
     PreflightRunning,
-    /// No volume has the cluster's data any more.
+    /// No volume is known to have the cluster's data.
     DataLost,
     /// The Kubernetes node of a member is not ready.
     KubernetesNodeNotReady,

@@ -28,14 +28,15 @@ pub fn clear_stale(observed: &ObservedState, plan: &mut Plan) {
     }
 }
 
-/// Reports that the volumes of an unreachable cluster are all new, so it cannot come back.
+/// Reports that the volumes of an unreachable cluster are all new, as far as their marks tell.
 pub fn report_data_loss(observed: &ObservedState, plan: &mut Plan) {
     // The claims of a new cluster get their marks a moment after it has its ID.
     let may_have_data = observed.claims.values().any(|claim| claim.node.is_some())
         || observed.pods.values().any(|pod| pod.bootstraps);
     if !may_have_data {
-        let reason = "all volumes with the cluster's data were deleted. Delete the CarillonCluster \
-                      and its new volume claims, and create it again with spec.restore";
+        let reason = "no volume claim is marked with the cluster's data. Unless one was restored or \
+                      has lost its labels, the data is gone: restore a backup with spec.restore of \
+                      a new CarillonCluster";
         plan.blocker(BlockerKind::DataLost, None, reason);
     }
 }
@@ -90,7 +91,12 @@ impl VolumeGrowth<'_> {
         let Some(capacity_bytes) = self.capacity_bytes else {
             return;
         };
-        let bytes_max = self.wanted.bytes_max.unwrap_or(self.wanted.bytes);
+        // The most that this spec can have requested.
+        let grown = self
+            .wanted
+            .bytes_max
+            .map(|most| grown_bytes(capacity_bytes).min(most));
+        let bytes_max = self.wanted.bytes.max(grown.unwrap_or_default());
         // The size was set back during an expansion, probably because that has failed.
         let is_set_back = capacity_bytes < self.requested_bytes && bytes_max < self.requested_bytes;
         let target_bytes = match is_set_back {
@@ -128,9 +134,13 @@ impl VolumeGrowth<'_> {
         if !grown || !short {
             return at_least;
         }
-        let larger = (requested + requested / GROWTH_PARTS).next_multiple_of(SIZE_STEP_BYTES);
-        at_least.max(larger.min(most))
+        at_least.max(grown_bytes(requested).min(most))
     }
+}
+
+/// The size after one automatic expansion.
+fn grown_bytes(bytes: u64) -> u64 {
+    (bytes + bytes / GROWTH_PARTS).next_multiple_of(SIZE_STEP_BYTES)
 }
 
 /// Marks each claim with the node whose data it has, once that node is reachable. The node ID in a

@@ -1,20 +1,23 @@
 //! Decides which backup a schedule creates, and which ones it purges. Pure.
 //!
 //! Invariants:
-//! * A schedule never purges its newest complete backup of a cluster in a store, nor one that runs.
+//! * A schedule never purges its newest complete backup of a cluster ID in a store, nor one that
+//!   runs.
 //! * A failed backup displaces no complete one.
 //! * The name of a backup follows from its scheduled time, so no time gets two.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use carillon_crds::backup::{BackupPhase, CarillonBackupScheduleStatus, CarillonBackupSpec};
 use carillon_crds::schedule::Schedule;
 use carillon_crds::{CarillonBackup, CarillonBackupSchedule};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::{SCHEDULE_LABEL, has_ended, phase, point_in_time};
+use super::status::RETRYING;
+use super::{SCHEDULE_LABEL, has_ended, phase, point_in_time, stored_as};
 use crate::conditions::{self, condition_state};
 
 /// Number of the newest failed backups that stay, so that people can read their errors.
@@ -31,6 +34,7 @@ pub struct SchedulePlan<'a> {
 pub fn plan<'a>(
     resource: &CarillonBackupSchedule,
     backups: &'a [CarillonBackup],
+    has_cluster: bool,
     now: Timestamp,
 ) -> SchedulePlan<'a> {
     let (spec, before) = (&resource.spec, resource.status.clone().unwrap_or_default());
@@ -54,17 +58,34 @@ pub fn plan<'a>(
                 && backups.iter().all(|one| has_ended(one))
         });
 
-    let failed = backups.iter().find(|one| has_ended(one));
-    let failed = failed.filter(|one| phase(one) == BackupPhase::Failed);
+    // A backup that is being retried counts, too: it fails only after an hour.
+    let mut results = backups.iter().filter_map(|one| Some((*one, ready(one)?)));
+    let last = results.find(|(one, ready)| has_ended(one) || ready.reason == RETRYING);
+    let failed = last.filter(|(one, _)| phase(one) != BackupPhase::Succeeded);
     let (is_ready, reason, message) = match (&schedule, failed) {
         (Err(error), _) => (false, "InvalidSpec", format!("spec.{error}")),
         (Ok(_), _) if spec.suspend => (true, "Suspended", "spec.suspend is true".to_owned()),
-        (Ok(_), Some(failed)) => (false, "BackupFailed", failure(failed)),
+        (Ok(_), _) if !has_cluster => {
+            let message = format!(
+                "the CarillonCluster {} does not exist in this namespace",
+                spec.cluster
+            );
+            (false, "ClusterNotFound", message)
+        }
+        (Ok(_), Some((backup, ready))) => {
+            let message = format!("CarillonBackup {}: {}", backup.name_any(), ready.message);
+            (false, "BackupFailed", message)
+        }
         (Ok(_), None) => (true, "Scheduled", "the next backup is scheduled".to_owned()),
     };
     let states = [
         condition_state("Ready", is_ready, reason, &message),
-        condition_state("Stalled", !is_ready, reason, &message),
+        condition_state(
+            "Stalled",
+            !is_ready && reason != "ClusterNotFound",
+            reason,
+            &message,
+        ),
     ];
     let generation = resource.metadata.generation;
     SchedulePlan {
@@ -82,13 +103,9 @@ pub fn plan<'a>(
     }
 }
 
-fn failure(backup: &CarillonBackup) -> String {
-    let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
-    let error = conditions.next().map_or("", |ready| &ready.message);
-    format!(
-        "the CarillonBackup {} has failed: {error}",
-        backup.name_any()
-    )
+fn ready(backup: &CarillonBackup) -> Option<&Condition> {
+    let mut conditions = backup.status.as_ref()?.conditions.iter();
+    conditions.find(|one| one.type_ == "Ready")
 }
 
 /// Returns the backups that the retention does not keep. `backups` begins with the newest.
@@ -109,7 +126,13 @@ fn expired<'a>(
         age.zip(retention.keep_within)
             .is_some_and(|(age, within)| age < std::time::Duration::from(within))
     };
-    let complete = in_phase(BackupPhase::Succeeded).skip(retention.keep_last.max(1) as usize);
+    // A cluster that was recreated empty must not displace the backups of the lost one.
+    let mut counts = BTreeMap::<_, u32>::new();
+    let complete = in_phase(BackupPhase::Succeeded).filter(|one| {
+        let count = counts.entry(stored_as(one).map(|(id, _)| id)).or_default();
+        *count += 1;
+        *count > retention.keep_last.max(1)
+    });
     let failed = in_phase(BackupPhase::Failed).skip(FAILED_KEPT);
     complete
         .filter(|one| !is_recent(one))
@@ -156,10 +179,11 @@ mod tests {
     fn backups(phases: &[&str]) -> Vec<CarillonBackup> {
         let backup = |(day, phase): (u32, &&str)| {
             let point_in_time = (*phase == "Succeeded").then(|| night(day));
+            let ready = json!({"type": "Ready", "status": "", "reason": phase, "message": "", "lastTransitionTime": night(day)});
             json!({
                 "metadata": {"name": day.to_string(), "creationTimestamp": night(day)},
                 "spec": {"cluster": "chat", "store": "s3://b"},
-                "status": {"phase": phase, "pointInTime": point_in_time},
+                "status": {"phase": phase, "pointInTime": point_in_time, "conditions": [ready]},
             })
         };
         serde_json::from_value((2..).zip(phases).map(backup).collect()).expect("valid")
@@ -167,7 +191,12 @@ mod tests {
 
     fn created(resource: &mut CarillonBackupSchedule, phases: &[&str], day: u32) -> Option<String> {
         let backups = backups(phases);
-        let plan = plan(resource, &backups, night(day).parse().expect("a time"));
+        let plan = plan(
+            resource,
+            &backups,
+            true,
+            night(day).parse().expect("a time"),
+        );
         resource.status = Some(plan.status);
         plan.create.map(|backup| backup.name_any())
     }
@@ -177,6 +206,7 @@ mod tests {
         let plan = plan(
             &nightly(change),
             &backups,
+            true,
             night(10).parse().expect("a time"),
         );
         plan.purge.iter().map(|backup| backup.name_any()).collect()
@@ -202,6 +232,22 @@ mod tests {
             created(&mut nightly(json!({"suspend": true})), &[], 2),
             None
         );
+    }
+
+    #[test]
+    fn recreated_cluster_displaces_no_backup_of_the_lost_one() {
+        let mut backups = backups(&["Succeeded"; 4]);
+        for (backup, id) in backups.iter_mut().zip(["lost", "lost", "new", "new"]) {
+            backup.status.get_or_insert_default().backup = Some(format!("{id}/name"));
+        }
+        let resource = nightly(json!({"retention": {"keepLast": 1}}));
+        let plan = plan(
+            &resource,
+            &backups,
+            true,
+            night(10).parse().expect("a time"),
+        );
+        assert_eq!(plan.purge, [&backups[2], &backups[0]]);
     }
 
     #[test]

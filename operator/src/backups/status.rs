@@ -8,21 +8,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
-use super::{has_ended, point_in_time};
+use super::{has_ended, point_in_time, stored_as};
 use crate::cluster::grpc::BackupProgress;
 use crate::conditions::{self, condition_state};
 
 /// A backup fails with the first error after this time without progress.
 const STALL_MAX: SignedDuration = SignedDuration::from_hours(1);
+/// The reason of `Ready` after an error that may pass.
+pub const RETRYING: &str = "Retrying";
+const RUNNING: (&str, &str) = ("Running", "the nodes copy their data");
 /// Number of characters of the UID in a name. Backups of the same second differ in them.
 const UID_CHARACTERS: usize = 8;
-
-fn created_at(backup: &CarillonBackup) -> Timestamp {
-    backup
-        .creation_timestamp()
-        .map(|time| time.0)
-        .unwrap_or_default()
-}
 
 /// The name of a backup in its store. It begins with the time, because backups are sorted by name.
 pub fn name_in_store(backup: &CarillonBackup) -> String {
@@ -32,10 +28,11 @@ pub fn name_in_store(backup: &CarillonBackup) -> String {
         .chars()
         .take(UID_CHARACTERS)
         .collect();
-    format!(
-        "{}-{uid}",
-        created_at(backup).strftime("%Y-%m-%dT%H-%M-%SZ")
-    )
+    let created = backup
+        .creation_timestamp()
+        .map(|time| time.0)
+        .unwrap_or_default();
+    format!("{}-{uid}", created.strftime("%Y-%m-%dT%H-%M-%SZ"))
 }
 
 /// Rounds a size up to a unit in which it has two to five digits.
@@ -72,15 +69,32 @@ fn in_phase(
     }
 }
 
-/// The status before an attempt. The error of the last one stays until there is progress.
-pub fn started(backup: &CarillonBackup, stored: String, now: Timestamp) -> CarillonBackupStatus {
-    let first = || running(backup, BackupProgress::default(), now);
+/// The status while another backup of the cluster runs. That time does not count as a stall.
+pub fn waiting(backup: &CarillonBackup, now: Timestamp) -> CarillonBackupStatus {
+    let why = ("Waiting", "another backup of the cluster runs");
     CarillonBackupStatus {
-        backup: Some(stored),
-        ..backup.status.clone().unwrap_or_else(first)
+        last_progress_time: None,
+        ..in_phase(backup, BackupPhase::Pending, why, now)
     }
 }
 
+/// The status before an attempt. The error of the last one stays until there is progress.
+pub fn started(backup: &CarillonBackup, stored: String, now: Timestamp) -> CarillonBackupStatus {
+    let retried = backup
+        .status
+        .clone()
+        .filter(|one| one.last_progress_time.is_some());
+    let first = || CarillonBackupStatus {
+        last_progress_time: Some(time(now)),
+        ..in_phase(backup, BackupPhase::Running, RUNNING, now)
+    };
+    CarillonBackupStatus {
+        backup: Some(stored),
+        ..retried.unwrap_or_else(first)
+    }
+}
+
+/// The status during an attempt. Only what no earlier attempt has reached counts as progress.
 pub fn running(
     backup: &CarillonBackup,
     progress: BackupProgress,
@@ -93,10 +107,16 @@ pub fn running(
     {
         return before.clone();
     }
-    let why = ("Running", "the nodes copy their data");
-    let mut status = in_phase(backup, BackupPhase::Running, why, now);
-    if progress.percent > status.percent {
-        (status.percent, status.last_progress_time) = (progress.percent, Some(time(now)));
+    let mut status = in_phase(backup, BackupPhase::Running, RUNNING, now);
+    let bytes = status
+        .size
+        .as_deref()
+        .and_then(quantity::bytes)
+        .unwrap_or_default();
+    if progress.percent > status.percent || progress.bytes > bytes {
+        status.percent = status.percent.max(progress.percent);
+        status.size = Some(size(bytes.max(progress.bytes)));
+        status.last_progress_time = Some(time(now));
     }
     status
 }
@@ -124,16 +144,19 @@ pub fn after_error(
         .status
         .as_ref()
         .and_then(|one| one.last_progress_time.as_ref());
-    let progress = progress.map_or_else(|| created_at(backup), |time| time.0);
+    let progress = progress.map_or(now, |time| time.0);
     let (phase, reason) = if backup.spec.purge {
         let phase = has_ended(backup).then(|| super::phase(backup));
         (phase.unwrap_or_default(), "PurgeFailed")
     } else if is_final || now.duration_since(progress) > STALL_MAX {
         (BackupPhase::Failed, "Failed")
     } else {
-        (BackupPhase::Pending, "Retrying")
+        (BackupPhase::Pending, RETRYING)
     };
-    in_phase(backup, phase, (reason, error), now)
+    CarillonBackupStatus {
+        last_progress_time: Some(time(progress)),
+        ..in_phase(backup, phase, (reason, error), now)
+    }
 }
 
 /// What the backups of the cluster with this ID, and its log archive, can restore.
@@ -143,10 +166,7 @@ pub fn summary(
     archived_since: Option<Timestamp>,
 ) -> Option<BackupsStatus> {
     // An earlier cluster may have had the same name.
-    let is_its = |backup: &&CarillonBackup| {
-        let stored = backup.status.as_ref().and_then(|one| one.backup.as_ref());
-        stored.is_some_and(|stored| stored.split('/').next() == Some(cluster_id))
-    };
+    let is_its = |one: &&CarillonBackup| stored_as(one).is_some_and(|(id, _)| id == cluster_id);
     let complete = backups.iter().filter(is_its);
     let complete = complete.filter_map(|one| Some((point_in_time(one)?, one.name_any())));
     let times = complete.clone().map(|(at, _)| at);

@@ -16,7 +16,6 @@ use super::{
     PREFLIGHT_LABEL, REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
     WEB_PORT, ZONE_KEY_ANNOTATION, names,
 };
-use crate::ownership;
 
 /// The container of `kubectl logs` and `kubectl exec`.
 const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
@@ -28,9 +27,9 @@ const COLD_ENVIRONMENT: &str = "CARILLON_COLD_";
 const BACKUP_ENVIRONMENT: &str = "CARILLON_BACKUP_";
 /// User ID of the node's process, and group of its volume.
 const USER: u32 = 10_001;
-/// Failed startup probes, ten seconds apart, until Kubernetes restarts the container. Replaying a
+/// Failed startup probes, two seconds apart, until Kubernetes restarts the container. Replaying a
 /// long log takes time.
-const STARTUP_FAILURES_MAX: u32 = 180;
+const STARTUP_FAILURES_MAX: u32 = 900;
 /// Seconds until Kubernetes evicts a Pod from an unreachable Kubernetes node.
 const TOLERATION_S: u32 = 30;
 /// The request for each resource that has neither a request nor a limit in the spec.
@@ -79,7 +78,7 @@ fn effective_spec(context: &Context<'_>) -> String {
 }
 
 /// Lets the Pod of a member with data start although the zones are uneven. Its volume may bind it
-/// to one zone, and then it would wait for ever.
+/// to one zone, and then it would never start.
 pub fn relax_spread(context: &Context<'_>, pod: &mut Object) {
     let own = &context
         .cluster
@@ -302,7 +301,7 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         "resources": resources(context),
         "startupProbe": {
             "exec": is_live,
-            "periodSeconds": 10,
+            "periodSeconds": 2,
             "timeoutSeconds": 5,
             "failureThreshold": STARTUP_FAILURES_MAX,
         },
@@ -512,7 +511,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
 /// A claim of a member. The deletion policy decides whether the CarillonCluster owns it.
 pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: u64) -> Object {
     let name = names::claim(member, volume);
-    let is_owned = ownership::owns_volumes(context.cluster);
+    let is_owned = super::owns_volumes(context.cluster);
     let mut metadata = context.retainable_metadata(&name, is_owned);
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
     let mut spec = json!({

@@ -73,7 +73,7 @@ async fn connect(
 ) -> Result<GrpcAdmin, AdminError> {
     if endpoints.is_empty() {
         return Err(AdminError::Unreachable(
-            "there are no members yet".to_owned(),
+            "no member has a running Pod".to_owned(),
         ));
     }
     let turns = (0u32..).zip(endpoints).map(|(turn, endpoint)| {

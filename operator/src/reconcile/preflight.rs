@@ -13,7 +13,7 @@ use crate::build::kinds::POD;
 use crate::build::{Context, names, pod};
 use crate::cluster::Connect;
 use crate::observe::Kubernetes;
-use crate::watches::key;
+use crate::queue::key;
 use crate::{apply, maintenance, preflight};
 
 /// Returns a running member that must stop for the spec, unless another one shows that it works.
@@ -115,10 +115,8 @@ impl<C: Connect> Reconciler<C> {
                 .await?;
             }
         }
-        let exists = kubernetes
-            .preflight_pods
-            .iter()
-            .any(|pod| pod.name_any() == name);
+        // Wait until the others are gone: they count for a quota.
+        let exists = !kubernetes.preflight_pods.is_empty();
         let Some(member) = member.filter(|_| desired.preflight == Preflight::Running && !exists)
         else {
             return Ok(());
@@ -126,7 +124,7 @@ impl<C: Connect> Reconciler<C> {
         self.must_lead()?;
         let pod = pod::preflight(context, files, member);
         match self.applier.create(context.cluster, &pod).await {
-            // A quota or a LimitRange may allow the members, but not this Pod.
+            // A quota or a policy may allow the members, but not this Pod.
             Err(error) if error.is_forbidden() => {
                 cache.preflight_pod_rejected = Some(desired.revision.clone());
                 let note = format!("the rollout continues without its preflight Pod: {error}");

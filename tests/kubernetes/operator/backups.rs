@@ -49,7 +49,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         .send_message(rpc::as_user(ANN, said("kept")))
         .await?;
 
-    // The retention counts a backup with the schedule's label, whoever has created it.
+    // The retention counts a backup with the schedule's label, also one from a user.
     let all = chat.namespace.api::<CarillonBackup>();
     let labels = json!({"carillon.dev/schedule": SCHEDULE});
     let first = json!({

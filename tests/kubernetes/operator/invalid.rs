@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
 use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec, without_disruptions};
-use carillon_e2e::{Bed, Cluster};
+use carillon_e2e::{Bed, Cluster, until};
 use http::Request;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
@@ -153,6 +153,18 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         Ok(running.map(|pod| pod.metadata.uid).collect())
     };
     let before = uids().await?;
+    let quota =
+        json!({"metadata": {"name": "memory"}, "spec": {"hard": {"requests.memory": "300Mi"}}});
+    chat.namespace.create::<ResourceQuota>(quota).await?;
+    let is_counted = |seen: &ResourceQuota| seen.status.iter().any(|one| one.used.is_some());
+    until(
+        &chat.namespace.api(),
+        "memory",
+        "to be counted",
+        SAID_LIMIT,
+        is_counted,
+    )
+    .await?;
     for (wrong, said, right) in [
         (
             json!({"auth": {"jwks": {"name": "typo", "key": "jwks"}}}),
@@ -163,6 +175,11 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
             json!({"auth": {"jwks": {"name": "chat-api-keys", "key": "typo"}}}),
             "the Secret chat-api-keys has no key typo",
             json!({"auth": {"jwks": null}}),
+        ),
+        (
+            json!({"resources": {"requests": {"memory": "1Gi"}}}),
+            "would exceed requests.memory",
+            json!({"resources": {"requests": {"memory": "128Mi"}}}),
         ),
         (
             json!({"topology": {"zoneKey": "kubernetes.io/hostname"}}),

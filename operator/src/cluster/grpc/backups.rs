@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use carillon_proto::admin as proto;
 use tokio::sync::watch;
+use tonic::Status;
 use tonic_types::StatusExt as _;
 
 use super::{GrpcAdmin, admin_error, connect, request};
@@ -19,6 +20,19 @@ const SLOTS: u32 = 4_096;
 pub struct BackupProgress {
     pub percent: u32,
     pub bytes: u64,
+}
+
+fn has_reason(status: &Status, reason: &str) -> bool {
+    status
+        .get_details_error_info()
+        .is_some_and(|info| info.reason == reason)
+}
+
+fn store_error(status: Status) -> AdminError {
+    match has_reason(&status, "BACKUP_INTERRUPTED") {
+        true => AdminError::BackupInterrupted(status.message().to_owned()),
+        false => admin_error(status),
+    }
 }
 
 impl GrpcAdmin {
@@ -48,19 +62,12 @@ impl GrpcAdmin {
         let interrupted = |why: &str| AdminError::BackupInterrupted(why.to_owned());
         let mut answers = match self.client.clone().create_backup(request(asked)).await {
             Ok(answers) => answers.into_inner(),
-            Err(status) => match status
-                .get_details_error_info()
-                .map(|info| info.reason)
-                .as_deref()
-            {
-                Some("BACKUP_EXISTS") => {
-                    let mut all = self.list_backups(store).await?.backups.into_iter();
-                    let found = all.find(|one| one.cluster_id == cluster_id && one.name == name);
-                    return found.ok_or_else(|| interrupted("somebody has deleted it"));
-                }
-                Some("BACKUP_INTERRUPTED") => return Err(interrupted(status.message())),
-                _ => return Err(admin_error(status)),
-            },
+            Err(status) if has_reason(&status, "BACKUP_EXISTS") => {
+                let mut all = self.list_backups(store).await?.backups.into_iter();
+                let found = all.find(|one| one.cluster_id == cluster_id && one.name == name);
+                return found.ok_or_else(|| interrupted("the backup was deleted meanwhile"));
+            }
+            Err(status) => return Err(store_error(status)),
         };
         loop {
             let answer = answers.message().await;
@@ -84,7 +91,7 @@ impl GrpcAdmin {
             store: store.to_owned(),
         };
         let answer = self.client.clone().list_backups(request(asked)).await;
-        Ok(answer.map_err(admin_error)?.into_inner())
+        Ok(answer.map_err(store_error)?.into_inner())
     }
 
     /// Deletes a backup, and the files that no other backup needs.
@@ -100,6 +107,9 @@ impl GrpcAdmin {
             names: vec![name.to_owned()],
         };
         let answer = self.client.clone().delete_backups(request(asked)).await;
-        answer.map(drop).map_err(admin_error)
+        match answer.map_err(store_error)?.get_ref().cleanup_deferred {
+            true => Err(AdminError::CleanupDeferred),
+            false => Ok(()),
+        }
     }
 }

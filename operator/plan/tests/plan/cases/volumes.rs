@@ -251,6 +251,7 @@ fn failed_expansion_ends_when_the_size_is_set_back() {
     assert!(plan(&desired(1), &seen).is_empty());
     let mut smaller = desired(1);
     smaller.volume.bytes = 20 << 30;
+    smaller.volume.bytes_max = Some(500 << 30);
     let steps = plan(&smaller, &seen).steps;
     assert!(matches!(steps[..], [Step::GrowVolume { bytes, .. }] if bytes == 20 << 30));
 }
