@@ -1,6 +1,8 @@
 //! `CarillonBackup`: one backup of a cluster. `CarillonBackupSchedule`: creates them at given
 //! times, and purges old ones.
 
+#![expect(clippy::duplicated_attributes, reason = "columns have the same type")]
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::core::Duration;
 use kube::{CustomResource, KubeSchema};

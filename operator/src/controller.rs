@@ -86,7 +86,15 @@ impl Queues {
     fn backup_changed(&self, backup: &DeserializeGuard<CarillonBackup>) {
         let Ok(backup) = &backup.0 else { return };
         let namespace = backup.namespace().unwrap_or_default();
-        self.backups.touch(key(backup));
+        // The error of an attempt changes the status, and that must not end the back-off.
+        let observed = backup
+            .status
+            .as_ref()
+            .and_then(|one| one.observed_generation);
+        match observed == backup.metadata.generation {
+            true => self.backups.add(key(backup)),
+            false => self.backups.touch(key(backup)),
+        }
         if let Some(schedule) = backup.labels().get(SCHEDULE_LABEL) {
             self.schedules.touch((namespace.clone(), schedule.clone()));
         }

@@ -49,6 +49,10 @@ impl Queue {
         entry.due = entry.due.min(due);
     }
 
+    pub fn contains(&self, key: &Key) -> bool {
+        self.entries.contains_key(key)
+    }
+
     /// Returns a resource that is due, and marks it as running.
     pub fn take(&mut self, now: Instant) -> Option<Key> {
         let due = self.entries.iter_mut().filter(|(_, entry)| !entry.running);

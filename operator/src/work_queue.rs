@@ -34,6 +34,14 @@ impl WorkQueue {
         self.touched.notify_one();
     }
 
+    /// Like [`WorkQueue::touch`], but a resource that is in the queue keeps its time.
+    pub fn add(&self, key: Key) {
+        let is_known = self.queue().contains(&key);
+        if !is_known {
+            self.touch(key);
+        }
+    }
+
     /// Starts reconciliations while `may_start` holds, at most `concurrent_max` at a time. `begin`
     /// returns `None` for a resource that no longer exists. Dropping the future aborts them all.
     pub async fn run(

@@ -97,7 +97,7 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Loads the configuration, and waits while its `placement.zones_file` is empty.
-fn load_when_zone_is_known(path: &Path, mode: Mode) -> Result<Config, ConfigError> {
+fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
     let mut deadline = None;
     loop {
         match Config::load(path, mode) {
@@ -107,11 +107,11 @@ fn load_when_zone_is_known(path: &Path, mode: Mode) -> Result<Config, ConfigErro
                     Instant::now() + ZONES_WAIT_MAX
                 });
                 if Instant::now() >= *deadline {
-                    return Err(error);
+                    return Err(error.into());
                 }
                 std::thread::sleep(ZONES_POLL_INTERVAL);
             }
-            result => return result,
+            result => return Ok(result?),
         }
     }
 }

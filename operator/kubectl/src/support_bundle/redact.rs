@@ -9,8 +9,9 @@ use serde_json::Value;
 
 /// Replacement for a secret.
 pub(super) const HIDDEN: &str = "(redacted)";
-/// The annotation with the complete applied object. It would repeat everything that is redacted
+/// Annotations with a complete object or spec. They would repeat everything that is redacted
 /// elsewhere.
+const COPIES: [&str; 2] = [LAST_APPLIED, "carillon.dev/spec"];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// Parts of names whose values are secrets.
 const SECRET_NAMES: [&str; 10] = [
@@ -44,7 +45,7 @@ pub(super) fn object(value: &mut Value) {
                 .and_then(Value::as_str)
                 .is_some_and(is_secret_name);
             for (name, value) in fields.iter_mut() {
-                let hide = name == LAST_APPLIED
+                let hide = COPIES.contains(&name.as_str())
                     || (named && name == "value")
                     || (is_secret_name(name) && !REFERENCES.contains(&name.as_str()));
                 match value {
