@@ -18,6 +18,8 @@ from pathlib import Path
 from urllib.parse import quote_from_bytes
 
 CORPUS = Path(__file__).resolve().parent.parent / "tests/fuzz/corpus"
+# The fuzzer finds the files of this clone by it, as under cargo.
+os.environ["CARGO_MANIFEST_DIR"] = str(CORPUS.parent)
 CACHE = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon"))
 FUZZER = Path(os.environ.get("CARGO_TARGET_DIR", CACHE / "target")) / "fuzz/fuzzer"
 STATE = CACHE / "fuzz"

@@ -7,11 +7,7 @@ use kube::core::cel::Validator;
 use serde_json::Value;
 
 fn examples() -> Vec<(String, Value)> {
-    // Use the directory of the current checkout: the binary may have been compiled in another
-    // clone.
-    let here = std::env::var("CARGO_MANIFEST_DIR");
-    let here = here.unwrap_or_else(|_| env!("CARGO_MANIFEST_DIR").to_owned());
-    let folder = format!("{here}/../docs/examples/kubernetes");
+    let folder = "../docs/examples/kubernetes";
     let mut all = Vec::new();
     for entry in std::fs::read_dir(folder).expect("docs/examples/kubernetes exists") {
         let path = entry.expect("directory entry is readable").path();

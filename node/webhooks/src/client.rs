@@ -209,7 +209,7 @@ mod tests {
     #[tokio::test]
     async fn events_without_json_form_are_rejected() {
         // Any file with enough bytes can be the secret.
-        let secret = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"));
+        let secret = Path::new("Cargo.toml");
         let client = WebhookClient::new("http://127.0.0.1:1", secret, Duration::from_secs(1));
         let client = client.expect("a client");
         // More levels of forwarded messages than the encoder allows.

@@ -4,7 +4,7 @@
 //! number, a name keeps its meaning when parsers are added.
 
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 
 /// Returns an input for the parser with this name.
 pub fn named(name: &str, body: impl AsRef<[u8]>) -> Vec<u8> {
@@ -38,8 +38,16 @@ pub fn compressed(content: &[u8]) -> Vec<u8> {
     frame
 }
 
+/// The directory of this crate. The binary may have been compiled in another clone.
+pub fn crate_directory() -> PathBuf {
+    let directory = std::env::var_os("CARGO_MANIFEST_DIR");
+    directory
+        .expect("cargo and scripts/fuzz.py set CARGO_MANIFEST_DIR")
+        .into()
+}
+
 /// Reads a file by its path from the root of the repository.
 pub fn repository_file(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = crate_directory().join("../..");
     fs::read_to_string(root.join(path)).expect(path)
 }

@@ -19,7 +19,6 @@ mod samples;
 mod search;
 mod segments;
 
-use std::path::Path;
 use std::{fs, io};
 
 /// A parser with its promises.
@@ -67,7 +66,7 @@ impl Target {
     }
 
     fn stored(&self, directory: &str) -> Vec<Vec<u8>> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+        let path = input::crate_directory().join(directory);
         match fs::read_to_string(path.join(self.name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             text => text.expect("a text file").lines().map(unescape).collect(),

@@ -8,7 +8,8 @@ use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
 /// If this variable is set, the test writes the file.
 const WRITE: &str = "CARILLON_WRITE_FORMS";
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored_forms/forms.txt");
+/// Relative to the crate, where cargo runs tests. The binary may be from another clone.
+const PATH: &str = "tests/stored_forms/forms.txt";
 const HEAD: &str = "\
 # The binary forms of the values that nodes store and send to each other, in hexadecimal.
 #
