@@ -5,6 +5,7 @@ These tests cause faults, so they do not use the shared cluster.
 
 import concurrent.futures
 import contextlib
+import os
 import signal
 import time
 from collections.abc import Iterator
