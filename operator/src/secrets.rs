@@ -433,3 +433,38 @@ pub fn join_token(context: &Context<'_>, token: &str) -> Object {
     let token = ByteString(token.as_bytes().to_vec());
     Object::new(SECRET, name, metadata, json!({"data": {"token": token}}))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extra_name_renews_the_certificate_of_a_member() {
+        let subject = |extra_names: &[&str]| {
+            let tls = json!({"extraNames": extra_names});
+            let spec = json!({"version": "0.3.0", "storage": {"size": "1Gi"}, "tls": tls});
+            let cluster = serde_json::from_value(json!({"metadata": {}, "spec": spec}));
+            let context = Context {
+                cluster: &cluster.expect("valid"),
+                name: "chat",
+                namespace: "prod",
+                version: String::new(),
+                image: String::new(),
+            };
+            Subject {
+                uri: tls::node_uri("prod.chat", "chat-0"),
+                hosts: hosts(&context, &MemberName::new("chat", 0)),
+            }
+        };
+        let now_s = 1_800_000_000;
+        let ca = tls::create_ca("prod.chat", now_s).expect("a CA");
+        let (plain, extended) = (subject(&[]), subject(&["*.example.com", "192.0.2.1"]));
+        assert!(plain.hosts.iter().any(|host| host == "chat-client"));
+        let is_due = |issued_for| {
+            let leaf = tls::issue(&ca, issued_for, now_s).expect("a certificate");
+            tls::is_due(&leaf.certificate, &ca.certificate, &extended, now_s)
+        };
+        assert!(is_due(&plain));
+        assert!(!is_due(&extended));
+    }
+}
