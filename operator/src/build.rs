@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! * The CarillonCluster owns all objects, except the claims and the CA that it must retain.
-//! * Pods run under the restricted Pod Security standard.
+//! * Pods meet the restricted Pod Security standard, unless `spec.podTemplate` asks for more.
 //! * [`pod::revision`] contains exactly the settings whose change needs a restart.
 
 pub mod config;
