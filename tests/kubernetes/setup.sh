@@ -45,6 +45,8 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 
 start_bed() {
+    # Otherwise the kernel settings of a killed test bed would count as the machine's own.
+    "$bed/lib/remove-remains.sh"
     "$bed/lib/footprint.sh" | sort >"$work/before"
     started=1
     "$bed/up"
