@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::backup::{
-    USERS, address, check_unread_counts, create_groups, files_in, group, timeline,
+    USERS, address, check_unread_counts, create_groups, files_in, group, timeline, try_backup,
 };
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
@@ -194,6 +194,48 @@ async fn point_in_time_recovery() -> Result<()> {
     check_unread_counts(&cluster).await?;
     tiers::check(&api(&cluster, "bo")?, &[]).await?;
     cluster.check_checksums(OFFLOAD_LIMIT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_of_a_restore_rejects_small_disk_and_time_after_the_archive() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let cluster = Cluster::start(archived(&store, &cold)).await?;
+    let admin = admin(&cluster)?;
+    let through_ms = archived_since(&admin, &store, 0).await?;
+    create_groups(&cluster).await?;
+    try_backup(&admin, &address(&store), "with-groups").await?;
+    drop(cluster);
+
+    let error = async |target_ms: Option<i64>, disk_bytes: &str| {
+        let mut restore = format!("\n[restore]\nstore = \"{}\"\n", address(&store));
+        if let Some(target_ms) = target_ms {
+            let at = UNIX_EPOCH + Duration::from_millis(target_ms as u64);
+            restore += &format!(
+                "target_time = \"{}\"\n",
+                humantime::format_rfc3339_millis(at)
+            );
+        }
+        let mut options = tiers::options(&cold);
+        options.extra_config.push_str(&restore);
+        let cluster = Cluster::unstarted(options).await?;
+        let arguments = ["--check-restore", "--disk-bytes", disk_bytes];
+        let output = cluster.beside(1, &arguments).await?;
+        let error = String::from_utf8(output.stderr)?;
+        anyhow::Ok((!output.status.success()).then_some(error))
+    };
+    const LARGE: &str = "1000000000";
+    const HOUR_MS: i64 = 3_600_000;
+    assert_eq!(error(None, LARGE).await?, None);
+    assert_eq!(error(Some(through_ms), LARGE).await?, None);
+    for (target_ms, disk_bytes, expected) in [
+        (Some(through_ms + HOUR_MS), LARGE, "archive has nothing"),
+        (None, "1", "use larger disks"),
+    ] {
+        let error = error(target_ms, disk_bytes).await?;
+        let error = error.with_context(|| format!("no error: {expected}"))?;
+        ensure!(error.contains(expected), "{error}");
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -40,6 +40,9 @@ struct Arguments {
     /// Like --check, and look for the backup of [restore]
     #[arg(long)]
     check_restore: bool,
+    /// Check that the backup fits on a disk of this size
+    #[arg(long, value_name = "BYTES", requires = "check_restore")]
+    disk_bytes: Option<u64>,
     /// Run in development mode: no TLS, no authentication
     ///
     /// The node accepts connections from this machine only.
@@ -76,7 +79,7 @@ fn main() -> anyhow::Result<ExitCode> {
         let config = Config::load(&arguments.config, mode)?;
         carillon_base::security::Security::load(&config)?;
         if arguments.check_restore {
-            check_restore(&config)?;
+            check_restore(&config, arguments.disk_bytes)?;
         }
         println!("{} is valid", arguments.config.display());
         return Ok(ExitCode::SUCCESS);
@@ -103,12 +106,12 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 }
 
-fn check_restore(config: &Config) -> anyhow::Result<()> {
+fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()> {
     let restore = config.restore.as_ref();
     let restore = restore.context("--check-restore needs the section [restore]")?;
     let (version, has_cold_tier) = (config.supported().max, config.cold.is_some());
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let checked = carillon_jobs::backup::check_restore(restore, version, has_cold_tier);
+    let checked = carillon_jobs::backup::check_restore(restore, version, has_cold_tier, disk_bytes);
     runtime.enable_all().build()?.block_on(checked)
 }
 

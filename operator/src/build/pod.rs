@@ -114,13 +114,14 @@ pub fn relax_selection(pod: &mut Object) {
 /// The name of a [`preflight`] Pod. No other check can stand in for that of a restore.
 pub fn preflight_name(context: &Context<'_>, revision: &Revision, checks_backup: bool) -> String {
     let restore = super::restore_in_place(context.cluster).filter(|_| checks_backup);
-    let both = restore.map(|(_, restore)| super::hash((restore + &revision.0).as_bytes()));
-    names::preflight(context.name, both.as_ref().unwrap_or(&revision.0))
+    let size = &context.cluster.spec.storage.size;
+    let all = restore.map(|(_, restore)| super::hash((restore + size + &revision.0).as_bytes()));
+    names::preflight(context.name, all.as_ref().unwrap_or(&revision.0))
 }
 
 /// A Pod that runs the node's own check with the image, the configuration and the Secrets of the
 /// spec. It needs a Kubernetes node that the members may use, but none of their volumes or room.
-/// With `checks_backup` it also looks for the backup of `spec.restore`.
+/// With `checks_backup` it also checks that the backup of `spec.restore` exists and fits.
 pub fn preflight(
     context: &Context<'_>,
     files: &NodeFiles,
@@ -159,16 +160,19 @@ pub fn preflight(
     volumes.retain(|volume| sources.iter().any(|source| volume.get(source).is_some()));
     mounts.retain(|mount| volumes.iter().any(|volume| volume["name"] == mount["name"]));
     pod["volumes"] = json!(volumes);
-    let check = if checks_backup {
-        "--check-restore"
+    let config = format!("{CONFIG_DIR}/{JOIN_FILE}");
+    let command = if checks_backup {
+        let bytes = quantity::bytes(&context.cluster.spec.storage.size).unwrap_or(u64::MAX);
+        let disk = format!("--disk-bytes={bytes}");
+        json!([PROGRAM, "--check-restore", disk, "--config", config])
     } else {
-        "--check"
+        json!([PROGRAM, "--check", "--config", config])
     };
     pod["containers"] = json!([{
         "name": NODE_CONTAINER,
         "image": node["image"],
         "imagePullPolicy": node["imagePullPolicy"],
-        "command": [PROGRAM, check, "--config", format!("{CONFIG_DIR}/{JOIN_FILE}")],
+        "command": command,
         "env": node["env"],
         "envFrom": node["envFrom"],
         "resources": {

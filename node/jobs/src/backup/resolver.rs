@@ -44,7 +44,8 @@ pub async fn resolve_backup(
 }
 
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
-/// configured point in time. Writes nothing, and does not read the data.
+/// configured point in time. With `disk_bytes`, also checks that one such disk has room for the
+/// backup's state. Writes nothing, and does not read the data.
 ///
 /// # Errors
 /// As [`resolve_backup`].
@@ -52,6 +53,7 @@ pub async fn check_restore(
     config: &RestoreConfig,
     version: ClusterVersion,
     has_cold_tier: bool,
+    disk_bytes: Option<u64>,
 ) -> anyhow::Result<()> {
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
@@ -64,6 +66,14 @@ pub async fn check_restore(
             at_ms - reached_ms <= TARGET_DISTANCE_MS_MAX,
             "the log archive has nothing between {} and target_time; to accept that loss, set target_time to a second after that",
             name_of(reached_ms)
+        );
+    }
+    if let Some(disk_bytes) = disk_bytes {
+        ensure!(
+            manifest.state_bytes <= disk_bytes,
+            "backup {name} has {} MiB, and a node's disk only {} MiB: use larger disks",
+            manifest.state_bytes.div_ceil(1 << 20),
+            disk_bytes >> 20
         );
     }
     check(&name, &manifest, version, has_cold_tier)
