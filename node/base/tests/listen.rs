@@ -366,3 +366,57 @@ async fn closes_new_connections_while_overloaded() {
     }
     port.assert_closes_new().await;
 }
+
+/// Makes `socket(AF_INET6, …)` fail in this thread, as on a kernel without IPv6. See seccomp(2).
+#[cfg(all(target_os = "linux", target_endian = "little"))]
+#[expect(unsafe_code, reason = "no dependency has a safe call for seccomp")]
+fn disable_ipv6() {
+    use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W, seccomp_data};
+    use std::mem::offset_of;
+
+    let instruction = |code: u32, k: u32, jf: u8| libc::sock_filter {
+        code: code as u16,
+        jt: 0,
+        jf,
+        k,
+    };
+    let load = |offset: usize| instruction(BPF_LD | BPF_W | BPF_ABS, offset as u32, 0);
+    let skip_unless = |value, count| instruction(BPF_JMP | BPF_JEQ, value, count);
+    let error = libc::SECCOMP_RET_ERRNO | libc::EAFNOSUPPORT as u32;
+    let mut filter = [
+        load(offset_of!(seccomp_data, nr)),
+        skip_unless(libc::SYS_socket as u32, 3),
+        load(offset_of!(seccomp_data, args)),
+        skip_unless(libc::AF_INET6 as u32, 1),
+        instruction(BPF_RET, error, 0),
+        instruction(BPF_RET, libc::SECCOMP_RET_ALLOW, 0),
+    ];
+    let program = libc::sock_fprog {
+        len: filter.len() as u16,
+        filter: filter.as_mut_ptr(),
+    };
+    let mode = libc::c_ulong::from(libc::SECCOMP_MODE_FILTER);
+    // SAFETY: `program` points to `filter`, which the kernel copies during the call.
+    unsafe {
+        assert_eq!(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), 0);
+        assert_eq!(libc::prctl(libc::PR_SET_SECCOMP, mode, &program), 0);
+    }
+}
+
+#[cfg(all(target_os = "linux", target_endian = "little"))]
+#[test]
+fn all_addresses_are_those_of_ipv4_when_the_kernel_has_no_ipv6() {
+    let test = || {
+        disable_ipv6();
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_io().build().expect("a runtime");
+        let bind = |address: &str| {
+            let address = address.parse().expect("an address");
+            runtime.block_on(carillon_base::http::bind("clients", address))
+        };
+        let bound = bind("[::]:0").expect("the fallback").local_addr();
+        assert_eq!(bound.expect("an address").ip().to_string(), "0.0.0.0");
+        assert!(bind("[::1]:0").is_err(), "loopback must not become public");
+    };
+    std::thread::spawn(test).join().expect("the test passes");
+}
