@@ -229,7 +229,7 @@ async fn change(
     wait: &WaitOptions,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let changed = patch(connection, name, spec).await?;
+    let changed = patch(connection, name, spec.clone()).await?;
     if !wait.is_wanted() {
         told(&changed, what, output)?;
         return Ok(ExitCode::SUCCESS);
@@ -237,7 +237,29 @@ async fn change(
     if output == Output::Table {
         output::line(what)?;
     }
-    until_ready(connection, name, wait.limit(), output).await
+    // Compare with the stored spec, in which the API server has filled in defaults.
+    let stored = as_json(&changed)?["spec"].take();
+    let check = |now: &CarillonCluster| {
+        let Some(field) = changed_field(&spec, &stored, &as_json(now)?["spec"]) else {
+            return Ok(());
+        };
+        Err(advised(
+            format!("another client has changed spec{field} of {name} again"),
+            "if a GitOps tool manages the cluster, commit the change to Git",
+        ))
+    };
+    until_ready(connection, name, wait.limit(), output, check).await
+}
+
+/// Returns the path of a field of `patch` whose value differs between `before` and `after`.
+fn changed_field(patch: &Value, before: &Value, after: &Value) -> Option<String> {
+    let Some(fields) = patch.as_object() else {
+        return (before != after).then(String::new);
+    };
+    fields.iter().find_map(|(name, patch)| {
+        let path = changed_field(patch, &before[name], &after[name])?;
+        Some(format!(".{name}{path}"))
+    })
 }
 
 fn told(changed: &CarillonCluster, what: &str, output: Output) -> anyhow::Result<()> {
@@ -264,6 +286,23 @@ mod tests {
             "status": {"members": members.collect::<Vec<_>>()},
         });
         serde_json::from_value(object).expect("a CarillonCluster")
+    }
+
+    #[test]
+    fn reverted_field_is_found_and_other_changes_are_not() {
+        let patch = json!({"image": null, "scaleIn": {"candidates": ["chat-1"]}});
+        let stored = json!({"nodes": 3, "scaleIn": {"candidates": ["chat-1"]}});
+        let changed = |name: &str, value: Value| {
+            let mut now = stored.clone();
+            now[name] = value;
+            changed_field(&patch, &stored, &now)
+        };
+        assert_eq!(changed("nodes", json!(5)), None);
+        assert_eq!(changed("image", json!("old")).as_deref(), Some(".image"));
+        assert_eq!(
+            changed("scaleIn", Value::Null).as_deref(),
+            Some(".scaleIn.candidates")
+        );
     }
 
     #[test]

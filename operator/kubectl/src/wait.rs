@@ -70,15 +70,17 @@ pub(super) async fn run(
     // Fails if the CarillonCluster does not exist.
     connection.cluster(&arguments.name).await?;
     let limit = Duration::from_secs(arguments.timeout);
-    until_ready(connection, &arguments.name, limit, output).await
+    until_ready(connection, &arguments.name, limit, output, |_| Ok(())).await
 }
 
-/// Waits until the cluster is Ready for its current spec. Fails if it is Stalled.
+/// Waits until the cluster is Ready for its current spec. Fails if it is Stalled, or if `check`
+/// fails for one of its versions.
 pub(super) async fn until_ready(
     connection: &Connection,
     name: &str,
     limit: Duration,
     output: Output,
+    check: impl Fn(&CarillonCluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
     let mut seen = std::pin::pin!(watcher::watch_object(connection.clusters(), name));
     let mut said = String::new();
@@ -98,6 +100,7 @@ pub(super) async fn until_ready(
             let Some(cluster) = cluster else {
                 anyhow::bail!("carilloncluster {name} was deleted");
             };
+            check(&cluster)?;
             if is_ready(&cluster) {
                 return Ok(cluster);
             }
