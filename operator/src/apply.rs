@@ -127,13 +127,14 @@ impl Applier {
         kind: Kind,
         name: &str,
     ) -> Result<Option<ObjectMeta>, ApplyError> {
-        let found = self.api(cluster, kind).get_metadata_opt(name).await;
-        let found = found.map_err(|error| ApplyError::new("get", kind, name, error))?;
-        let found = found.map(|found| found.metadata);
-        if let Some(found) = &found {
-            check_ownership(cluster, kind, found)?;
-        }
-        Ok(found)
+        let found = match self.api(cluster, kind).get_metadata(name).await {
+            Ok(found) => found.metadata,
+            // Also if the kind's API is not installed, which `get_metadata_opt` takes for an error.
+            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(None),
+            Err(error) => return Err(ApplyError::new("get", kind, name, error)),
+        };
+        check_ownership(cluster, kind, &found)?;
+        Ok(Some(found))
     }
 
     /// Confirms that the CarillonCluster is current and not being deleted. Call this after reading
@@ -216,9 +217,12 @@ impl Applier {
     ) -> Result<Vec<ObjectMeta>, ApplyError> {
         let name = cluster.name_any();
         let params = ListParams::default().labels(&format!("{CLUSTER_LABEL}={name}"));
-        let found = self.api(cluster, kind).list_metadata(&params).await;
-        let found = found.map_err(|error| ApplyError::new("list", kind, &name, error))?;
-        Ok(found.items.into_iter().map(|one| one.metadata).collect())
+        match self.api(cluster, kind).list_metadata(&params).await {
+            Ok(found) => Ok(found.items.into_iter().map(|one| one.metadata).collect()),
+            // An optional API was uninstalled.
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
+            Err(error) => Err(ApplyError::new("list", kind, &name, error)),
+        }
     }
 
     /// Adds or removes the CarillonCluster as an owner. Fails if the object has changed since it
