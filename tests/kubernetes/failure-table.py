@@ -19,6 +19,8 @@ ROWS = {
     "a zone is closed": "a zone evicts its Pods, and later opens again",
     "the API server is away": "the API server and a Kubernetes node are down for 60 s",
     "a deleted volume": "the volumes of two members are deleted, one after the other",
+    "pruned claims": "all claims are deleted five times, every 6 s",
+    "a small memory limit": "400 sends/s of 2 KiB under a limit of 512 MiB, and then a container is killed",
     "full disks": "disks fill up",
     "two concurrent node drains": "two Kubernetes nodes are drained at once",
     "specs that nodes reject": "invalid specs, and then a valid one",

@@ -26,19 +26,21 @@ else
     elif [ -x "$CARILLON_BIN_DIR/carillon-node" ]; then
         export CARILLON_IMAGE_BIN_DIR=$CARILLON_BIN_DIR
         export CARILLON_NODE_IMAGE=carillon.test/node:one CARILLON_SECOND_NODE_IMAGE=carillon.test/node:two
-        for image in "$CARILLON_NODE_IMAGE" "$CARILLON_SECOND_NODE_IMAGE"; do
-            scripts/build-image.sh node "$image" "$work/node.tar"
-            "$bed/load" "$work/node.tar"
-        done
         export CARILLON_FAULTY_NODE_IMAGE=carillon.test/node:faulty
-        scripts/build-image.sh node "$CARILLON_FAULTY_NODE_IMAGE" "$work/node.tar" \
+        # It needs only the API server, which is idle meanwhile.
+        { [ $# != 0 ] || "$here/crd-versions.sh"; } &
+        crd_versions=$!
+        scripts/build-image.sh node "$CARILLON_NODE_IMAGE" "$work/one.tar"
+        scripts/build-image.sh node "$CARILLON_SECOND_NODE_IMAGE" "$work/two.tar"
+        scripts/build-image.sh node "$CARILLON_FAULTY_NODE_IMAGE" "$work/faulty.tar" \
             CARILLON_FAILPOINTS=gateway.list_edits=error
-        "$bed/load" "$work/node.tar"
         scripts/build-image.sh operator carillon.test/operator:one "$work/operator.tar"
-        "$bed/load" "$work/operator.tar"
+        "$bed/load" "$work"/*.tar
+        rm "$work"/*.tar
+        wait $crd_versions
         gateway_api=$(GOFLAGS=-modcacherw GOPATH=$CARILLON_CACHE/go/path \
             go mod download -json sigs.k8s.io/gateway-api@v1.4.0 | jq -r .Dir)
-        "$bed/kubectl" apply --server-side --filename "$gateway_api/config/crd/standard" >/dev/null
+        export CARILLON_GATEWAY_API=$gateway_api/config/crd/standard
         # Install the chart with one operator, and then upgrade it to two. The tests kill the leader
         # often, so its Lease is short. All tests wait for it, so it gets CPU time first.
         for replicas in 1 2; do
@@ -53,10 +55,7 @@ else
         "$bed/kubectl" apply --dry-run=server --filename docs/examples/kubernetes >/dev/null
         "$bed/kubectl" apply --dry-run=server --server-side --force-conflicts \
             --filename charts/bundle.yaml >/dev/null
-        if [ $# = 0 ]; then
-            "$here/crd-versions.sh"
-            export CARILLON_MEASUREMENTS=$work/measurements
-        fi
+        [ $# != 0 ] || export CARILLON_MEASUREMENTS=$work/measurements
     else
         untested+=("the image of a node: carillon-node is not built")
     fi
@@ -68,10 +67,13 @@ export RUST_MIN_STACK=$((16 << 20))
 export CARILLON_COMMAND=$CARILLON_BIN_DIR/carillon
 cargo test "${select[@]}" --locked --test smoke -- \
     --include-ignored --test-threads 1 "$@" | tee "$work/output"
-# Four at a time keep two cores busy. Those that disrupt nodes take turns.
+# All tests start at once, and src/schedule.rs lets them take turns.
 cargo test "${select[@]}" --locked --test operator -- \
-    --include-ignored --test-threads 4 "$@" | tee "$work/output"
-[ -z "${CARILLON_MEASUREMENTS:-}" ] || "$here/failure-table.py" "$CARILLON_MEASUREMENTS"
+    --include-ignored --test-threads 64 "$@" | tee "$work/output"
+if [ -n "${CARILLON_MEASUREMENTS:-}" ]; then
+    "$here/failure-table.py" "$CARILLON_MEASUREMENTS"
+    [ -n "${KEEP:-}" ] || "$here/uninstall.sh"
+fi
 
 if [ ${#untested[@]} = 0 ]; then
     echo "all tests on Kubernetes passed"

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use carillon_crds::backup::BackupPhase;
 use carillon_crds::{CarillonBackup, CarillonBackupSchedule, CarillonCluster};
-use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason, without_disruptions};
-use carillon_e2e::{Cluster, until, until_gone};
+use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason};
+use carillon_e2e::{Cluster, Order, turn, until, until_gone};
 use carillon_tests::rpc;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
@@ -36,7 +36,7 @@ async fn listing(endpoint: &str, prefix: &str) -> anyhow::Result<String> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyhow::Result<()> {
     let test = "backups";
-    let _turn = without_disruptions().await;
+    let _turn = turn(2, Order::First).await?;
     let (Ok(endpoint), Some(cluster)) = (
         env::var("CARILLON_S3"),
         Cluster::with_operators(test).await?,
@@ -53,6 +53,13 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         .send_message(rpc::as_user(ANN, said("kept")))
         .await?;
 
+    // A backup that is retried must not hold up the others.
+    let misspelt = json!({
+        "metadata": {"name": "misspelt"},
+        "spec": {"cluster": NAME, "store": "s3://no-such-bucket"},
+    });
+    chat.namespace.create::<CarillonBackup>(misspelt).await?;
+
     // The retention counts a backup with the schedule's label, also one from a user.
     let all = chat.namespace.api::<CarillonBackup>();
     let labels = json!({"carillon.dev/schedule": SCHEDULE});
@@ -67,6 +74,18 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
             .any(|one| one.phase == BackupPhase::Succeeded)
     };
     let first = until(&all, "first", "to succeed", BACKUP_LIMIT, is_complete).await?;
+    let is_explained = |seen: &CarillonBackup| {
+        let mut conditions = seen.status.iter().flat_map(|one| &one.conditions);
+        conditions.any(|one| one.message.contains("no-such-bucket"))
+    };
+    until(
+        &all,
+        "misspelt",
+        "to name its store",
+        BACKUP_LIMIT,
+        is_explained,
+    )
+    .await?;
     let first = first
         .status
         .and_then(|status| status.backup)

@@ -65,7 +65,7 @@ async fn quiet(trial: &Trial, arguments: &[&str]) -> anyhow::Result<String> {
     Ok(String::from_utf8(stdout)?)
 }
 
-async fn printed(trial: &Trial, arguments: &[&str]) -> anyhow::Result<String> {
+pub async fn printed(trial: &Trial, arguments: &[&str]) -> anyhow::Result<String> {
     let Output {
         status,
         stdout,

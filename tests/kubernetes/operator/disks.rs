@@ -89,7 +89,7 @@ async fn full_volumes_grow_automatically() -> anyhow::Result<()> {
         "storage": {"size": SMALL, "className": "sized", "autoGrow": {"maxSize": "1Gi"}},
     });
     Test::new(test, spec, Kind::Failure)
-        .texts_of(LARGE_TEXT_BYTES)
+        .with_load(|load| load.text_bytes = LARGE_TEXT_BYTES)
         .run(async |trial| {
             let Some(_) = &trial.bed else {
                 println!("SKIPPED: {test}: only the test bed has this storage class");

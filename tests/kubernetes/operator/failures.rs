@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{
-    ChatCluster, Kind, Test, Trial, is, is_ready, message, without_disruptions,
-};
+use carillon_e2e::chat::{ChatCluster, Kind, READY_LIMIT, Test, Trial, is, is_ready, message};
 use carillon_e2e::{
-    Cluster, Fault, is_running, until, until_any, until_gone, while_operators_are_killed,
+    Cluster, Fault, Order, is_running, turn, until, until_any, until_gone,
+    while_operators_are_killed,
 };
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Api;
-use kube::api::{DeleteParams, EvictParams, Patch, PatchParams};
+use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
 use serde_json::json;
 
 /// Time limit until a member has restarted, caught up and serves clients.
@@ -130,6 +129,38 @@ async fn member_with_deleted_volume_is_replaced() -> anyhow::Result<()> {
         .await
 }
 
+/// A GitOps tool prunes all claims again and again, also the new ones.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn members_are_bounded_while_claims_are_pruned() -> anyhow::Result<()> {
+    const ROUNDS: u32 = 5;
+    const ROUND_TIME: Duration = Duration::from_secs(6);
+    let spec = json!({"topology": {"spread": "Preferred"}});
+    Test::new("pruned claims", spec, Kind::Failure)
+        .long(6)
+        .run(async |trial| {
+            let before = ids(&trial.chat.ready().await?);
+            let claims = trial.chat.namespace.api::<PersistentVolumeClaim>();
+            for _ in 0..ROUNDS {
+                let (delete, all) = (DeleteParams::default(), ListParams::default());
+                claims.delete_collection(&delete, &all).await?;
+                tokio::time::sleep(ROUND_TIME).await;
+                let pods = trial.chat.pods().await?.len();
+                ensure!(pods <= 2 * before.len(), "the cluster has {pods} Pods");
+            }
+            let has_moved = |seen: &CarillonCluster| {
+                is_ready(seen) && ids(seen).iter().all(|id| !before.contains(id))
+            };
+            let what = "to be Ready on new volumes";
+            trial
+                .chat
+                .until(what, READY_LIMIT, has_moved)
+                .await
+                .map(drop)
+        })
+        .await
+}
+
 fn ids(seen: &CarillonCluster) -> Vec<Option<u64>> {
     let members = seen.status.iter().flat_map(|status| &status.members);
     members.map(|member| member.node_id).collect()
@@ -178,7 +209,7 @@ async fn concurrent_node_drains_respect_disruption_budget() -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn last_member_is_not_evicted_and_does_not_delay_its_namespace() -> anyhow::Result<()> {
-    let _turn = without_disruptions().await;
+    let _turn = turn(3, Order::Normal).await?;
     let Some(cluster) = Cluster::with_operators("the last member").await? else {
         return Ok(());
     };

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec, without_disruptions};
-use carillon_e2e::{Bed, Cluster, until};
+use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec};
+use carillon_e2e::{Bed, Cluster, Order, turn, until};
 use http::Request;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota};
 use kube::api::{DeleteParams, Patch, PatchParams};
@@ -83,7 +83,7 @@ fn wrong_later() -> Vec<(Value, &'static str)> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn rejects_invalid_specs_with_reason() -> anyhow::Result<()> {
-    let _turn = without_disruptions().await;
+    let _turn = turn(0, Order::Normal).await?;
     let cluster = Cluster::connect().await?;
     let namespace = cluster.namespace("wrong").await?;
     let all = namespace.api::<CarillonCluster>();
@@ -127,7 +127,7 @@ async fn rejects_invalid_specs_with_reason() -> anyhow::Result<()> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> anyhow::Result<()> {
     let test = "a Pod that cannot be scheduled";
-    let _turn = without_disruptions().await;
+    let _turn = turn(1, Order::First).await?;
     let Some(cluster) = Cluster::with_operators(test).await? else {
         return Ok(());
     };
@@ -177,7 +177,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
             json!({"auth": {"jwks": null}}),
         ),
         (
-            json!({"resources": {"requests": {"memory": "1Gi"}}}),
+            json!({"resources": {"requests": {"memory": "400Mi"}}}),
             "would exceed requests.memory",
             json!({"resources": {"requests": {"memory": "128Mi"}}}),
         ),

@@ -1,6 +1,6 @@
 //! The operator: clients chat on a cluster in three zones while it is created, scaled, upgraded,
 //! disrupted and repaired. Each test has its own namespace and cluster. A test that disrupts shared
-//! Kubernetes nodes runs alone.
+//! Kubernetes nodes runs alone; `carillon_e2e::turn` has the order.
 
 mod backups;
 mod command;
@@ -9,6 +9,7 @@ mod disks;
 mod failures;
 mod invalid;
 mod maintenance;
+mod memory;
 mod moves;
 mod neighbours;
 mod retain;

@@ -2,8 +2,8 @@
 
 use anyhow::ensure;
 use carillon_crds::CarillonCluster;
-use carillon_e2e::Cluster;
-use carillon_e2e::chat::{ChatCluster, READY_LIMIT, is, is_ready, without_disruptions};
+use carillon_e2e::chat::{ChatCluster, READY_LIMIT, is, is_ready};
+use carillon_e2e::{Cluster, Order, turn};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
@@ -15,7 +15,7 @@ use crate::rolling_update::pod_uids;
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn pod_of_an_earlier_operator_restarts_only_in_the_maintenance_window() -> anyhow::Result<()>
 {
-    let _turn = without_disruptions().await;
+    let _turn = turn(1, Order::Normal).await?;
     let Some(cluster) = Cluster::with_operators("a maintenance window").await? else {
         return Ok(());
     };

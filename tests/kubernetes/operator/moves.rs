@@ -21,8 +21,7 @@ const MOVE_SHORTEST: Duration = Duration::from_secs(10);
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn members_move_to_another_storage_class() -> anyhow::Result<()> {
     Test::new("a move to another storage class", json!({}), Kind::Planned)
-        // Runs alone: beside three other clusters, the moves can overload two cores.
-        .disrupts_nodes()
+        .long(6)
         .run(async |trial| {
             let (chat, Some(_)) = (&trial.chat, &trial.bed) else {
                 println!("SKIPPED: a move: this needs the storage classes of the test bed");

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{message, reason, spec, without_disruptions};
-use carillon_e2e::{Cluster, Namespace, WatchableObject, until};
+use carillon_e2e::chat::{message, reason, spec};
+use carillon_e2e::{Cluster, Namespace, Order, WatchableObject, turn, until};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{
     ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount,
@@ -14,6 +14,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use kube::{Resource, ResourceExt as _};
 use serde_json::{Value, json};
+
+use crate::command::command;
 
 /// Time limit for a reconciliation. It includes the longest back-off, and a change of the leader.
 const RECONCILED_LIMIT: Duration = Duration::from_secs(180);
@@ -90,7 +92,7 @@ where
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn foreign_objects_are_neither_changed_nor_used() -> anyhow::Result<()> {
-    let _turn = without_disruptions().await;
+    let _turn = turn(0, Order::Normal).await?;
     let Some(cluster) = Cluster::with_operators("foreign objects").await? else {
         return Ok(());
     };
@@ -109,6 +111,15 @@ async fn foreign_objects_are_neither_changed_nor_used() -> anyhow::Result<()> {
     });
     let claim = namespace.create::<PersistentVolumeClaim>(claim).await?;
     conflicts(&namespace, "db", claim).await?;
+
+    let mut wait = command()?;
+    wait.args(["kubernetes", "--namespace", &namespace.name, "wait", "db"]);
+    let waited = wait.args(["--timeout", "120"]).output().await?;
+    let error = String::from_utf8_lossy(&waited.stderr);
+    ensure!(
+        waited.status.code() == Some(1) && error.contains("data-db-0"),
+        "`wait` must fail for a Stalled cluster: {waited:?}"
+    );
 
     // The cluster continues when the name is free.
     let claims = namespace.api::<PersistentVolumeClaim>();

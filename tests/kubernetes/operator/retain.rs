@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{ChatCluster, NAME, spec, without_disruptions};
-use carillon_e2e::{Cluster, until_gone};
+use carillon_e2e::chat::{ChatCluster, NAME, spec};
+use carillon_e2e::{Cluster, Order, turn, until_gone};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use kube::ResourceExt as _;
 use kube::api::DeleteParams;
@@ -52,7 +52,7 @@ async fn deleted(chat: &ChatCluster) -> anyhow::Result<()> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
     let test = "a deleted cluster";
-    let _turn = without_disruptions().await;
+    let _turn = turn(3, Order::Normal).await?;
     let Some(cluster) = Cluster::with_operators(test).await? else {
         return Ok(());
     };
@@ -60,7 +60,7 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
     let delete = json!({"deletionPolicy": "Delete"});
     let chat = ChatCluster::create(&cluster, "retain", &delete).await?;
     let before = chat.ready().await?.status.context("no status")?;
-    let load = chat.load(own_service(&chat).await?, None).await?;
+    let load = chat.load(own_service(&chat).await?).await?;
     // The deletion follows before the operator has seen the new policy.
     chat.change(retain.clone()).await?;
     deleted(&chat).await?;
@@ -82,7 +82,7 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> anyhow::Result<()> {
     let test = "a cluster deleted with its data";
-    let _turn = without_disruptions().await;
+    let _turn = turn(1, Order::Normal).await?;
     let Some(cluster) = Cluster::with_operators(test).await? else {
         return Ok(());
     };

@@ -4,10 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{
-    ChatCluster, Kind, NAME, Test, image, is, is_ready, message, reason, without_disruptions,
-};
-use carillon_e2e::{Cluster, is_running, until, while_operators_are_killed};
+use carillon_e2e::chat::{ChatCluster, Kind, NAME, Test, image, is, is_ready, message, reason};
+use carillon_e2e::{Cluster, Order, is_running, turn, until, while_operators_are_killed};
 use carillon_proto::{USER_METADATA_KEY, v1};
 use carillon_tests::harness::http;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
@@ -55,6 +53,7 @@ pub fn second_image() -> anyhow::Result<String> {
 async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
     let test = "an upgrade";
     Test::new(test, json!({}), Kind::Planned)
+        .long(3)
         .run(async |trial| {
             let chat = &trial.chat;
             let begins = async {
@@ -101,6 +100,7 @@ async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::R
     let spec = json!({"updateStrategy": {"canary": {"soak": SOAK_S.to_string() + "s"}}});
     const SECRET: &str = "carillon_pasted-by-mistake";
     Test::new(test, spec, Kind::Planned)
+        .long(3)
         .with_secret(json!({"metadata": {"name": "pasted"}, "stringData": {"jwks": format!("{{\"keys\": {SECRET:?}}}")}}))
         .run(async |trial| {
             let chat = &trial.chat;
@@ -279,7 +279,7 @@ fn count(seen: &Secret) -> usize {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn ca_rotation_does_not_interrupt_cluster() -> anyhow::Result<()> {
     let test = "a CA rotation";
-    let _turn = without_disruptions().await;
+    let _turn = turn(3, Order::Normal).await?;
     let Some(cluster) = Cluster::with_operators(test).await? else {
         return Ok(());
     };
@@ -294,7 +294,7 @@ async fn ca_rotation_does_not_interrupt_cluster() -> anyhow::Result<()> {
         chat.change(rotation).await?;
         let both = |seen: &Secret| count(seen) == 2;
         until(&secrets, "chat-ca", "to have both CAs", STEP_LIMIT, both).await?;
-        let load = chat.load(chat.address().await?, None).await?;
+        let load = chat.load(chat.address().await?).await?;
         chat.until("to be Ready", ROTATION_LIMIT, is_ready).await?;
         Ok(load)
     };

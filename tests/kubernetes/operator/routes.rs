@@ -1,10 +1,11 @@
 //! The objects that lead browsers to a cluster. No Pod and no proxy runs in this test.
 
+use std::env;
 use std::time::Duration;
 
-use anyhow::ensure;
-use carillon_e2e::chat::{ChatCluster, without_disruptions};
-use carillon_e2e::{Cluster, until, until_gone};
+use anyhow::{Context as _, ensure};
+use carillon_e2e::chat::{ChatCluster, is, reason};
+use carillon_e2e::{Cluster, Order, turn, until, until_gone};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::Api;
@@ -18,9 +19,8 @@ const LIMIT: Duration = Duration::from_secs(180);
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
-    let _turn = without_disruptions().await;
-    // The test bed has the definitions of the Gateway API.
-    let Some((cluster, _)) = Cluster::with_bed("routes").await? else {
+    let _turn = turn(0, Order::Normal).await?;
+    let Some((cluster, bed)) = Cluster::with_bed("routes").await? else {
         return Ok(());
     };
     let spec = json!({
@@ -35,6 +35,17 @@ async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
         },
     });
     let chat = ChatCluster::create(&cluster, "routes", &spec).await?;
+    let lacks_api = |seen: &_| reason(seen) == "MissingApi" && is(seen, "Stalled", "True");
+    chat.until("to miss the Gateway API", LIMIT, lacks_api)
+        .await?;
+    let definitions =
+        env::var("CARILLON_GATEWAY_API").context("CARILLON_GATEWAY_API is not set")?;
+    bed.kubectl(&["apply", "--server-side", "--filename", &definitions])
+        .await?;
+    chat.until("to find the Gateway API", LIMIT, |seen| {
+        reason(seen) == "PodNotStarting"
+    })
+    .await?;
     let (config_maps, ingresses) = (
         chat.namespace.api::<ConfigMap>(),
         chat.namespace.api::<Ingress>(),
@@ -68,5 +79,6 @@ async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
             tokio::time::timeout(LIMIT, deleted).await??;
         }
     }
-    chat.remove().await
+    chat.remove().await?;
+    bed.kubectl(&["delete", "--filename", &definitions]).await
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use carillon_crds::CarillonCluster;
-use carillon_e2e::chat::{Kind, Test};
+use carillon_crds::cluster::MemberState;
+use carillon_e2e::chat::{Kind, READY_LIMIT, Test};
 use carillon_e2e::while_operators_are_killed;
 use serde_json::json;
 
@@ -26,13 +27,23 @@ fn zones(seen: &CarillonCluster) -> BTreeSet<String> {
     members.filter_map(|member| member.zone.clone()).collect()
 }
 
+/// Returns a member that may leave, and that the operator would not choose: it prefers the last.
+fn first_in_shared_zone(seen: &CarillonCluster) -> Option<&str> {
+    let members = &seen.status.as_ref()?.members;
+    let in_zone = |zone| members.iter().filter(|one| &one.zone == zone).count();
+    let first = members.iter().find(|one| in_zone(&one.zone) > 1)?;
+    Some(&first.name)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
-async fn cluster_scales_out_and_in_and_removes_candidates() -> anyhow::Result<()> {
+async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
+-> anyhow::Result<()> {
     let test = "members join and leave";
     // Five members on three Kubernetes nodes, so that zones have more than one member.
     let spec = json!({"topology": {"spread": "Preferred"}});
     Test::new(test, spec, Kind::Planned)
+        .long(5)
         .run(async |trial| {
             let grows = trial.chat.becomes(json!({"nodes": 5}));
             let seen = while_operators_are_killed("two members join", SHORTEST, grows).await?;
@@ -56,22 +67,33 @@ async fn cluster_scales_out_and_in_and_removes_candidates() -> anyhow::Result<()
                     .await?;
             ensure!(names(&seen) == five, "{:?}", names(&seen));
 
+            // The spec names one member that leaves, and the operator chooses the other one.
             let zones_of_five = zones(&seen);
-            let leaves = trial.chat.becomes(json!({"nodes": 4}));
-            let seen = while_operators_are_killed("one member leaves", SHORTEST, leaves).await?;
-            let mut staying: Vec<String> = names(&seen).into_iter().map(str::to_owned).collect();
+            let candidate = first_in_shared_zone(&seen).context("no zone has two members")?;
+            let leaves = async {
+                let restart = json!({"podTemplate": {"annotations": {"restart": "1"}}});
+                trial.chat.change(restart).await?;
+                let restarts = |seen: &CarillonCluster| {
+                    let mut members = seen.status.iter().flat_map(|status| &status.members);
+                    members.any(|one| one.state == MemberState::Draining)
+                };
+                trial
+                    .chat
+                    .until("to restart a member", READY_LIMIT, restarts)
+                    .await?;
+                let three = json!({"nodes": 3, "scaleIn": {"candidates": [candidate]}});
+                trial.chat.becomes(three).await
+            };
+            let what = "two members leave during a rollout";
+            let seen = while_operators_are_killed(what, SHORTEST, leaves).await?;
             ensure!(
-                staying.len() == 4 && zones(&seen) == zones_of_five,
+                names(&seen).len() == 3 && zones(&seen) == zones_of_five,
                 "a zone must keep its last member: {:?}",
                 seen.status
             );
-            let candidate = json!({"nodes": 3, "scaleIn": {"candidates": [staying.remove(1)]}});
-            let leaves = trial.chat.becomes(candidate);
-            let what = "the named member leaves";
-            let seen = while_operators_are_killed(what, SHORTEST, leaves).await?;
             ensure!(
-                names(&seen) == staying,
-                "the named member must leave: {:?}",
+                !names(&seen).contains(&candidate),
+                "{candidate} must leave: {:?}",
                 names(&seen)
             );
             Ok(())

@@ -82,7 +82,9 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
     let store = format!("s3://chat/{:08x}", rand::random::<u32>());
     let mut archived = backups(&endpoint);
     archived["logArchive"] = json!({"store": store, "interval": "1s"});
-    Test::new(test, json!({"backups": archived}), Kind::Planned)
+    let spec = json!({"nodes": 1, "replicationFactor": 1, "backups": archived});
+    Test::new(test, spec, Kind::Planned)
+        .long(4)
         .with_secret(credentials())
         .run(async |trial| {
             let spec = json!({

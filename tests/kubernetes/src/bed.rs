@@ -71,9 +71,23 @@ impl Bed {
             .await
     }
 
+    /// Kills the process of a container. `node` and `container_id` are as in its Pod.
+    pub async fn kill_container(&self, node: &str, container_id: &str) -> anyhow::Result<()> {
+        let number = node.trim_start_matches("node");
+        let id = container_id.trim_start_matches("containerd://");
+        let command =
+            format!("shell {number} ctr --namespace k8s.io tasks kill --signal KILL {id}");
+        self.run("node", &Vec::from_iter(command.split(' '))).await
+    }
+
     /// Stops the API server, or starts it and waits until it answers.
     pub async fn api_server(&self, on: bool) -> anyhow::Result<()> {
         self.run("api", &[if on { "on" } else { "off" }]).await
+    }
+
+    /// Runs `kubectl`.
+    pub async fn kubectl(&self, arguments: &[&str]) -> anyhow::Result<()> {
+        self.run("kubectl", arguments).await
     }
 
     async fn run(&self, command: &str, arguments: &[&str]) -> anyhow::Result<()> {

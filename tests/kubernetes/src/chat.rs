@@ -15,13 +15,14 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
-use tokio::sync::{RwLock, RwLockReadGuard};
+use tokio::sync::RwLock;
 use tokio::time::Instant;
 
 use crate::bed::Bed;
 use crate::cluster::{Cluster, Namespace};
 use crate::measurement;
 use crate::operators::while_operators_are_killed;
+use crate::schedule::{NODES, Order, turn};
 use crate::wait::{until, until_gone};
 
 /// The name of each test's cluster. Each has its own namespace.
@@ -63,7 +64,7 @@ pub fn spec(spec: &Value) -> anyhow::Result<Value> {
     let mut small = json!({
         "version": env!("CARGO_PKG_VERSION"),
         "image": image()?,
-        "shards": 6,
+        "shards": 3,
         // Otherwise the faults of other tests would move members.
         "topology": {"spread": "Required", "repair": false},
         "storage": {"size": "1Gi"},
@@ -274,14 +275,19 @@ impl ChatCluster {
         Ok(format!("{ip}:{CLIENT_PORT}"))
     }
 
-    /// Starts clients that chat through the Service at this address, with messages of `text_bytes`
-    /// or of the default size.
-    pub async fn load(&self, address: String, text_bytes: Option<usize>) -> anyhow::Result<Load> {
+    /// Starts clients that chat through the Service at this address.
+    pub async fn load(&self, address: String) -> anyhow::Result<Load> {
+        self.adjusted_load(address, |_| {}).await
+    }
+
+    async fn adjusted_load(
+        &self,
+        address: String,
+        adjust: fn(&mut LoadOptions),
+    ) -> anyhow::Result<Load> {
         let seed = seed();
         println!("run again with CARILLON_TEST_SEED={seed}");
-        let light = LoadOptions::light(seed);
-        let options = LoadOptions {
-            text_bytes: text_bytes.unwrap_or(light.text_bytes),
+        let mut options = LoadOptions {
             users: 8,
             second_devices: 2,
             groups: 4,
@@ -290,8 +296,9 @@ impl ChatCluster {
             send_interval: SEND_INTERVAL,
             call_interval: CALL_INTERVAL,
             access: self.access().await?,
-            ..light
+            ..LoadOptions::light(seed)
         };
+        adjust(&mut options);
         let load = Load::start(&[address], options).await?;
         load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
             .await?;
@@ -353,18 +360,9 @@ impl Trial {
     }
 }
 
-/// Read-locked by tests that need all Kubernetes nodes, and write-locked by tests that disrupt
-/// nodes.
-static NODES: RwLock<()> = RwLock::const_new(());
 /// Read-locked while clusters are created and removed, and write-locked while the API server is
 /// down.
 static API_SERVER: RwLock<()> = RwLock::const_new(());
-
-/// Waits until no test disrupts Kubernetes nodes or the API server, and keeps such tests from
-/// starting.
-pub async fn without_disruptions() -> RwLockReadGuard<'static, ()> {
-    NODES.read().await
-}
 
 /// The shared parts that a test disrupts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -381,7 +379,9 @@ pub struct Test {
     spec: Value,
     kind: Kind,
     disruption: Disruption,
-    text_bytes: Option<usize>,
+    members: u32,
+    order: Order,
+    adjust_load: fn(&mut LoadOptions),
     secrets: Vec<Value>,
     created_while_operators_are_killed: bool,
 }
@@ -394,7 +394,9 @@ impl Test {
             spec,
             kind,
             disruption: Disruption::Nothing,
-            text_bytes: None,
+            members: 3,
+            order: Order::Normal,
+            adjust_load: |_| {},
             secrets: Vec::new(),
             created_while_operators_are_killed: false,
         }
@@ -405,6 +407,16 @@ impl Test {
     pub fn created_while_operators_are_killed(self) -> Self {
         Self {
             created_while_operators_are_killed: true,
+            ..self
+        }
+    }
+
+    /// The test takes minutes, and has up to this many members.
+    #[must_use]
+    pub fn long(self, members: u32) -> Self {
+        Self {
+            members,
+            order: Order::First,
             ..self
         }
     }
@@ -431,11 +443,11 @@ impl Test {
         Self { disruption, ..self }
     }
 
-    /// Sets the size of the clients' messages.
+    /// Changes the load, such as the size of the clients' messages.
     #[must_use]
-    pub fn texts_of(self, text_bytes: usize) -> Self {
+    pub fn with_load(self, adjust_load: fn(&mut LoadOptions)) -> Self {
         Self {
-            text_bytes: Some(text_bytes),
+            adjust_load,
             ..self
         }
     }
@@ -449,7 +461,12 @@ impl Test {
         body: impl AsyncFnOnce(&Trial) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         // Members that start while Kubernetes nodes are missing could all get volumes on one node.
-        let mut beside = Some(NODES.read().await);
+        let is_alone = self.disruption != Disruption::Nothing;
+        let mut turn = turn(
+            self.members,
+            if is_alone { Order::Last } else { self.order },
+        )
+        .await?;
         let api_server = API_SERVER.read().await;
         let Some(cluster) = Cluster::with_operators(self.name).await? else {
             return Ok(());
@@ -473,8 +490,8 @@ impl Test {
             "{name}: the cluster was ready after {:?}",
             started.elapsed()
         );
-        if !matches!(self.disruption, Disruption::Nothing) {
-            beside = None;
+        if is_alone {
+            turn.nodes = None;
         }
         let alone = match self.disruption {
             Disruption::Nothing => (None, None),
@@ -484,7 +501,9 @@ impl Test {
         // Other tests may have disrupted its Kubernetes nodes meanwhile.
         chat.ready().await?;
         let started = Instant::now();
-        let load = chat.load(chat.address().await?, self.text_bytes).await?;
+        let load = chat
+            .adjusted_load(chat.address().await?, self.adjust_load)
+            .await?;
         let trial = Trial {
             bed: Bed::find(),
             cluster,
@@ -512,7 +531,7 @@ impl Test {
         );
         let events = measurement::events(&chat.namespace).await?;
         measurement::record(name, took, &sends, (&events_before, &events))?;
-        drop((alone, beside));
+        drop((alone, turn));
         let _api_server = API_SERVER.read().await;
         chat.remove().await
     }

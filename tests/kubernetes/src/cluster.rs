@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use carillon_tests::load::seed;
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Namespace as NamespaceObject, Node, ServiceAccount};
+use k8s_openapi::api::core::v1::{LimitRange, Namespace as NamespaceObject, Node, ServiceAccount};
 use kube::api::{DeleteParams, ListParams, ObjectMeta, PostParams};
 use kube::{Api, Client, Resource};
 use serde_json::json;
@@ -92,7 +92,8 @@ impl Cluster {
         env::var("CARILLON_STORAGE_CLASS").unwrap_or_else(|_| "network".into())
     }
 
-    /// Creates a namespace that accepts only restricted Pods.
+    /// Creates a namespace as many companies have them: it accepts only restricted Pods, and limits
+    /// the memory of each container to 512 MiB, unless the container has its own limit.
     pub async fn namespace(&self, prefix: &str) -> anyhow::Result<Namespace> {
         let name = format!("{prefix}-{:06x}", rand::random::<u32>() & 0x00ff_ffff);
         let object = NamespaceObject {
@@ -111,6 +112,13 @@ impl Cluster {
             client: self.client.clone(),
             name,
         };
+        let limit = json!({
+            "type": "Container",
+            "default": {"memory": "512Mi"},
+            "defaultRequest": {"memory": "16Mi"},
+        });
+        let limits = json!({"metadata": {"name": "defaults"}, "spec": {"limits": [limit]}});
+        namespace.create::<LimitRange>(limits).await?;
         // Pods are rejected until the service account exists.
         let accounts = namespace.api::<ServiceAccount>();
         until(&accounts, "default", "to be created", ACCOUNT_LIMIT, |_| {

@@ -13,10 +13,12 @@ mod cluster;
 mod measurement;
 mod operators;
 mod pods;
+mod schedule;
 mod wait;
 
 pub use bed::{Bed, Fault};
 pub use cluster::{Cluster, Namespace};
 pub use operators::while_operators_are_killed;
 pub use pods::{CommandOutput, exec, http_get, is_running, restricted};
+pub use schedule::{Order, Turn, turn};
 pub use wait::{WatchableObject, until, until_any, until_gone};

@@ -1,0 +1,63 @@
+//! A busy cluster under the memory limit that its namespace gives to each container.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use carillon_crds::CarillonCluster;
+use carillon_e2e::chat::{Kind, NAME, READY_LIMIT, Test, is_ready};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::LogParams;
+use serde_json::json;
+
+use crate::command::printed;
+
+/// About half a minute of the load.
+const MESSAGES: u64 = 10_000;
+const MESSAGES_LIMIT: Duration = Duration::from_secs(240);
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
+    Test::new("a small memory limit", json!({}), Kind::Failure)
+        // Ten devices send 400 messages a second.
+        .with_load(|load| {
+            (load.text_bytes, load.send_interval) = (2_048, Duration::from_millis(25))
+        })
+        // Runs alone, because the load needs the CPU.
+        .disrupts_nodes()
+        .run(async |trial| {
+            let (chat, pods) = (&trial.chat, trial.chat.namespace.api::<Pod>());
+            // Default caches would need minutes to reach the limit, so also read what the node chose.
+            let log = pods.logs("chat-0", &LogParams::default()).await?;
+            let fitted = log.lines().find(|line| line.contains("fitted caches"));
+            let fitted = fitted.context("the node has not seen the limit")?;
+            ensure!(fitted.contains(&(512 << 20).to_string()), "{fitted}");
+            trial
+                .load
+                .wait_acknowledged(MESSAGES, MESSAGES_LIMIT)
+                .await?;
+            let members = chat.ready().await?.status.context("no status")?.members;
+            ensure!(members.iter().all(|one| one.restarts == 0), "{members:?}");
+
+            let Some(bed) = &trial.bed else {
+                println!("SKIPPED: a killed container: this needs the test bed");
+                return Ok(());
+            };
+            let pod = pods.get("chat-1").await?;
+            let host = pod.spec.and_then(|spec| spec.node_name);
+            let containers = pod.status.and_then(|status| status.container_statuses);
+            let id = containers.and_then(|mut all| all.pop()?.container_id);
+            let (host, id) = host.zip(id).context("the container does not run")?;
+            bed.kill_container(&host, &id).await?;
+            let has_restarted = |seen: &CarillonCluster| {
+                let mut members = seen.status.iter().flat_map(|status| &status.members);
+                is_ready(seen) && members.any(|one| one.restarts == 1)
+            };
+            chat.until("to report the restart", READY_LIMIT, has_restarted)
+                .await?;
+            let screen = printed(trial, &["status", NAME]).await?;
+            ensure!(screen.contains("exit code 137"), "the reason is missing");
+            Ok(())
+        })
+        .await
+}
