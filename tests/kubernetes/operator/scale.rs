@@ -41,7 +41,8 @@ async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
 -> anyhow::Result<()> {
     let test = "members join and leave";
     // Five members on three Kubernetes nodes, so that zones have more than one member.
-    let spec = json!({"topology": {"spread": "Preferred"}});
+    // With fewer shards, the scale-in could end before the test cancels it.
+    let spec = json!({"topology": {"spread": "Preferred"}, "shards": 6});
     Test::new(test, spec, Kind::Planned)
         .long(5)
         .run(async |trial| {
