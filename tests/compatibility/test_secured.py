@@ -7,7 +7,6 @@ import hmac
 import json
 import pathlib
 import ssl
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 
@@ -18,6 +17,7 @@ from carillon.admin.v1 import admin_pb2 as admin
 from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import chat_pb2_grpc
+from certificates import CertificateAuthority, openssl
 from client import rejected
 from cluster import Cluster
 from websockets.exceptions import ConnectionClosed
@@ -27,42 +27,8 @@ SECRET = bytes(range(32))
 LIFETIME_SECONDS = 600
 
 
-def openssl(*arguments: str, data: bytes = b"") -> bytes:
-    run = subprocess.run(["openssl", *arguments], input=data, capture_output=True, check=True)
-    return run.stdout
-
-
 def base64url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-class CertificateAuthority:
-    """Issues certificates into a directory."""
-
-    def __init__(self, directory: pathlib.Path) -> None:
-        self.directory = directory
-        self.certificate, self.key = directory / "ca.pem", directory / "ca.key"
-        subject = ["-subj", "/CN=carillon-ca", "-days", "30"]
-        key = ["-newkey", "ed25519", "-nodes", "-keyout", str(self.key)]
-        openssl("req", "-x509", *key, *subject, "-out", str(self.certificate))
-
-    def issue(self, owner: str, *hosts: str) -> tuple[pathlib.Path, pathlib.Path]:
-        """Issues a certificate for an owner's URI, and returns it with its key."""
-        name = owner.rsplit("/", 2)[-2] + "-" + owner.rsplit("/", 1)[-1]
-        key, request = self.directory / f"{name}.key", self.directory / f"{name}.csr"
-        certificate, extensions = self.directory / f"{name}.pem", self.directory / f"{name}.ext"
-        names = ",".join([f"URI:{owner}", *hosts])
-        extensions.write_text(
-            f"subjectAltName={names}\nextendedKeyUsage=serverAuth,clientAuth\n"
-        )
-        # All TLS libraries support this curve, unlike Ed25519.
-        curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-        openssl("req", "-new", *curve, "-subj", f"/CN={name}", "-keyout", str(key),
-                "-out", str(request))
-        openssl("x509", "-req", "-in", str(request), "-CA", str(self.certificate), "-CAkey",
-                str(self.key), "-days", "30", "-out", str(certificate), "-extfile",
-                str(extensions))
-        return certificate, key
 
 
 class Signers:
