@@ -1,0 +1,243 @@
+//! The plain data that views show and calls take.
+
+use std::path::PathBuf;
+
+use carillon_proto::v1;
+
+use crate::diff::Keyed;
+use crate::error::Error;
+
+/// The connection of a chat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Status {
+    /// The first attempt after opening or resuming runs.
+    Connecting,
+    /// The chat has a stream.
+    Online,
+    /// The chat has no stream, and retries.
+    Offline {
+        /// Why the last attempt failed.
+        error: Error,
+    },
+    /// The app has suspended the chat.
+    Suspended,
+    /// The chat does not connect again.
+    Closed {
+        /// Why, for example `DEVICE_REMOVED`. `None` if the app closed it.
+        error: Option<Error>,
+    },
+}
+
+/// A user as views show them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct User {
+    /// The user's id.
+    pub id: String,
+    /// The name of the profile, else the id.
+    pub name: String,
+    /// The address of the picture; may be empty.
+    pub avatar_url: String,
+}
+
+/// A row of the conversation list.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ConversationRow {
+    /// The full id of the conversation.
+    pub id: String,
+    /// The group's name or the other user's name, else the id of that group or user.
+    pub title: String,
+    /// The address of the group's or the other user's picture; may be empty.
+    pub avatar_url: String,
+    /// The text of the last message, else the fallback of its first attachment. Empty if the
+    /// message is deleted.
+    pub preview: String,
+    /// The number of unread messages.
+    pub unread: u32,
+    /// The number of those that mention the user.
+    pub mentions: u32,
+    /// Whether the row is pinned to the top.
+    pub pinned: bool,
+    /// The text of the draft; may be empty.
+    pub draft: String,
+    /// The time by which the list is sorted, in milliseconds since the Unix epoch.
+    pub active_at_ms: i64,
+    /// The row as the contract has it.
+    pub summary: v1::ConversationSummary,
+}
+
+/// What a conversation list has besides its rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ListState {
+    /// The unread messages of all conversations, also of those outside the window.
+    pub unread_total: u64,
+    /// Whether `load_more` adds rows.
+    pub has_more: bool,
+}
+
+/// The kind of a timeline item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ItemKind {
+    /// A message of a user.
+    Content,
+    /// A change of the conversation, such as a new member.
+    System,
+    /// A deleted or expired message.
+    Deleted,
+}
+
+/// How far a message is on its way to the cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Delivery {
+    /// Its file is not uploaded yet.
+    Preparing {
+        /// The bytes that are uploaded.
+        uploaded_bytes: u64,
+        /// The size of the file.
+        total_bytes: u64,
+    },
+    /// It waits for a connection, or for an earlier message.
+    Queued,
+    /// It waits for the cluster's response.
+    Sending,
+    /// The cluster has stored it.
+    Sent,
+    /// The cluster rejected it. It stays until `retry` or `discard`.
+    Rejected {
+        /// Why.
+        error: Error,
+    },
+}
+
+/// A reaction to a message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reaction {
+    /// An emoji, or a name that the application defines.
+    pub reaction: String,
+    /// The number of users with this reaction.
+    pub count: u32,
+    /// Whether the user is one of them.
+    pub own: bool,
+}
+
+/// A message in a timeline, with the user's unsent changes applied.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TimelineItem {
+    /// Unique in the timeline. It never changes, also not when the message is sent.
+    pub id: String,
+    /// The position in the conversation, once the message is sent.
+    pub seq: Option<u64>,
+    /// The sender, or the user who made the change.
+    pub sender: User,
+    /// Whether the sender is the user of this chat.
+    pub is_own: bool,
+    /// When it was sent, or written if it is unsent, in milliseconds since the Unix epoch.
+    pub sent_at_ms: i64,
+    /// The kind, which tells the body of `message`.
+    pub kind: ItemKind,
+    /// The text. Empty for system and deleted items.
+    pub text: String,
+    /// Whether the content was edited.
+    pub edited: bool,
+    /// The reactions, in the order in which each was first used.
+    pub reactions: Vec<Reaction>,
+    /// How far it is on its way to the cluster.
+    pub delivery: Delivery,
+    /// The SDK's copy of the file of an unsent item.
+    pub local_path: Option<PathBuf>,
+    /// The message as the contract has it: content with attachments, system message or deletion.
+    pub message: v1::Message,
+}
+
+/// What a timeline has besides its items.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TimelineState {
+    /// Whether `load_older` can add items.
+    pub has_older: bool,
+    /// Whether the window ends before the newest message. It then has no unsent items.
+    pub has_newer: bool,
+    /// Whether the window waits for messages from the cluster.
+    pub is_loading: bool,
+    /// The other users who are typing, sorted by id.
+    pub typing: Vec<User>,
+    /// The text of the draft; may be empty.
+    pub draft: String,
+    /// The user has read all entries through this one.
+    pub read_seq: u64,
+    /// The read positions of up to 100 other members, sorted by id. They are not stored.
+    pub receipts: Vec<v1::Receipt>,
+    /// The last rejection of a read, an edit, a deletion, a reaction or a draft. The rejected
+    /// change is undone. The next change clears the error.
+    pub error: Option<Error>,
+}
+
+/// A message to send. A text or a [`v1::Content`] converts into it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct NewMessage {
+    /// The text, styles, mentions, attachments and `reply_to_seq`.
+    pub content: v1::Content,
+    /// When the message disappears. Default: never.
+    pub expiry: Option<v1::Expiry>,
+}
+
+impl From<v1::Content> for NewMessage {
+    fn from(content: v1::Content) -> Self {
+        Self {
+            content,
+            expiry: None,
+        }
+    }
+}
+
+impl From<&str> for NewMessage {
+    fn from(text: &str) -> Self {
+        v1::Content::plain(text).into()
+    }
+}
+
+impl From<String> for NewMessage {
+    fn from(text: String) -> Self {
+        v1::Content::plain(text).into()
+    }
+}
+
+/// A file to send.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NewFile {
+    /// The file. The SDK copies it, so the app may delete it after the call.
+    pub path: PathBuf,
+    /// The MIME type, such as `image/webp`.
+    pub mime_type: String,
+    /// The name that recipients see. Empty: the last part of `path`.
+    pub name: String,
+    /// A small picture to show until the file is loaded: at most 16,384 bytes; may be empty.
+    pub thumbnail: Vec<u8>,
+}
+
+impl NewFile {
+    /// Returns a file with its own name and no thumbnail.
+    pub fn new(path: impl Into<PathBuf>, mime_type: impl Into<String>) -> Self {
+        Self {
+            path: path.into(),
+            mime_type: mime_type.into(),
+            ..Self::default()
+        }
+    }
+}
+
+impl Keyed for ConversationRow {
+    fn key(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Keyed for TimelineItem {
+    fn key(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Keyed for v1::Presence {
+    fn key(&self) -> &str {
+        &self.user_id
+    }
+}
