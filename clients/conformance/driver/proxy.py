@@ -1,0 +1,108 @@
+"""The network of one device: a TCP proxy in front of each node."""
+
+import asyncio
+import contextlib
+import socket
+import ssl
+
+CHUNK_BYTES = 65_536
+# Small, so that a node soon has to queue what a stalled device does not read.
+RECEIVE_BUFFER_BYTES = 32_768
+
+
+class Proxy:
+    """Forwards plain connections to the nodes, with TLS if `tls` is given.
+
+    The modes are those of the step `network`, which README.md describes.
+    """
+
+    def __init__(self, nodes: list[str], tls: ssl.SSLContext | None) -> None:
+        self.endpoints: list[str] = []
+        self._nodes, self._tls = nodes, tls
+        self._mode = "online"
+        self._mode_changed = asyncio.Event()
+        self._servers: list[asyncio.Server] = []
+        self._writers: set[asyncio.StreamWriter] = set()
+        self._connections: set[asyncio.Task] = set()
+
+    async def listen(self) -> None:
+        for node in self._nodes:
+
+            def accept(reader, writer, node=node) -> None:
+                self._writers.add(writer)
+                connection = asyncio.create_task(self._forward(node, reader, writer))
+                self._connections.add(connection)
+                connection.add_done_callback(self._connections.discard)
+
+            server = await asyncio.start_server(accept, "127.0.0.1", 0)
+            self._servers.append(server)
+            self.endpoints.append(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+
+    def set_mode(self, mode: str) -> None:
+        # A connection that has lost bytes cannot continue.
+        if mode in ("offline", "first_node_only") or self._mode == "lose_responses":
+            self.cut()
+        self._mode = mode
+        self._mode_changed.set()
+        self._mode_changed = asyncio.Event()
+
+    def cut(self) -> None:
+        """Breaks all connections."""
+        for writer in self._writers:
+            writer.transport.abort()
+        self._writers.clear()
+        for connection in self._connections:
+            connection.cancel()
+
+    def close(self) -> None:
+        for server in self._servers:
+            server.close()
+        self.cut()
+
+    def _accepts(self, node: str) -> bool:
+        if self._mode == "first_node_only":
+            return node == self._nodes[0]
+        return self._mode not in ("offline", "lose_responses")
+
+    async def _forward(self, node: str, from_device, to_device) -> None:
+        writers, copies = [to_device], []
+        try:
+            if self._accepts(node):
+                from_node, to_node = await self._connect(node)
+                writers.append(to_node)
+                self._writers.add(to_node)
+                copies = [
+                    asyncio.create_task(self._copy(from_device, to_node, "requests")),
+                    asyncio.create_task(self._copy(from_node, to_device, "responses")),
+                ]
+                await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+        except OSError:
+            # The node is down, which the device learns from the closed connection.
+            pass
+        finally:
+            for copy in copies:
+                copy.cancel()
+            for writer in writers:
+                writer.close()
+                self._writers.discard(writer)
+
+    async def _connect(self, node: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        host, port = node.split(":")
+        with contextlib.ExitStack() as on_error:
+            raw = on_error.enter_context(socket.socket())
+            raw.setblocking(False)
+            raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
+            await asyncio.get_running_loop().sock_connect(raw, (host, int(port)))
+            on_error.pop_all()
+        name = host if self._tls else None
+        return await asyncio.open_connection(sock=raw, ssl=self._tls, server_hostname=name)
+
+    async def _copy(self, reader, writer, direction: str) -> None:
+        with contextlib.suppress(OSError):
+            while chunk := await reader.read(CHUNK_BYTES):
+                while self._mode == f"stall_{direction}":
+                    await self._mode_changed.wait()
+                if self._mode != f"lose_{direction}":
+                    writer.write(chunk)
+                    await writer.drain()

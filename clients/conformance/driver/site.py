@@ -1,0 +1,196 @@
+"""A running cluster as the scenarios use it: its configuration, calls, tokens and metrics."""
+
+import asyncio
+import contextlib
+import json
+import pathlib
+import re
+import signal
+import ssl
+import time
+from collections.abc import AsyncIterator
+
+import httpx
+from certificates import CertificateAuthority
+from cluster import Cluster, Node
+from signers import Signers
+from websockets.asyncio import client as websocket
+from websockets.exceptions import WebSocketException
+
+from . import Failure
+from .scenario import calls
+
+SHARDS = 3
+# An inbox expires in ranges of 256 entries, so the short TTL affects only scenarios with more.
+CLIENTS = """[clients]
+heartbeat = "3s"
+call_timeout = "3s"
+drain_time = "1s"
+inbox_ttl = "1s"
+session_queue_bytes_max = 65536
+load_shedding_delay = "0s"
+"""
+# With bursts of ten times as many.
+SECURED_LIMITS = "sends_per_s = 2\ndevice_sends_per_s = 2\n"
+# The page of the runner `chromium`.
+ORIGIN = "http://localhost"
+TOKEN_SECONDS = 3_600
+CALL_SECONDS_MAX = 10
+RETRY_SECONDS = 0.1
+SENDS_IN_FLIGHT_MAX = 200
+
+
+class Rejected(Failure):
+    """The cluster rejected a call of the driver."""
+
+    def __init__(self, method: str, error: dict) -> None:
+        super().__init__(f"{method} failed: {error}")
+        self.reason = error["details"][0]["debug"].get("reason")
+
+
+class Site:
+    """`development` has three nodes and a media store; `secured` one node, tokens and rate limits."""
+
+    def __init__(self, kind: str, directory: pathlib.Path, wait_seconds: float) -> None:
+        directory.mkdir()
+        self._wait_seconds = wait_seconds
+        self._ca = self._signers = None
+        if kind == "development":
+            (directory / "media").mkdir()
+            media = f'[media]\nstore = "file://{directory}/media"\n'
+            self.cluster = Cluster(shards=SHARDS, extra=CLIENTS + media)
+        else:
+            self._ca, self._signers = CertificateAuthority(directory), Signers(directory)
+            certificate, key = self._ca.issue("carillon://compatibility/node/n1", "IP:127.0.0.1")
+            (directory / "jwks.json").write_text(self._signers.jwks())
+            sections = (
+                f'[tls]\nca = "{self._ca.certificate}"\n'
+                f'certificate = "{certificate}"\nkey = "{key}"\n'
+                f'[auth]\njwks = "{directory}/jwks.json"\nclock_skew = "0s"\n'
+                f'[web]\norigins = ["{ORIGIN}"]\n'
+            )
+            extra = CLIENTS + SECURED_LIMITS + sections
+            self.cluster = Cluster(nodes=1, shards=1, extra=extra, dev=False)
+        self.http = httpx.AsyncClient(
+            verify=self.tls("web") or False, timeout=CALL_SECONDS_MAX, trust_env=False
+        )
+        self._paused: set[int] = set()
+
+    def tls(self, port: str) -> ssl.SSLContext | None:
+        """Returns the TLS settings for a node's `client` or `web` port, if it has TLS."""
+        if self._ca is None:
+            return None
+        context = ssl.create_default_context(cafile=self._ca.certificate)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context.set_alpn_protocols(["h2" if port == "client" else "http/1.1"])
+        return context
+
+    def token(self, user: str, seconds: int = TOKEN_SECONDS) -> str | None:
+        if self._signers is None:
+            return None
+        return self._signers.token("HS256", sub=user, exp=int(time.time()) + seconds)
+
+    def live_nodes(self) -> list[Node]:
+        nodes = self.cluster.nodes
+        return [node for node in nodes if node.process and node.node_id not in self._paused]
+
+    async def call(self, user: str, method: str, **request: object) -> dict:
+        """Makes a call as a user, and retries by the contract's rule."""
+        headers = {"carillon-user": user}
+        if token := self.token(user):
+            headers["authorization"] = f"Bearer {token}"
+        deadline = time.monotonic() + self._wait_seconds
+        while True:
+            url = f"http{'s' if self._ca else ''}://{self.live_nodes()[-1].web}{calls()[method].path}"
+            try:
+                response = await self.http.post(url, json=request, headers=headers)
+            except httpx.TransportError as error:
+                problem = repr(error)
+            else:
+                if response.is_success:
+                    return response.json()
+                if "google.rpc.RetryInfo" not in response.text:
+                    raise Rejected(method, response.json())
+                problem = response.text
+            if time.monotonic() > deadline:
+                raise Failure(f"{method} still fails after {self._wait_seconds} s: {problem}")
+            await asyncio.sleep(RETRY_SECONDS)
+
+    @contextlib.asynccontextmanager
+    async def stream(self, node: Node, user: str, device: str) -> AsyncIterator:
+        """Opens a stream in development mode, and reads its welcome."""
+        url = f"ws://{node.web}/carillon.v1.Chat/Connect"
+        async with websocket.connect(
+            url, subprotocols=["carillon.v1.json"], proxy=None, max_queue=None
+        ) as socket:
+            await socket.send(json.dumps({"hello": {"user_id": user, "device_id": device}}))
+            await asyncio.wait_for(socket.recv(), self._wait_seconds)
+            yield socket
+
+    async def send(self, user: str, requests: list[dict]) -> list[int]:
+        """Sends messages in their order, and returns their seqs."""
+        seqs: dict[int, int] = {}
+        # A stream lets the cluster store many messages at once. Calls repeat what it leaves.
+        if len(requests) > 2 and self._ca is None:
+            with contextlib.suppress(OSError, WebSocketException, asyncio.TimeoutError):
+                await self._send_on_stream(user, requests, seqs)
+        for index, request in enumerate(requests):
+            if index not in seqs:
+                seqs[index] = (await self.call(user, "SendMessage", **request))["seq"]
+        return [seqs[index] for index in range(len(requests))]
+
+    async def _send_on_stream(self, user: str, requests: list[dict], seqs: dict[int, int]) -> None:
+        padded = "attachments" in requests[0]["content"]
+        in_flight_max = 10 if padded else SENDS_IN_FLIGHT_MAX
+        async with self.stream(self.live_nodes()[-1], user, "driver") as socket:
+            sent = 0
+            while len(seqs) < len(requests):
+                while sent < min(len(requests), len(seqs) + in_flight_max):
+                    await socket.send(json.dumps({"request_id": sent + 1, "send": requests[sent]}))
+                    sent += 1
+                frame = json.loads(await asyncio.wait_for(socket.recv(), CALL_SECONDS_MAX))
+                if "error" in frame:
+                    return
+                if ack := frame.get("send_ack"):
+                    seqs[ack["request_id"] - 1] = ack["seq"]
+
+    async def counts(self) -> dict[tuple[int, str, str], int]:
+        """Returns how many `resyncs` and `disconnects` each process has sent, by their reason."""
+        counts = {}
+        for node in self.live_nodes():
+            pid = node.process.pid
+            text = (await self.http.get(f"http://{node.http}/metrics")).text
+            pattern = r'gateway_(resyncs|disconnects)_total\{reason="(\w+)"\} (\d+)'
+            for metric, reason, count in re.findall(pattern, text):
+                counts[pid, metric, reason] = int(count)
+        return counts
+
+    async def disturb(self, action: str, number: int) -> None:
+        """Runs one of the steps that act on a node."""
+        node = self.cluster.nodes[number - 1]
+        match action:
+            case "kill_node":
+                node.kill()
+            case "drain_node":
+                node.signal(signal.SIGTERM)
+                await asyncio.to_thread(node.wait)
+            case "start_node":
+                # Not in another thread: a node dies with the thread that started it.
+                node.start()
+                await asyncio.to_thread(node.wait_ready)
+            case "pause_node":
+                node.signal(signal.SIGSTOP)
+                self._paused.add(number)
+            case "resume_node":
+                node.signal(signal.SIGCONT)
+                self._paused.discard(number)
+
+    async def repair(self) -> None:
+        """Resumes and starts the nodes that a scenario has left paused or dead."""
+        for number in list(self._paused):
+            await self.disturb("resume_node", number)
+        for node in self.cluster.nodes:
+            if node.process is None:
+                node.start()
+        for node in self.cluster.nodes:
+            await asyncio.to_thread(node.wait_ready)

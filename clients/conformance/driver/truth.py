@@ -1,0 +1,67 @@
+"""What the cluster has, in the form of the runners' views."""
+
+from .site import Site
+
+PAGE_SIZE = 500
+
+
+async def pages(site: Site, user: str, method: str, **request: object) -> list[dict]:
+    found = [await site.call(user, method, page_size=PAGE_SIZE, **request)]
+    while token := found[-1].get("next_page_token"):
+        found.append(await site.call(user, method, page_size=PAGE_SIZE, page_token=token, **request))
+    return found
+
+
+async def conversation_list(site: Site, user: str) -> dict:
+    """Returns all rows of a user's list, and its `unread_total`."""
+    found = await pages(site, user, "ListConversations")
+    summaries = [summary for page in found for summary in page.get("conversations", [])]
+    summaries.sort(
+        key=lambda one: (
+            not one["state"].get("pinned"),
+            -one.get("active_at_ms", 0),
+            one["conversation_id"],
+        )
+    )
+    return {"rows": [row(one) for one in summaries], "unread_total": found[0].get("unread_total", 0)}
+
+
+def row(summary: dict) -> dict:
+    state, other = summary["state"], summary.get("other_user", {})
+    content = summary.get("last_message", {}).get("content", {})
+    name = summary.get("name") or other.get("name") or other.get("user_id")
+    return {
+        "id": summary["conversation_id"],
+        "title": name or summary["conversation_id"],
+        "preview": content.get("text") or content.get("attachments", [{}])[0].get("fallback", ""),
+        "unread": state.get("unread", 0),
+        "mentions": state.get("mentions", 0),
+        "pinned": state.get("pinned", False),
+        "draft": state.get("draft", {}).get("text", ""),
+    }
+
+
+async def messages(site: Site, user: str, conversation: str) -> list[dict]:
+    """Returns the messages that a user sees in a conversation, oldest first."""
+    found = await pages(site, user, "ListMessages", conversation_id=conversation, after_seq=0)
+    return [message for page in found for message in page.get("messages", [])]
+
+
+def item(message: dict) -> dict:
+    content = message.get("content", {})
+    kind = "content" if content else "system" if "system" in message else "deleted"
+    reactions = message.get("annotations", {}).get("reactions", [])
+    shown = {
+        "seq": message["seq"],
+        "kind": kind,
+        "text": content.get("text", ""),
+        "attachments": [
+            next(key for key in attachment if key != "fallback")
+            for attachment in content.get("attachments", [])
+        ],
+        "reactions": [{"own": False, **reaction} for reaction in reactions],
+        "delivery": "sent",
+    }
+    if content:
+        shown |= {"sender": message["sender_id"], "edited": "edited_at_ms" in message}
+    return shown

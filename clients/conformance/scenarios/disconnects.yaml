@@ -1,0 +1,121 @@
+# The table "Disconnects and reconnects" of docs/protocol.md, and the life cycle of an app.
+
+replaced:
+  about: A device does not reconnect after `REPLACED`.
+  steps:
+    - network: first_node_only
+    - start
+    - status: online
+    - connect_as: phone
+    - status: {state: closed, reason: REPLACED}
+
+device_removed:
+  about: A device keeps its id over a restart, and does not reconnect after `DEVICE_REMOVED`.
+  steps:
+    - start
+    - status: online
+    - kill
+    - start
+    - status: online
+    - DeleteDevice: {user: alice, device_id: phone}
+    - status: {state: closed, reason: DEVICE_REMOVED}
+
+heartbeat_timeout:
+  about: A device reconnects after `HEARTBEAT_TIMEOUT`, and sends what did not get through.
+  steps:
+    - start
+    - open
+    - say: one
+    - timeline: [one]
+    - status: online
+    - network: stall_requests
+    - send: three
+    - say: two
+    - counted: {metric: disconnects, reason: heartbeat_timeout}
+    - network: online
+    - timeline: [one, two, three]
+
+unresponsive_connection:
+  about: A device notices a connection that delivers nothing, and replaces it.
+  steps:
+    - start
+    - open
+    - status: online
+    - network: lose_responses
+    - say: one
+    - status: offline
+    - network: online
+    - timeline: [one]
+
+token_expires:
+  about: A device asks for a new token after a rejected hello and after `CREDENTIAL_INVALID`.
+  cluster: secured
+  steps:
+    # The short token's time starts when the app runs, so a slow start does not use it up.
+    - start: {token_seconds: -600}
+    - open
+    - status: offline
+    - set_token: 12
+    - send: one
+    - timeline: [one]
+    - status: offline
+    - send: two
+    - set_token: 3600
+    - timeline: [one, two]
+
+hello_rejected:
+  about: A device does not retry a hello that the cluster rejects permanently.
+  steps:
+    - BanUser: {user_id: alice, reason: spam}
+    - start
+    - status: {state: closed, reason: BANNED}
+
+start_without_network:
+  about: An app shows its list and timelines from the store, and connects when it can.
+  steps:
+    - say: [one, two]
+    - say: {user: carol, conversation: carol, text: hello}
+    - start
+    - open
+    - timeline: [one, two]
+    - list: &before {rows: [{id: carol, preview: hello}, {id: bob, unread: 2}], unread_total: 3}
+    - stop
+    - network: offline
+    - say: three
+    - start
+    - status: offline
+    - list: *before
+    - open
+    - timeline: [one, two]
+    - network: online
+    - timeline: [one, two, three]
+    - list: {rows: [{id: bob, unread: 3}, carol], unread_total: 4}
+
+suspend:
+  about: A suspended chat catches up and sends when it resumes.
+  steps:
+    - start
+    - open
+    - say: one
+    - timeline: [one]
+    - suspend
+    - status: suspended
+    - say: two
+    - resume
+    - send: three
+    - timeline: [one, two, three]
+
+killed_while_suspended:
+  about: An app that the system kills while it is suspended loses nothing.
+  steps:
+    - network: offline
+    - start
+    - open
+    - send: one
+    - suspend
+    - status: suspended
+    - kill
+    - network: online
+    - start
+    - open
+    - timeline: [one]

@@ -1,0 +1,80 @@
+# Nodes stop and die. All runners play each of these scenarios at the same time.
+
+draining:
+  about: After `DRAINING` a device continues on another node.
+  steps:
+    - network: first_node_only
+    - start
+    - open
+    - send: m1
+    - timeline: [m1]
+    - network: online
+    - send: m2..m10
+    - drain_node: 1
+    - send: m11..m15
+    - timeline: [m1..m15]
+    - say: answer
+    - timeline: [m1..m15, answer]
+
+killed:
+  about: A device whose connection breaks with its node continues on another one.
+  steps:
+    - network: first_node_only
+    - start
+    - open
+    - send: m1
+    - timeline: [m1]
+    - network: stall_responses
+    - send: m2..m10
+    - kill_node: 1
+    - network: online
+    - send: m11..m15
+    - timeline: [m1..m15]
+    - say: answer
+    - AddReaction: {seq: m1, reaction: 👍}
+    - timeline: [{text: m1, reactions: [{reaction: 👍, count: 1, own: false}]}, m2..m15, answer]
+
+leader_changes:
+  about: A device gets the entries that its node missed while the inbox changed its leader.
+  steps:
+    - network: first_node_only
+    - start
+    - open
+    - say: one
+    - timeline: [one]
+    - pause_node: 1
+    - say: [two, three]
+    - delivered: [{unread: 3}]
+    - resume_node: 1
+    - timeline: [one, two, three]
+    - say: four
+    - timeline: [one, two, three, four]
+
+no_quorum:
+  about: The errors of a cluster without a quorum reject no message.
+  steps:
+    - network: first_node_only
+    - start
+    - open
+    - send: one
+    - timeline: [one]
+    - kill_node: 2
+    - kill_node: 3
+    - send: [two, three]
+    - timeline: [one, {text: two, delivery: sending}, {text: three}]
+    # The node has answered with an error.
+    - timeline: [one, {text: two, delivery: queued}, {text: three}]
+    - start_node: 2
+    - timeline: [one, two, three]
+
+random:
+  about: Two devices and another user write while connections break, and apps and nodes die.
+  steps:
+    - say: first
+    - start: phone
+    - start: laptop
+    - open: {device: phone}
+    - open: {device: laptop}
+    - timeline: {device: phone, items: [first]}
+    - timeline: {device: laptop, items: [first]}
+    - random: {steps: 70, seed: 1}
