@@ -83,6 +83,12 @@ impl<T: Keyed, S: Clone + PartialEq> Updates<T, S> {
             return Some(Update { diffs, state });
         }
     }
+
+    /// Waits for a change after the last batch, without taking it or borrowing `self`. Returns
+    /// false once the view is closed.
+    pub fn changed(&self) -> impl Future<Output = bool> + use<T, S> {
+        changed(self.reader.clone())
+    }
 }
 
 /// The changes of a chat's [`Status`]. A slow reader gets only the latest one.
@@ -107,4 +113,13 @@ impl StatusUpdates {
         self.has_begun = true;
         Some(self.reader.borrow_and_update().clone())
     }
+
+    /// Like [`Updates::changed`].
+    pub fn changed(&self) -> impl Future<Output = bool> + use<> {
+        changed(self.reader.clone())
+    }
+}
+
+async fn changed<T>(mut reader: watch::Receiver<T>) -> bool {
+    reader.changed().await.is_ok()
 }
