@@ -1,11 +1,12 @@
 # The commands for developers.
-.PHONY: help run build test e2e e2e-gitops soak fuzz bench lint lint-charts test-release dist clean
+.PHONY: help run build test test-clients e2e e2e-gitops soak fuzz bench lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
 	@echo 'make run    start a three-node cluster on this machine, with a demo chat'
 	@echo 'make build  build all programs and tests'
-	@echo 'make test   run all tests that need no Kubernetes'
+	@echo 'make test   run the tests of the server that need no Kubernetes'
+	@echo 'make test-clients  test the SDKs, and play their scenarios against a cluster'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
@@ -28,6 +29,11 @@ test:
 	@scripts/install-tools.sh test
 	@scripts/build.sh all
 	@scripts/test.sh
+
+test-clients:
+	@scripts/install-tools.sh clients
+	@scripts/build.sh all
+	@clients/test.sh
 
 # Starts a Kubernetes cluster of three nodes, or NODES=5. If KUBECONFIG is set, uses that cluster.
 e2e:

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the missing tools for a task. Does nothing if they exist.
-# Usage: install-tools.sh build|rocksdb-source|lint|test|e2e|charts|dist|release
+# Usage: install-tools.sh build|rocksdb-source|lint|test|clients|e2e|charts|dist|release
 set -euo pipefail
 
 BUF_VERSION=1.75.0
@@ -18,7 +18,7 @@ KUSTOMIZE_VERSION=5.8.1
 YQ_VERSION=4.53.2
 scripts=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-what=${1:?usage: install-tools.sh build|rocksdb-source|lint|test|e2e|charts|dist|release}
+what=${1:?usage: install-tools.sh build|rocksdb-source|lint|test|clients|e2e|charts|dist|release}
 
 # A minimal Rust toolchain lacks these.
 if [ "$what" = lint ]; then
@@ -49,7 +49,7 @@ fi
 if [ "$what" = dist ] && ! command -v dpkg-shlibdeps >/dev/null; then
     packages+=(dpkg-dev)
 fi
-if [[ $what = lint || $what = test || $what = e2e ]] && ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
+if [[ $what = lint || $what = test || $what = clients || $what = e2e ]] && ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
     packages+=(python3 python3-venv)
 fi
 # Tests of network partitions create network namespaces with `ip`. Only root may do this.
@@ -60,6 +60,20 @@ fi
 if [ "$what" = test ] && [ "$(id -u)" = 0 ] && grep -qsx ID=debian /etc/os-release &&
     ! command -v chromium >/dev/null; then
     packages+=(chromium)
+fi
+# The tests of the SDKs skip nothing: they write the table of platforms.
+if [ "$what" = clients ]; then
+    command -v javac >/dev/null || packages+=(default-jdk-headless)
+    command -v mvn >/dev/null || packages+=(maven)
+    command -v openssl >/dev/null || packages+=(openssl)
+    if ! command -v chromium >/dev/null; then
+        grep -qsx ID=debian /etc/os-release || {
+            echo "error: the tests of the SDKs need Chromium, which only Debian has as a package" >&2
+            echo "  do:  install it, and put it on PATH as chromium" >&2
+            exit 1
+        }
+        packages+=(chromium)
+    fi
 fi
 # A local Kubernetes cluster with several nodes needs these, and root. Without root, or with KUBECONFIG,
 # they are not needed.

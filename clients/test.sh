@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# Tests all SDKs: each part's own tests, then the scenarios with all runners. Needs `make build`.
+# Fails if the table of platforms in docs/clients.md claims more than this run has shown.
+# With --write-table it replaces that table instead.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+. scripts/environment.sh
+
+PARTS=(core typescript examples python kotlin swift backend conformance)
+
+if [ $# != 0 ] && [ "$*" != --write-table ]; then
+    echo "usage: clients/test.sh [--write-table]" >&2
+    exit 2
+fi
+results=$(mktemp -d)
+trap 'rm -rf "$results"' EXIT
+passed=() failed=() durations=()
+
+# step NAME COMMAND...: runs a command, and records its result.
+step() {
+    local name=$1 started=$SECONDS
+    echo "== clients: $name"
+    if "${@:2}"; then passed+=("$name"); else failed+=("$name"); fi
+    durations+=("$name: $((SECONDS - started)) s")
+    echo "== clients: ${durations[-1]}"
+}
+
+for part in "${PARTS[@]}"; do
+    step "$part" "clients/$part/test.sh"
+done
+step scenarios clients/conformance/run.sh --quiet --junit-xml "$results/scenarios.xml" test_scenarios.py
+step platforms clients/conformance/platforms.py "$@" "$results/scenarios.xml" "${passed[@]}"
+
+printf '== clients: %s\n' "${durations[@]}" "all parts: $SECONDS s"
+if [ ${#failed[@]} != 0 ]; then
+    echo "error: these parts failed: ${failed[*]}" >&2
+    exit 1
+fi
