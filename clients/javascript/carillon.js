@@ -49,10 +49,12 @@ const EVENT_FRAMES = new Set(["ephemeral_event", "presence", "timeline_head", "w
 const TOKEN = /^[\w.~+-]+$/;
 
 const pause = ms => new Promise(resolve => setTimeout(resolve, ms));
-const retryMs = tried => Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** tried) * (0.5 + Math.random() / 2);
+/** The delay before a retry, with exponential backoff and jitter. */
+export const retryMs = tried => Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** tried) * (0.5 + Math.random() / 2);
 /** JSON, in which half of a surrogate pair is replaced by U+FFFD: nodes reject it. */
 const toJson = value => JSON.stringify(value, (_, part) => (typeof part === "string" ? part.toWellFormed() : part));
-const randomId = () =>
+/** 32 random hex digits. */
+export const randomId = () =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
 
 /**
@@ -198,18 +200,26 @@ export class Chat {
    * @param {string} [options.app] the name and version of the application to show, such as "acme-chat/2.1"
    * @param {number} [options.callTimeoutMs] timeout of a call, including its retries
    * @param {number} [options.sendTimeoutMs] timeout of a send, including its retries
+   * @param {boolean} [options.stream] false: opens no stream, so that only `call` and `upload` work
+   * @param {number} [options.catchUpEntriesMax] a device that connects more inbox entries behind skips them, and gets
+   *   `inbox_expired`
+   * @param {() => void} [options.onTokenRejected] runs when a node rejects the token: `token` must return a new one
+   * @param {(event: Object) => void} [options.onEphemeralEvent] gets each `ephemeral_event` at once, instead of the
+   *   reader of events, for which they are dropped while it is busy
    */
   constructor({ endpoints = [globalThis.location?.origin], user, device = randomId(), token, cursor, saveCursor,
-    platform = "web", app = "", callTimeoutMs = 10_000, sendTimeoutMs = 30_000 }) {
+    platform = "web", app = "", callTimeoutMs = 10_000, sendTimeoutMs = 30_000, stream = true,
+    catchUpEntriesMax = Infinity, onTokenRejected, onEphemeralEvent }) {
     if (!globalThis.WebSocket) throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
     if (!user || !endpoints.length) throw new TypeError("cannot create a Chat: set `user` and at least one endpoint");
     // localStorage returns a string or null.
     if (cursor !== "now") cursor = cursor == null ? undefined : Number(cursor);
     const isNumber = Number.isSafeInteger(cursor) && cursor >= 0;
     if (typeof cursor === "number" && !isNumber) throw new TypeError("invalid `cursor`: pass a number or \"now\"");
-    this.#options = { endpoints, user, device, token, cursor, saveCursor, platform, app, callTimeoutMs, sendTimeoutMs };
+    this.#options = { endpoints, user, device, token, cursor, saveCursor, platform, app, callTimeoutMs, sendTimeoutMs,
+      catchUpEntriesMax, onTokenRejected, onEphemeralEvent };
     if (Number.isInteger(cursor)) this.#inbox = new Line(cursor);
-    this.#run();
+    if (stream) this.#run();
   }
 
   /**
@@ -219,9 +229,10 @@ export class Chat {
    * @param {Object} content the content, such as `text("Hello!")`
    * @param {Object} [more] further fields: `expiry`; and for a message that the application has stored and sends again,
    *   the same `client_message_id` and `first_attempt_ms`, this device's time when it was first sent. If the cluster may
-   *   no longer recognise it, this fails with `RETRY_TOO_OLD`, so a message is never stored twice
+   *   no longer recognise it, this fails with `RETRY_TOO_OLD`, so a message is never stored twice. `signal`, an
+   *   AbortSignal, ends the retries: the send fails with `CLOSED`, and the message may or may not be stored
    */
-  send(conversation, content, more = {}) {
+  send(conversation, content, { signal, ...more } = {}) {
     if (this.#over) return Promise.reject(this.#over.error ?? closed());
     const request_id = ++this.#requests;
     const own = { client_message_id: randomId(), first_attempt_ms: Date.now() };
@@ -237,6 +248,7 @@ export class Chat {
       const one = { request_id, message, bytes, isOut: false, tried: 0, stored: end(resolve), failed: end(reject) };
       const late = () => one.failed(passing("deadline_exceeded", "the message was not acknowledged in time"));
       const timer = setTimeout(late, this.#options.sendTimeoutMs);
+      signal?.addEventListener("abort", () => one.failed(closed()));
       this.#sends.set(request_id, one);
       this.#sendMore();
     });
@@ -247,6 +259,7 @@ export class Chat {
     const { endpoints, callTimeoutMs } = this.#options;
     const deadline = Date.now() + callTimeoutMs;
     for (let tried = 1; ; tried++) {
+      if (tried > 1 && this.#over) throw this.#over.error ?? closed();
       const endpoint = endpoints[(this.#at + tried - 1) % endpoints.length];
       try {
         return await this.#ask(endpoint, name, request, Math.min(ATTEMPT_MS, deadline - Date.now()));
@@ -302,8 +315,8 @@ export class Chat {
    * - `message`, `state`, `contact`: the next inbox entry, by its content;
    * - `timeline_head`, `timeline_message`: the last entry of a large group, and each later one that the user may see;
    * - `messages_updated`: edits, deletions, reactions and pins in a watched conversation. `Timeline` applies them;
-   * - `connected` (`{ endpoint, session_id, features }`), `disconnected` (an error): the client reconnects
-   *   automatically;
+   * - `connected` (`{ endpoint, session_id, features, inbox_cursor }`), `disconnected` (an error): the client
+   *   reconnects automatically;
    * - `caught_up`: all entries that existed when the client connected have been read;
    * - `inbox_expired` (`{ after, through }`): entries expired while the device was offline. ListConversations returns
    *   the changed conversations;
@@ -410,7 +423,11 @@ export class Chat {
   async #readInbox(after) {
     const page = await this.call("Sync", { inbox_cursor: after, page_size: PAGE_ENTRIES });
     const entries = (page.entries ?? []).map(entry => [entry.inbox_seq, entry]);
-    const expired = this.#inbox.read(after, entries, page.inbox_cursor ?? 0);
+    this.#expired(this.#inbox.read(after, entries, page.inbox_cursor ?? 0));
+  }
+
+  /** Reports the range of inbox entries that the device will never get, if there is one. */
+  #expired(expired) {
     const before = this.#events.get("inbox_expired")?.data;
     if (expired) this.#queueEvent("inbox_expired", { ...expired, ...(before && { after: before.after }) });
   }
@@ -453,6 +470,7 @@ export class Chat {
     if (!body.details?.length) throw passing(code, body.message);
     const detail = type => body.details.find(one => one.type === `google.rpc.${type}`)?.debug;
     const { reason, metadata } = detail("ErrorInfo") ?? {};
+    if (code === "unauthenticated") this.#options.onTokenRejected?.();
     // In seconds, such as "1.5s".
     const delay = detail("RetryInfo")?.retry_delay;
     throw new CarillonError(code, body.message, reason, metadata, delay && parseFloat(delay) * 1_000);
@@ -480,6 +498,7 @@ export class Chat {
       const lost = error => ({ error, waitMs: 0 });
       const { error, waitMs } = await this.#stream(endpoint).catch(lost);
       if (this.#over) return;
+      if (error.code === "unauthenticated" || error.reason === "CREDENTIAL_INVALID") this.#options.onTokenRejected?.();
       if (!error.isTransient) return this.#end(error);
       this.#queueEvent("disconnected", error);
       this.#at++;
@@ -488,7 +507,10 @@ export class Chat {
       const round = Math.floor(failed / endpoints.length);
       const isRoundOver = round > 0 && failed % endpoints.length === 0;
       const delayMs = isRoundOver ? Math.max(retryMs(round), error.retryDelayMs ?? 0) : Math.random() * 50;
-      await pause(Math.max(waitMs, delayMs));
+      await new Promise(resolve => {
+        const timer = setTimeout(resolve, Math.max(waitMs, delayMs));
+        this.#hangUp = () => resolve(clearTimeout(timer));
+      });
     }
   }
 
@@ -579,6 +601,10 @@ export class Chat {
     const head = welcome.inbox_head ?? 0;
     this.#inbox ??= new Line(this.#options.cursor === "now" ? head : welcome.inbox_cursor ?? 0);
     if (!Number.isInteger(this.#options.cursor)) this.#options.cursor = this.#inbox.position;
+    if (head - this.#inbox.position > this.#options.catchUpEntriesMax) {
+      this.#expired(this.#inbox.read(this.#inbox.position, [], head));
+      this.#options.cursor = head;
+    }
     this.#inbox.exists(head);
     this.#inbox.catchUpTo = head;
     this.#sendsMax = welcome.limits.sends_in_flight_max;
@@ -586,7 +612,8 @@ export class Chat {
     this.#rooms.clear();
     this.#watching.clear();
     this.#sendWatch();
-    this.#queueEvent("connected", { endpoint, session_id: welcome.session_id, features: welcome.features ?? [] });
+    const { session_id, features = [] } = welcome;
+    this.#queueEvent("connected", { endpoint, session_id, features, inbox_cursor: this.#options.cursor });
     this.#sendMore();
   }
 
@@ -604,6 +631,7 @@ export class Chat {
       this.#groups.get(id).exists(frame.last_seq ?? 0);
     } else if (kind === "timeline_message" || kind === "room_messages_skipped") this.#queueRoomMessage(kind, frame);
     else if (kind === "messages_updated") this.#queueUpdate(frame);
+    else if (kind === "ephemeral_event" && this.#options.onEphemeralEvent) this.#options.onEphemeralEvent(frame);
     else if (kind === "ephemeral_event" && this.#events.size) return;
     else if (EVENT_FRAMES.has(kind)) {
       if (kind === "timeline_head" && !this.#rooms.has(id)) this.#groups.set(id, new Line(frame.last_seq ?? 0));

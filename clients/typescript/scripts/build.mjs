@@ -1,0 +1,20 @@
+// Bundles each export of package.json into dist. The exports share their common code.
+import { build } from "esbuild";
+import { globSync, readFileSync } from "node:fs";
+
+const { exports } = JSON.parse(readFileSync("package.json"));
+const entryPoints = Object.values(exports).flatMap(target =>
+  globSync((target.default ?? target).replace("./dist/", "src/").replace(/\.js$/, ".{ts,tsx}")),
+);
+await build({
+  entryPoints,
+  outbase: "src",
+  outdir: "dist",
+  bundle: true,
+  splitting: true,
+  format: "esm",
+  target: "es2022",
+  packages: "external",
+  chunkNames: "chunks/[hash]",
+  logLevel: "warning",
+});

@@ -1,0 +1,255 @@
+// The public interfaces. Fields in snake case belong to the contract (docs/reference-api.md).
+import type { CarillonError } from "./connection.ts";
+import type * as contract from "./contract.ts";
+import type { Store } from "./store/store.ts";
+
+/**
+ * A value that updates itself. It fits `useSyncExternalStore(view.subscribe, view.getSnapshot)`.
+ *
+ * A view costs nothing until it has a subscriber, so a component may create it while it renders. It is open
+ * while it has subscribers, and can open again. All functions of views and of `Chat` work without `this`.
+ */
+export interface View<Snapshot> {
+  /** The present value. It is immutable, and its unchanged parts keep their identity. */
+  getSnapshot(): Snapshot;
+  /** Calls `listener` after each change, at most once in 16 ms. Returns the function that unsubscribes. */
+  subscribe(listener: (snapshot: Snapshot) => void): () => void;
+  /** Removes all subscribers. */
+  close(): void;
+}
+
+export interface Limits {
+  /** A device that is more inbox entries behind skips them, and reads the list. Default: 2,000. */
+  syncEntriesMax: number;
+  /** With this many unsent changes, a further one fails with `OUTBOX_FULL`. Default: 1,000. */
+  outboxEntriesMax: number;
+  /** The messages of a timeline's window. The far end is dropped. Default: 500. */
+  windowItemsMax: number;
+  /** With more stored messages, closed conversations keep only their last 200. Default: 200,000. */
+  storeMessagesMax: number;
+}
+
+export interface ChatOptions {
+  /** The URLs of the nodes' web ports, or of a proxy. Default: the page's origin. */
+  endpoints?: string[];
+  /** The user's id. */
+  user: string;
+  /** Returns a token of the user. Runs again when the token has expired. Development mode needs none. */
+  token?: () => string | Promise<string>;
+  /** The store of this user. Default: `indexedDbStore("carillon/" + user)`. The chat closes it. */
+  store?: Store;
+  /** The platform in the user's list of devices. Default: "web". */
+  platform?: string;
+  /** The application in the user's list of devices, such as "acme-chat/2.1". */
+  app?: string;
+  limits?: Partial<Limits>;
+  /**
+   * Gets the errors that no call can return, such as a full disk or a rejected edit or reaction, which the
+   * views then undo. Default: `console.error`.
+   */
+  onError?: (error: Error) => void;
+}
+
+/** One device of a user. All tabs with the same store are one device, and share one connection. */
+export interface Chat {
+  readonly user: string;
+  /** The device's id. It is generated once, and stored. */
+  readonly device: string;
+  readonly status: View<Status>;
+  /** A new view of the conversation list, or of its archived part. */
+  conversations(options?: { archived?: boolean }): ConversationList;
+  /** A new view of a conversation, at its end or around a message. `@bob` is the direct one with bob. */
+  timeline(id: string, options?: { around?: number }): Timeline;
+  /** A user's profile: the stored one at once, then the present one. */
+  profile(userId: string): View<contract.Profile | undefined>;
+  /** Whether a user is online. Unset while this device is not. The newest 200 open views are live. */
+  presence(userId: string): View<contract.Presence | undefined>;
+  /**
+   * The URL from which to load a `Media.url` or an `avatar_url`. Uploads get a signed URL, which is renewed
+   * before it expires; it is unset until the cluster has answered. Files of unsent messages work, too.
+   */
+  mediaUrl(address: string): View<string | undefined>;
+  /** Uploads a file now, such as a picture for `avatar_url`. Needs a network. See `Timeline.sendFile`. */
+  upload(file: FileSource): Promise<contract.Media>;
+  /** Searches messages in the cluster, with days in this device's time zone. See `Timeline.jumpTo`. */
+  search(query: string, options?: Omit<contract.SearchRequest, "query">): Promise<contract.SearchResponse>;
+  /** Pins, archives, mutes or marks a conversation as unread, through the outbox. */
+  updateConversationState(id: string, update: StateUpdate): Promise<void>;
+  /** Makes any call of the contract. Retries transient errors for 10 s, then throws a `CarillonError`. */
+  call<Method extends keyof contract.Calls>(
+    method: Method,
+    request: contract.Calls[Method]["request"],
+  ): Promise<contract.Calls[Method]["response"]>;
+  /** Disconnects until `resume`. Views and the outbox still work. */
+  suspend(): Promise<void>;
+  resume(): void;
+  /** Disconnects permanently, and closes the store. Unsent changes stay in it. */
+  close(): Promise<void>;
+}
+
+export interface Status {
+  /** `offline` retries automatically. `closed` is final. */
+  readonly state: "connecting" | "online" | "offline" | "suspended" | "closed";
+  /** Why the chat is offline, or why the cluster has closed it, such as the reason `DEVICE_REMOVED`. */
+  readonly error?: CarillonError;
+  /** The endpoint of the stream, while the chat is online. */
+  readonly endpoint?: string;
+  /** The cluster's features at the last connection, such as "media" and "search". */
+  readonly features: readonly string[];
+}
+
+export type StateUpdate = Omit<contract.UpdateConversationStateRequest, "conversation_id">;
+
+export interface ConversationList extends View<ConversationListSnapshot> {
+  /** Adds `count` rows to the window, by default 50. Resolves when the snapshot has them. */
+  loadMore(count?: number): Promise<void>;
+}
+
+export interface ConversationListSnapshot {
+  /** Pinned rows first, then the most recently active ones. */
+  readonly rows: readonly ConversationRow[];
+  /** The unread messages of all conversations, also outside of the window. */
+  readonly unreadTotal: number;
+  readonly hasMore: boolean;
+  /** True until the store is read, and on a new device until the first rows arrive. */
+  readonly loading: boolean;
+}
+
+export interface ConversationRow {
+  /** The conversation's full id. */
+  readonly id: string;
+  /** The name of the group or of the other user, else the id of that group or user. */
+  readonly title: string;
+  /** The address of the picture, for `Chat.mediaUrl`; may be empty. */
+  readonly picture: string;
+  /** The text of the last message, else its first attachment's fallback. Empty if it is deleted. */
+  readonly preview: string;
+  readonly unread: number;
+  readonly mentions: number;
+  readonly pinned: boolean;
+  readonly draft: string;
+  readonly activeAtMs: number;
+  readonly summary: contract.ConversationSummary;
+}
+
+/**
+ * A conversation. The cluster sends reactions, typing and receipts for the 10 timelines that opened last.
+ *
+ * Functions that write resolve when the outbox has the change on disk; the views show it at once. They fail
+ * with `OUTBOX_FULL` or `CLOSED`. Functions that load resolve when the snapshot has the result. Without a
+ * network they show what the store has, and never fail: see `TimelineSnapshot.error`.
+ */
+export interface Timeline extends View<TimelineSnapshot> {
+  /** The conversation's full id. */
+  readonly id: string;
+  /** Adds 50 older messages to the window. */
+  loadOlder(): Promise<void>;
+  /** Adds 50 newer messages to the window. */
+  loadNewer(): Promise<void>;
+  /** Moves the window to the messages around `seq`, or without it to the newest ones. */
+  jumpTo(seq?: number): Promise<void>;
+  /** Sends a text or any content, and moves the window to the end. Resolves with the item's id. */
+  send(content: string | contract.Content, options?: SendOptions): Promise<string>;
+  /** Uploads and sends a picture. Browsers add its size and a thumbnail. */
+  sendImage(file: FileSource, options?: ImageOptions): Promise<string>;
+  /** Uploads and sends a file. The outbox keeps a copy until then. */
+  sendFile(file: FileSource, options?: FileOptions): Promise<string>;
+  /** Replaces a message's content. A string replaces its text and styles, and keeps the rest. */
+  edit(seq: number, content: string | contract.Content): Promise<void>;
+  /** Deletes a message for all members. */
+  delete(seq: number): Promise<void>;
+  react(seq: number, reaction: string): Promise<void>;
+  unreact(seq: number, reaction: string): Promise<void>;
+  /** Moves the read position forward to `seq`. Default: through the newest item of the window. */
+  markRead(seq?: number): Promise<void>;
+  /** Stores a draft for all devices; "" deletes it. Sending does not. At most 4,096 bytes (`TOO_LARGE`). */
+  setDraft(text: string, options?: { replyTo?: number }): Promise<void>;
+  /** Tells the others that the user types, or has stopped. Call it for each key: it limits its rate. */
+  setTyping(typing?: boolean): void;
+  /** Queues a rejected item again, after the other unsent ones. */
+  retry(id: string): Promise<void>;
+  /** Removes an unsent item. If the cluster has stored it already, it comes back as sent. */
+  discard(id: string): Promise<void>;
+}
+
+export interface SendOptions {
+  /** The `seq` of the message that this one replies to. */
+  replyTo?: number;
+  expiry?: contract.Expiry;
+}
+
+/** A `File` or `Blob`, or the bytes of a file with its MIME type. */
+export type FileSource = Blob | { bytes: Uint8Array; type: string; name?: string };
+
+export interface FileOptions extends SendOptions {
+  /** The caption. */
+  text?: string;
+}
+
+/** For platforms that cannot decode pictures: the size in pixels, and up to 16 KiB of picture in Base64. */
+export interface ImageOptions extends FileOptions {
+  width?: number;
+  height?: number;
+  thumbnail?: string;
+}
+
+export interface TimelineSnapshot {
+  /** Oldest first, without gaps. Unsent items are last, while the window is at the end. */
+  readonly items: readonly TimelineItem[];
+  readonly hasOlder: boolean;
+  readonly hasNewer: boolean;
+  /** The ids of the users who type. */
+  readonly typing: readonly string[];
+  /** How far the other members have read. Empty in large groups. */
+  readonly receipts: readonly contract.Receipt[];
+  /** The user's own read position. */
+  readonly readSeq: number;
+  readonly draft: contract.Draft | undefined;
+  /** The conversation's row, if the user's list has it. */
+  readonly row: ConversationRow | undefined;
+  /** True until the store is read, and while the first page of an empty window is on its way. */
+  readonly loading: boolean;
+  /** Why the last page could not be read, such as `CONVERSATION_NOT_FOUND`. Transient errors are retried. */
+  readonly error: CarillonError | undefined;
+}
+
+export interface TimelineItem {
+  /** Unique in the conversation. It never changes, also not when the item is sent, or over a restart. */
+  readonly id: string;
+  /** The position in the conversation, once the item is sent. */
+  readonly seq: number | undefined;
+  readonly kind: "content" | "system" | "deleted";
+  /** The sender's id. */
+  readonly sender: string;
+  /** The sender's name, else the id. */
+  readonly senderName: string;
+  /** The address of the sender's picture, for `Chat.mediaUrl`; may be empty. */
+  readonly senderPicture: string;
+  /** Whether this user is the sender. */
+  readonly own: boolean;
+  /** When the cluster stored it; for an unsent item, when it was written. */
+  readonly sentAtMs: number;
+  /** Empty for system and deleted items. */
+  readonly text: string;
+  readonly content: contract.Content | undefined;
+  readonly system: contract.SystemMessage | undefined;
+  readonly edited: boolean;
+  readonly pinned: boolean;
+  readonly reactions: readonly Reaction[];
+  /** The message that `content.reply_to_seq` names, once it is known. Its own `repliedTo` is unset. */
+  readonly repliedTo: TimelineItem | undefined;
+  readonly delivery: Delivery;
+}
+
+export interface Reaction {
+  readonly reaction: string;
+  readonly count: number;
+  /** Whether this user is one of those who reacted. */
+  readonly own: boolean;
+}
+
+/** A transient error never rejects an item. A rejected one stays until `retry` or `discard`. */
+export type Delivery =
+  | { readonly state: "preparing"; /** The uploaded part, from 0 to 1. */ readonly progress: number }
+  | { readonly state: "queued" | "sending" | "sent" }
+  | { readonly state: "rejected"; readonly reason: string; readonly message: string };
