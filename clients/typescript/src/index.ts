@@ -1,4 +1,8 @@
+// The Carillon SDK for browsers, Node.js and React Native. docs/clients/typescript.md is its guide.
 export type * from "./api.ts";
-export type * as contract from "./contract.ts";
+export { openChat } from "./chat.ts";
 export { CarillonError, direct } from "./connection.ts";
-export declare function openChat(options: import("./api.ts").ChatOptions): Promise<import("./api.ts").Chat>;
+export type * as contract from "./contract.ts";
+export { indexedDbStore } from "./store/indexeddb.ts";
+export { memoryStore } from "./store/memory.ts";
+export type { KeyRange, Store, Transaction, TransactionMode } from "./store/store.ts";

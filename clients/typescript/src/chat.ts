@@ -1,0 +1,89 @@
+import type { Chat, ChatOptions, Limits } from "./api.ts";
+import { CarillonError, direct } from "./connection.ts";
+import { Device } from "./device.ts";
+import { readFile, upload } from "./files.ts";
+import { indexedDbStore } from "./store/indexeddb.ts";
+import { enqueue } from "./store/outbox.ts";
+import { ListView } from "./views/list.ts";
+import { TimelineView } from "./views/timeline.ts";
+import { MediaUrlView, PresenceView, ProfileView, SignedUrls, StatusView } from "./views/values.ts";
+
+const DEFAULT_LIMITS: Limits = {
+  syncEntriesMax: 2_000,
+  outboxEntriesMax: 1_000,
+  windowItemsMax: 500,
+  storeMessagesMax: 200_000,
+};
+
+/** The store's keys rely on these forms, and one invalid id would fail the `watch` of all views. */
+const USER = "(?:(?![,/])[!-~]){1,128}";
+const GROUP = "[\\w.-]{1,64}";
+const USER_ID = new RegExp(`^${USER}$`);
+const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|broadcast:${USER})$`);
+
+function checked(id: string, form: RegExp) {
+  if (typeof id === "string" && form.test(id)) return id;
+  throw new CarillonError(
+    "invalid_argument",
+    `invalid id "${id}": see "Ids" in docs/protocol.md`,
+    "INVALID_ID",
+  );
+}
+
+function limitsOf(options: ChatOptions) {
+  const limits = { ...DEFAULT_LIMITS };
+  for (const name of Object.keys(limits) as (keyof Limits)[]) {
+    const limit = (limits[name] = options.limits?.[name] ?? limits[name]);
+    if (!Number.isSafeInteger(limit) || limit < 1)
+      throw new TypeError(`invalid limit ${name}: pass a positive integer`);
+  }
+  return limits;
+}
+
+/**
+ * Opens the chat of a user from its store, without a network, and connects in the background.
+ * Fails with `STORE_OF_OTHER_USER`, `INVALID_ID`, or the error of the store.
+ */
+export async function openChat(options: ChatOptions): Promise<Chat> {
+  const user = checked(options.user, USER_ID);
+  const limits = limitsOf(options);
+  if (!options.store && !globalThis.indexedDB) {
+    throw new TypeError("cannot open the chat: this platform has no IndexedDB; set `store` to a sqliteStore");
+  }
+  if (!(options.endpoints?.length ?? globalThis.location))
+    throw new TypeError("cannot open the chat: set `endpoints`");
+  const store = options.store ?? indexedDbStore(`carillon/${user}`);
+  const device = await Device.open(options, store, limits).catch(async error => {
+    await store.close().catch(() => {});
+    throw error;
+  });
+  const { call, suspend, resume, close } = device;
+  const signedUrls = new SignedUrls(device);
+  const fullId = (id: string) =>
+    checked(id.startsWith("@") ? direct(user, id.slice(1)) : id, CONVERSATION_ID);
+  return {
+    user,
+    device: device.id,
+    status: new StatusView(device, device.status),
+    conversations: ({ archived } = {}) => new ListView(device, archived ? "archived" : "listed"),
+    timeline: (id, { around } = {}) => new TimelineView(device, fullId(id), around),
+    profile: userId => new ProfileView(device, checked(userId, USER_ID)),
+    presence: userId => new PresenceView(device, checked(userId, USER_ID)),
+    mediaUrl: address => new MediaUrlView(device, signedUrls, address),
+    async upload(file) {
+      const { bytes, media } = await readFile(file);
+      return { ...media, url: await upload(call, bytes, media.mime_type) };
+    },
+    search: (query, more) =>
+      call("Search", { time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone, ...more, query }),
+    updateConversationState: (id, update) =>
+      device.write(
+        records => enqueue(records, fullId(id), { kind: "state", update }, limits.outboxEntriesMax),
+        "durable",
+      ),
+    call,
+    suspend,
+    resume,
+    close,
+  };
+}

@@ -1,0 +1,51 @@
+// What the parts of a chat share.
+import type { Chat, Limits, Status } from "./api.ts";
+import type * as contract from "./contract.ts";
+import type { Changes, Records } from "./store/records.ts";
+
+/** A status whose error can pass between tabs. */
+export type PlainStatus = Omit<Status, "error"> & {
+  error?: [
+    code: string,
+    message: string,
+    reason: string,
+    metadata: Record<string, string>,
+    retryDelayMs?: number,
+  ];
+};
+
+/** What the parts of a device tell each other, in all its tabs. The leading tab has the stream. */
+export type Signal =
+  | { type: "changed"; changes: Changes }
+  /** To the leading tab: what a tab has on its screen. The answer is the status. */
+  | { type: "watch"; tab: string; conversations: string[]; users: string[] }
+  /** To the leading tab: a frame for the stream. */
+  | { type: "frame"; frame: contract.ClientFrame }
+  /** A tab has begun to lead, and needs the others' `watch`. */
+  | { type: "leading" }
+  | { type: "status"; status: PlainStatus }
+  | { type: "ephemeral"; event: contract.EphemeralEvent }
+  | { type: "presence"; presence: contract.Presence }
+  | { type: "progress"; conversation: string; id: string; progress: number }
+  /** Only within a tab: `Context.status` has changed. */
+  | { type: "statusChanged" };
+
+export interface Context {
+  readonly user: string;
+  readonly limits: Limits;
+  readonly status: Status;
+  call: Chat["call"];
+  read<Result>(work: (records: Records) => Promise<Result>): Promise<Result>;
+  /** Runs a transaction, and then signals its changes. */
+  write<Result>(work: (records: Records) => Promise<Result>, mode?: "durable"): Promise<Result>;
+  /** Gives a signal to the listeners of all tabs. */
+  post(signal: Signal): void;
+  /** Returns the function that removes the listener. */
+  listen(listener: (signal: Signal) => void): () => void;
+  /** Watches a conversation or a user until the returned function is called. */
+  watch(kind: "conversations" | "users", id: string): () => void;
+  /** Reads a profile from the cluster into the store. */
+  fetchProfile(userId: string): Promise<unknown>;
+  /** Gives an error to the application, unless the chat is closed. */
+  report(error: unknown): void;
+}

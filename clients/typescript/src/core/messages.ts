@@ -1,0 +1,103 @@
+// Decides which copy of a message counts, and what a timeline shows of it.
+import type { Delivery, TimelineItem } from "../api.ts";
+import type * as contract from "../contract.ts";
+import type { OutboxEntry, StoredMessage } from "./model.ts";
+
+/** The form of the ids that the SDKs generate. Other clients may use an id again after some days. */
+const RANDOM_ID = /^[0-9a-f-]{32,36}$/;
+
+export const revisionOf = (message: contract.Message) => message.annotations?.revision ?? 0;
+
+/** Whether a message leaves no trace on the screen. */
+export const isGone = ({ deletion }: contract.Message) =>
+  deletion?.reason === "HIDDEN" || deletion?.reason === "RETENTION";
+
+export const isListed = (message: contract.Message) =>
+  !message.unlisted && !isGone(message) && Boolean(message.content ?? message.system ?? message.deletion);
+
+/** The message that an unlisted entry reports as edited or deleted. */
+export const changedBy = ({ system }: contract.Message) =>
+  (system?.message_edited ?? system?.message_deleted)?.message;
+
+/** The newer of two copies of a message. Frames for all watchers do not say which reactions are the user's. */
+export function merge(stored: StoredMessage | undefined, received: StoredMessage): StoredMessage {
+  if (!stored) return received;
+  const isOlder = stored.deletion
+    ? !received.deletion
+    : revisionOf(received) < revisionOf(stored) && !received.deletion;
+  if (isOlder) return stored;
+  const { sender_id, client_message_id, sent_at_ms, fromOutbox } = stored;
+  const merged = { sender_id, client_message_id, sent_at_ms, fromOutbox, ...received };
+  const reactions = received.annotations?.reactions?.map(one => ({
+    ...one,
+    own: one.own ?? stored.annotations?.reactions?.find(old => old.reaction === one.reaction)?.own,
+  }));
+  return reactions ? { ...merged, annotations: { ...received.annotations, reactions } } : merged;
+}
+
+/** A message as it looks at `nowMs`: it expires also without a network. */
+export function atTime<Message extends contract.Message>(message: Message, nowMs: number): Message {
+  if (!message.content || !message.expires_at_ms || message.expires_at_ms > nowMs) return message;
+  return { ...message, content: undefined, annotations: undefined, deletion: { reason: "EXPIRED" } };
+}
+
+/** The cluster ignores variation selectors when it compares reactions. */
+const plain = (reaction = "") => reaction.replace(/[\ufe0e\ufe0f]/g, "");
+
+/** A message after an unsent change. A change that the message has already does nothing. */
+export function withChange(message: StoredMessage, change: OutboxEntry): StoredMessage {
+  if (!("seq" in change) || change.seq !== message.seq || !message.content) return message;
+  if (change.kind === "edit")
+    return { ...message, content: change.content, edited_at_ms: message.sent_at_ms };
+  if (change.kind === "delete") {
+    return { ...message, content: undefined, annotations: undefined, deletion: { reason: "SENDER" } };
+  }
+  if (!("reaction" in change)) return message;
+  const own = change.kind === "react";
+  const before = message.annotations?.reactions ?? [];
+  const found = before.find(one => plain(one.reaction) === plain(change.reaction));
+  if (Boolean(found?.own) === own) return message;
+  const changed = {
+    reaction: found?.reaction ?? change.reaction,
+    count: (found?.count ?? 0) + (own ? 1 : -1),
+    own,
+  };
+  const reactions = found ? before.map(one => (one === found ? changed : one)) : [...before, changed];
+  return {
+    ...message,
+    annotations: { ...message.annotations, reactions: reactions.filter(one => one.count) },
+  };
+}
+
+export function toItem(
+  message: contract.Message,
+  user: string,
+  profile: contract.Profile | undefined,
+  delivery: Delivery,
+  repliedTo?: TimelineItem,
+): TimelineItem {
+  const { seq, sender_id: sender = "", client_message_id: clientId = "", content, system } = message;
+  const own = sender === user;
+  return {
+    id: own && RANDOM_ID.test(clientId) ? clientId : `#${seq}`,
+    seq: delivery.state === "sent" ? seq : undefined,
+    kind: content ? "content" : system ? "system" : "deleted",
+    sender,
+    senderName: profile?.name || sender,
+    senderPicture: profile?.avatar_url ?? "",
+    own,
+    sentAtMs: message.sent_at_ms ?? 0,
+    text: content?.text ?? "",
+    content,
+    system,
+    edited: Boolean(content && message.edited_at_ms),
+    pinned: message.annotations?.pinned ?? false,
+    reactions: (message.annotations?.reactions ?? []).map(({ reaction = "", count = 0, own = false }) => ({
+      reaction,
+      count,
+      own,
+    })),
+    repliedTo,
+    delivery,
+  };
+}

@@ -1,0 +1,89 @@
+// What the store holds.
+import type { StateUpdate } from "../api.ts";
+import type * as contract from "../contract.ts";
+import type { Span } from "./spans.ts";
+
+/** The device as a whole. */
+export interface DeviceRecord {
+  user: string;
+  device: string;
+  /** The last inbox entry that the store has. */
+  cursor?: number;
+  /** The list's `change_token`; unset until all its pages are stored. */
+  changeToken?: string;
+  /** The rows have all changes through this inbox entry; unset before the first page. */
+  listHead?: number;
+  /** The sum over all rows. */
+  unreadTotal: number;
+  /** Grows when the device misses inbox entries. Only those tell which messages the user has hidden. */
+  epoch: number;
+  outboxCount: number;
+  /** The `place` of the last outbox entry. */
+  outboxPlace: number;
+  /** The messages that were stored since the store was last pruned. */
+  storedSincePrune: number;
+}
+
+/** What the store knows of a conversation's timeline. It may have messages outside of the spans, too. */
+export interface History {
+  id: string;
+  spans: readonly Span[];
+  /** The messages in the spans have all changes through this revision. */
+  revision: number;
+  /** The newest revision that is known to exist. */
+  lastRevision: number;
+  /** The newest entry that is known to exist. */
+  lastSeq: number;
+  /** The conversation's end when a page was last read. A delivery up to here may be older than `revision`. */
+  pagedSeq: number;
+  /** The first entry that the cluster lets the user see. */
+  firstSeq: number;
+  hiddenThroughSeq: number;
+  /** The newest messages that the user has hidden, so that a late page does not bring them back. */
+  hiddenSeqs: number[];
+  /** With another epoch than the device's, the messages must be read again. */
+  epoch: number;
+}
+
+export type Summary = contract.ConversationSummary & { conversation_id: string };
+
+export type StoredMessage = contract.Message & {
+  seq: number;
+  /** It came from this device's outbox, so it stays on the screen while earlier messages are missing. */
+  fromOutbox?: true;
+};
+
+export interface Send {
+  kind: "send";
+  /** The `client_message_id`. */
+  id: string;
+  /** While `upload` is `pending`, the first attachment has the address of the stored file. */
+  content: contract.Content;
+  expiry?: contract.Expiry;
+  writtenAtMs: number;
+  firstAttemptMs?: number;
+  upload?: "pending" | "done";
+}
+
+export type Change =
+  | Send
+  | { kind: "edit"; seq: number; content: contract.Content }
+  | { kind: "delete" | "read"; seq: number }
+  | { kind: "react" | "unreact"; seq: number; reaction: string }
+  | { kind: "draft" | "state"; update: StateUpdate };
+
+export type OutboxEntry = Change & {
+  conversation: string;
+  /** The position in the outbox. */
+  place: number;
+  rejection?: { reason: string; message: string };
+};
+
+/** The start of the address of a file in the outbox. The id of its message follows. */
+export const OUTBOX_SCHEME = "outbox:";
+
+/** The file of a message from `sendImage` or `sendFile`. */
+export function mediaOf(content: contract.Content): contract.Media {
+  const { image, file } = content.attachments![0]!;
+  return (image ?? file)!.media!;
+}

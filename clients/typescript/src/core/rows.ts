@@ -1,0 +1,125 @@
+// Decides how entries and unsent changes alter a row of the list.
+import type { ConversationRow, StateUpdate } from "../api.ts";
+import type * as contract from "../contract.ts";
+import { atTime, changedBy, isGone } from "./messages.ts";
+import type { OutboxEntry, Summary } from "./model.ts";
+
+/** A row after an entry. With `isStale`, the entry does not tell all: ask the cluster for the row. */
+export interface RowUpdate {
+  summary: Summary;
+  isStale: boolean;
+}
+
+export const unreadOf = (summary?: Summary) => (summary?.state?.hidden ? 0 : (summary?.state?.unread ?? 0));
+
+/** Applies all of a message but its effect on the counts. */
+function withMessage(summary: Summary, message: contract.Message): RowUpdate {
+  const { seq = 0, sent_at_ms = 0 } = message;
+  const state = { ...summary.state, last_seq: Math.max(seq, summary.state?.last_seq ?? 0) };
+  const previewSeq = summary.last_message?.seq ?? 0;
+  if (message.content) {
+    const active_at_ms = Math.max(sent_at_ms, summary.active_at_ms ?? 0);
+    const preview = seq > previewSeq && { last_message: message, active_at_ms };
+    // Whether the row comes back to the list depends on the user's settings.
+    return { summary: { ...summary, ...preview, state }, isStale: Boolean(state.hidden || state.archived) };
+  }
+  const changed = changedBy(message);
+  const isPreview = changed?.seq === previewSeq && !isGone(changed) && !summary.last_message?.deletion;
+  const { message_edited, members_added, members_removed, join_requested } = message.system ?? {};
+  const isHarmless = message_edited
+    ? changed
+    : message.unlisted && (members_added ?? members_removed ?? join_requested);
+  return {
+    summary: { ...summary, ...(isPreview && { last_message: changed }), state },
+    isStale: !isHarmless,
+  };
+}
+
+export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, user: string): RowUpdate {
+  const before = summary.state ?? {};
+  if (entry.state) {
+    const { unread, mentions, next_mention_seq, last_seq } = before;
+    // The pushed state of a large group lacks the messages that are in no inbox.
+    const state = entry.state.large
+      ? { ...entry.state, unread, mentions, next_mention_seq, last_seq }
+      : entry.state;
+    const hasHidden =
+      state.hidden !== before.hidden || state.hidden_through_seq !== before.hidden_through_seq;
+    return { summary: { ...summary, state }, isStale: Boolean(state.large || hasHidden) };
+  }
+  const message = entry.message!;
+  const update = withMessage(summary, message);
+  // Entries from Sync have no counts, and look like pushed ones with the count 0.
+  const mayBeUnread = before.unread || (message.content && message.sender_id !== user);
+  if (before.large || (!entry.unread && mayBeUnread)) return { ...update, isStale: true };
+  const next_mention_seq = entry.mentions && (before.next_mention_seq ?? message.seq);
+  Object.assign(update.summary.state!, { unread: entry.unread, mentions: entry.mentions, next_mention_seq });
+  return update;
+}
+
+/** Applies a message of a large group, and counts it. */
+export function afterTimelineMessage(summary: Summary, message: contract.Message, user: string): RowUpdate {
+  const { seq = 0, content } = message;
+  const { last_seq = 0, read_seq = 0, unread = 0, mentions = 0 } = summary.state ?? {};
+  if (seq !== last_seq + 1) return { summary, isStale: seq > last_seq };
+  const update = withMessage(summary, message);
+  const state = update.summary.state!;
+  if (content && message.sender_id !== user && seq > read_seq && summary.kind !== "CONVERSATION_KIND_ROOM") {
+    state.unread = unread + 1;
+    if (content.mentions_all || content.mentioned_user_ids?.includes(user)) {
+      state.mentions = mentions + 1;
+      state.next_mention_seq ??= seq;
+    }
+  }
+  return update;
+}
+
+export function withUpdate(summary: Summary, update: StateUpdate): Summary {
+  const state = { ...summary.state, ...update };
+  if (!state.draft?.text && !state.draft?.reply_to_seq) delete state.draft;
+  return { ...summary, state };
+}
+
+/** `unread` is the cluster's count after `seq`. Without it, the counts change only if all is read. */
+export function withRead(summary: Summary, seq: number, unread?: number): Summary {
+  const state = { ...summary.state, marked_unread: undefined };
+  if (seq > (state.read_seq ?? 0)) {
+    state.read_seq = seq;
+    state.unread = seq >= (summary.last_message?.seq ?? 0) ? 0 : (unread ?? state.unread);
+    if (!state.unread) state.mentions = state.next_mention_seq = undefined;
+  }
+  return { ...summary, state };
+}
+
+/** A row after the unsent changes of its conversation. */
+export function withOutbox(summary: Summary, outbox: readonly OutboxEntry[]): Summary {
+  for (const entry of outbox) {
+    if (entry.conversation !== summary.conversation_id || entry.rejection) continue;
+    const last = summary.last_message;
+    if (entry.kind === "read") summary = withRead(summary, entry.seq);
+    else if ("update" in entry) summary = withUpdate(summary, entry.update);
+    else if (entry.kind === "edit" && last?.content && last.seq === entry.seq) {
+      summary = { ...summary, last_message: { ...last, content: entry.content } };
+    } else if (entry.kind === "delete" && last?.seq === entry.seq) {
+      summary = { ...summary, last_message: { ...last, content: undefined, deletion: { reason: "SENDER" } } };
+    }
+  }
+  return summary;
+}
+
+export function toRow(summary: Summary, nowMs: number): ConversationRow {
+  const { conversation_id: id, other_user: other, state = {} } = summary;
+  const content = summary.last_message && atTime(summary.last_message, nowMs).content;
+  return {
+    id,
+    title: summary.name || other?.name || other?.user_id || id,
+    picture: summary.avatar_url || other?.avatar_url || "",
+    preview: content?.text || content?.attachments?.[0]?.fallback || "",
+    unread: state.unread ?? 0,
+    mentions: state.mentions ?? 0,
+    pinned: state.pinned ?? false,
+    draft: state.draft?.text ?? "",
+    activeAtMs: summary.active_at_ms ?? 0,
+    summary,
+  };
+}

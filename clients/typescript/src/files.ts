@@ -1,0 +1,119 @@
+// Reads, describes and uploads files.
+import type { Chat, FileSource, ImageOptions } from "./api.ts";
+import { CarillonError } from "./connection.ts";
+
+/** The longer side of a thumbnail. Messages carry it, so it is small. */
+const THUMBNAIL_PIXELS = 96;
+const THUMBNAIL_QUALITY = 0.6;
+const THUMBNAIL_BYTES_MAX = 16_384;
+const CHUNK_BYTES = 65_536;
+/** An upload without progress for this long starts again. */
+const STALLED_MS = 60_000;
+
+type Bytes = Uint8Array<ArrayBuffer>;
+
+export async function readFile(file: FileSource) {
+  const bytes = "arrayBuffer" in file ? new Uint8Array(await file.arrayBuffer()) : new Uint8Array(file.bytes);
+  const name = (file as { name?: string }).name;
+  return {
+    bytes,
+    media: { name, mime_type: file.type || "application/octet-stream", size_bytes: bytes.length },
+  };
+}
+
+/** The size and a thumbnail of a picture. Empty if this platform cannot decode it. */
+export async function describeImage(bytes: Bytes, type: string): Promise<ImageOptions> {
+  try {
+    const bitmap = await createImageBitmap(new Blob([bytes], { type }));
+    const { width, height } = bitmap;
+    const scale = Math.min(1, THUMBNAIL_PIXELS / Math.max(width, height));
+    const canvas = new OffscreenCanvas(Math.ceil(width * scale), Math.ceil(height * scale));
+    canvas.getContext("2d")!.drawImage(bitmap, 0, 0, canvas.width, canvas.height);
+    bitmap.close();
+    const small = await canvas.convertToBlob({ type: "image/jpeg", quality: THUMBNAIL_QUALITY });
+    if (small.size > THUMBNAIL_BYTES_MAX) return { width, height };
+    return {
+      width,
+      height,
+      thumbnail: btoa(String.fromCharCode(...new Uint8Array(await small.arrayBuffer()))),
+    };
+  } catch {
+    return {};
+  }
+}
+
+interface Transfer {
+  url: string;
+  method: string;
+  headers: Record<string, string>;
+  bytes: Bytes;
+  onProgress(progress: number): void;
+  signal: AbortSignal;
+}
+
+/** Browsers and React Native report the progress of an upload only for XMLHttpRequest. */
+const transferWithXhr = ({ url, method, headers, bytes, onProgress, signal }: Transfer) =>
+  new Promise<number>((resolve, reject) => {
+    const request = new XMLHttpRequest();
+    request.open(method, url);
+    for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value);
+    request.upload.onprogress = event => onProgress(event.loaded / bytes.length);
+    request.onload = () => resolve(request.status);
+    request.onerror = request.onabort = () => reject(new Error("no response; a bucket needs a CORS rule"));
+    signal.addEventListener("abort", () => request.abort());
+    request.send(bytes);
+  });
+
+async function transferWithFetch({ url, method, headers, bytes, onProgress, signal }: Transfer) {
+  let sent = 0;
+  const body = new ReadableStream({
+    pull(controller) {
+      onProgress(Math.min(1, sent / bytes.length));
+      if (sent >= bytes.length) controller.close();
+      else controller.enqueue(bytes.subarray(sent, (sent += CHUNK_BYTES)));
+    },
+  });
+  const request = { method, headers: { ...headers, "content-length": String(bytes.length) }, signal };
+  // Browsers send streams only with HTTP/2, and come here only in a service worker.
+  const response = await fetch(url, {
+    ...request,
+    ...("process" in globalThis ? { body, duplex: "half" } : { body: bytes }),
+  });
+  await response.body?.cancel();
+  return response.status;
+}
+
+/** Uploads a file to the cluster's media store, and returns its address. */
+export async function upload(
+  call: Chat["call"],
+  bytes: Bytes,
+  mime_type: string,
+  onProgress?: (progress: number) => void,
+  signal?: AbortSignal,
+) {
+  const created = await call("CreateUpload", { mime_type, size_bytes: bytes.length });
+  const failed = (why: string, retryDelayMs?: number) =>
+    new CarillonError("unavailable", `cannot upload the file: ${why}`, "UPLOAD_FAILED", {}, retryDelayMs);
+  if (signal?.aborted) throw failed("it was canceled", 0);
+  const controller = new AbortController();
+  const abort = () => controller.abort();
+  signal?.addEventListener("abort", abort);
+  let timer = setTimeout(abort, STALLED_MS);
+  const status = await ("XMLHttpRequest" in globalThis ? transferWithXhr : transferWithFetch)({
+    url: created.upload_url!,
+    method: created.method!,
+    headers: created.headers ?? {},
+    bytes,
+    signal: controller.signal,
+    onProgress(progress) {
+      clearTimeout(timer);
+      timer = setTimeout(abort, STALLED_MS);
+      onProgress?.(progress);
+    },
+  })
+    .catch(error => Promise.reject(failed(error.message, 0)))
+    .finally(() => clearTimeout(timer));
+  if (status < 300) return created.url!;
+  const isTransient = status >= 500 || status === 408 || status === 429;
+  throw failed(`the media store responds with status ${status}`, isTransient ? 0 : undefined);
+}

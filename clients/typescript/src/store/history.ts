@@ -1,0 +1,158 @@
+// Stores the messages of timelines. Pages, deliveries and changes may come in any order, also from several
+// tabs. Each function keeps the two promises of a `History`: its spans, and its revision.
+import type * as contract from "../contract.ts";
+import { changedBy, isGone, isListed, merge } from "../core/messages.ts";
+import type { History, StoredMessage } from "../core/model.ts";
+import { addSpan, spanAt, spansAfter } from "../core/spans.ts";
+import { END, type Records } from "./records.ts";
+
+const HIDDEN_SEQS_MAX = 1_000;
+/** The messages that a pruned conversation keeps. */
+export const KEPT_MESSAGES = 200;
+
+/** The user sees nothing through this `seq`. */
+export const floorOf = (history: History) => Math.max(history.firstSeq - 1, history.hiddenThroughSeq);
+
+export async function historyOf(records: Records, id: string): Promise<History> {
+  const empty = { revision: 0, lastRevision: 0, lastSeq: 0, pagedSeq: 0, firstSeq: 1, hiddenThroughSeq: 0 };
+  return (
+    (await records.history(id)) ?? { id, spans: [], hiddenSeqs: [], epoch: records.device.epoch, ...empty }
+  );
+}
+
+/** Changes a history, and deletes the messages that the user no longer sees. */
+export async function changeHistory(records: Records, id: string, change: (history: History) => unknown) {
+  const history = await historyOf(records, id);
+  const floor = floorOf(history);
+  await change(history);
+  if (floorOf(history) > floor) records.deleteMessages(id, 0, floorOf(history));
+  history.spans = spansAfter(history.spans, floorOf(history));
+  records.putHistory(history);
+}
+
+/**
+ * Merges messages into the store. A span that lacks a message says that the user cannot see it, so only a
+ * page adds messages there. A message that comes back from the cluster ends its outbox entry.
+ */
+async function putMessages(records: Records, history: History, messages: contract.Message[], isPage = false) {
+  const { id } = history;
+  const { user } = records.device;
+  const stored = await Promise.all(messages.map(message => records.message(id, message.seq!)));
+  const outbox = messages.some(message => message.sender_id === user) ? await records.outbox(id) : [];
+  for (const [index, received] of (messages as StoredMessage[]).entries()) {
+    const { seq } = received;
+    const sent = outbox.find(entry => entry.kind === "send" && entry.id === received.client_message_id);
+    const fromOutbox = sent && received.sender_id === user;
+    if (fromOutbox) records.deleteOutboxEntry(sent);
+    if (isGone(received)) {
+      records.deleteMessages(id, seq, seq);
+      history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
+    }
+    if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
+    if (!stored[index] && !isPage && spanAt(history.spans, seq)) continue;
+    records.putMessage(id, { ...merge(stored[index], received), ...(fromOutbox && { fromOutbox }) });
+  }
+}
+
+/** Stores an entry of the inbox or of the stream. */
+export function storeDelivery(records: Records, message: contract.Message) {
+  const seq = message.seq!;
+  return changeHistory(records, message.conversation_id!, async history => {
+    const changed = changedBy(message);
+    const trimmedSeq = message.system?.trimmed?.through_seq ?? 0;
+    history.firstSeq = Math.max(history.firstSeq, trimmedSeq + 1);
+    history.lastSeq = Math.max(history.lastSeq, seq);
+    if (changed && (await records.message(history.id, changed.seq!)))
+      await putMessages(records, history, [changed]);
+    await putMessages(records, history, [message]);
+    if (seq > history.pagedSeq) history.spans = addSpan(history.spans, seq, seq);
+  });
+}
+
+/** Stores an acknowledged message as it was sent. The cluster's copy replaces it. */
+export function storeSent(records: Records, message: StoredMessage, isDuplicate: boolean) {
+  const { seq } = message;
+  return changeHistory(records, message.conversation_id!, async history => {
+    history.lastSeq = Math.max(history.lastSeq, seq);
+    if (await records.message(history.id, seq)) return;
+    await putMessages(records, history, [{ ...message, fromOutbox: true } as StoredMessage]);
+    // The message of a duplicate may have changed since.
+    const isNext = !isDuplicate && seq > history.pagedSeq && (seq === 1 || spanAt(history.spans, seq - 1));
+    if (isNext) history.spans = addSpan(history.spans, seq, seq);
+  });
+}
+
+/** Stores a frame of a watched conversation. Messages that are still on their way are stored, too. */
+export function storeUpdate(records: Records, frame: contract.MessagesUpdated) {
+  const { after_revision = 0, revision = 0, messages = [] } = frame;
+  return changeHistory(records, frame.conversation_id!, async history => {
+    await putMessages(records, history, messages);
+    if (after_revision <= history.revision) history.revision = Math.max(history.revision, revision);
+    history.lastRevision = Math.max(history.lastRevision, revision);
+  });
+}
+
+/** The range of which a page has all messages. */
+function coverage(request: contract.ListMessagesRequest, page: contract.ListMessagesResponse) {
+  const { before_seq, after_seq, around_seq } = request;
+  const { covered_from = END, covered_to = 0, last_seq = 0, next_page_token: hasMore } = page;
+  if (after_seq !== undefined) return [after_seq + 1, hasMore ? covered_to : last_seq] as const;
+  const to = around_seq === undefined ? Math.min(last_seq, (before_seq ?? END) - 1) : covered_to || last_seq;
+  return [hasMore ? covered_from : 1, to] as const;
+}
+
+/**
+ * Stores a response of `ListMessages`. `epoch` is the device's epoch before the request. A page of a newer
+ * epoch replaces the stored messages.
+ */
+export async function storePage(
+  records: Records,
+  request: contract.ListMessagesRequest,
+  page: contract.ListMessagesResponse,
+  epoch: number,
+) {
+  const { messages = [], revision = 0, last_seq = 0 } = page;
+  const { changed_after_revision: afterRevision, min_seq = 0 } = request;
+  await records.putProfiles(page.profiles ?? []);
+  await changeHistory(records, request.conversation_id!, async history => {
+    if (epoch < history.epoch) return;
+    const isRange = afterRevision === undefined && !request.seqs;
+    if (page.reset || (isRange && epoch > history.epoch)) {
+      records.deleteMessages(history.id, 0, END);
+      Object.assign(history, { spans: [], revision, lastRevision: revision, epoch });
+    }
+    history.firstSeq = page.first_seq ?? 1;
+    history.lastSeq = Math.max(history.lastSeq, last_seq);
+    history.lastRevision = Math.max(history.lastRevision, revision);
+    await putMessages(records, history, messages, isRange);
+    if (request.seqs) return;
+    history.pagedSeq = Math.max(history.pagedSeq, last_seq);
+    if (afterRevision !== undefined) {
+      // Another page may have added messages meanwhile, which this request did not ask about.
+      const isComplete = afterRevision <= history.revision && min_seq <= (history.spans[0]?.[0] ?? END);
+      if (isComplete) history.revision = Math.max(history.revision, revision);
+      return;
+    }
+    const [from, to] = coverage(request, page);
+    const listed = new Set(messages.map(message => message.seq));
+    for (const { seq } of await records.messages(history.id, from, to)) {
+      if (!listed.has(seq)) records.deleteMessages(history.id, seq, seq);
+    }
+    // A page that was long on its way lacks the changes that were stored meanwhile.
+    history.revision = history.spans.length ? Math.min(history.revision, revision) : revision;
+    history.spans = addSpan(history.spans, from, to);
+  });
+}
+
+/** The most messages that a history can have in its spans. */
+export const sizeOf = (history: History) => history.spans.reduce((sum, [from, to]) => sum + to - from + 1, 0);
+
+/** Deletes all but the newest messages of a conversation. */
+export async function prune(records: Records, id: string) {
+  const dropped = (await records.messages(id, 0, END, KEPT_MESSAGES + 1, true))[KEPT_MESSAGES];
+  if (!dropped) return;
+  await changeHistory(records, id, history => {
+    records.deleteMessages(id, 0, dropped.seq);
+    history.spans = spansAfter(history.spans, dropped.seq);
+  });
+}

@@ -1,0 +1,63 @@
+import type { KeyRange, Store, Transaction } from "./store.ts";
+
+const TABLE = "records";
+
+const result = <Value>(request: IDBRequest<Value>) =>
+  new Promise<Value>((resolve, reject) => {
+    request.onsuccess = () => resolve(request.result);
+    request.onerror = () => reject(request.error);
+  });
+
+const bound = (range: KeyRange) => IDBKeyRange.bound(...range);
+
+function wrap(table: IDBObjectStore): Transaction {
+  return {
+    get: key => result(table.get(key)),
+    put: (key, value) => void table.put(value, key),
+    delete: range => void (range[0] <= range[1] && table.delete(bound(range))),
+    async scan<Value>(range: KeyRange, limit: number, reverse = false) {
+      if (range[0] > range[1] || limit <= 0) return [];
+      if (!reverse) return result<Value[]>(table.getAll(bound(range), limit));
+      const values: Value[] = [];
+      const request = table.openCursor(bound(range), "prev");
+      for (let cursor; (cursor = await result(request)) && values.push(cursor.value) < limit;)
+        cursor.continue();
+      return values;
+    },
+  };
+}
+
+/** A store in the browser's IndexedDB. To erase it, close its chats and delete the database `name`. */
+export function indexedDbStore(name: string): Store {
+  let database: Promise<IDBDatabase> | undefined;
+  async function open() {
+    const request = indexedDB.open(name, 1);
+    request.onupgradeneeded = () => request.result.createObjectStore(TABLE);
+    const opened = await result(request);
+    // Browsers close the databases of background pages, for example Safari under memory pressure.
+    opened.onclose = () => (database = undefined);
+    // Another tab deletes the database, and waits for this one.
+    opened.onversionchange = () => opened.close();
+    return opened;
+  }
+  return {
+    sharedName: name,
+    async transaction(mode, work) {
+      const transaction = (await (database ??= open())).transaction(
+        TABLE,
+        mode === "read" ? "readonly" : "readwrite",
+        { durability: mode === "durable" ? "strict" : "relaxed" },
+      );
+      const committed = new Promise((resolve, reject) => {
+        transaction.oncomplete = resolve;
+        transaction.onabort = () => reject(transaction.error);
+      });
+      const working = work(wrap(transaction.objectStore(TABLE)));
+      working.catch(() => transaction.abort()).catch(() => {});
+      return (await Promise.all([working, committed]))[0];
+    },
+    async close() {
+      (await database)?.close();
+    },
+  };
+}

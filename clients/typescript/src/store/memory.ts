@@ -1,0 +1,58 @@
+import { serial } from "../tasks.ts";
+import type { KeyRange, Store } from "./store.ts";
+
+type Entry = [key: string, value: string | Uint8Array];
+
+/** A store that lasts as long as this object: for shared computers, and for tests. */
+export function memoryStore(): Store {
+  const inTurn = serial();
+  /** Sorted by key. */
+  const entries: Entry[] = [];
+
+  /** The number of entries whose key is less than `key`. */
+  function rank(key: string) {
+    let [low, high] = [0, entries.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (entries[middle]![0] < key) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+  const indexes = ([from, to]: KeyRange) => [rank(from), Math.max(rank(from), rank(to + "\0"))] as const;
+
+  async function scan<Value>(range: KeyRange, limit: number, reverse = false): Promise<Value[]> {
+    const [start, end] = indexes(range);
+    const count = Math.max(0, Math.min(limit, end - start));
+    const found = reverse ? entries.slice(end - count, end).reverse() : entries.slice(start, start + count);
+    return found.map(([, value]) => (typeof value === "string" ? JSON.parse(value) : value));
+  }
+
+  return {
+    transaction: (_mode, work) =>
+      inTurn(async () => {
+        const undo: (() => void)[] = [];
+        function replace(range: KeyRange, ...added: Entry[]) {
+          const [start, end] = indexes(range);
+          const removed = entries.splice(start, end - start, ...added);
+          undo.push(() => {
+            for (const entry of [...removed, ...entries.splice(start).slice(added.length)])
+              entries.push(entry);
+          });
+        }
+        try {
+          return await work({
+            scan,
+            get: async <Value>(key: string) => (await scan<Value>([key, key], 1))[0],
+            put: (key, value) =>
+              replace([key, key], [key, value instanceof Uint8Array ? value : JSON.stringify(value)]),
+            delete: range => replace(range),
+          });
+        } catch (error) {
+          for (const step of undo.reverse()) step();
+          throw error;
+        }
+      }),
+    close: () => inTurn(async () => {}),
+  };
+}

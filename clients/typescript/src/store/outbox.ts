@@ -1,0 +1,36 @@
+// Adds changes to the outbox.
+import { CarillonError } from "../connection.ts";
+import type { Change } from "../core/model.ts";
+import type { Records } from "./records.ts";
+
+/** Adds a change. A read position or a draft replaces the previous one. Fails with `OUTBOX_FULL`. */
+export async function enqueue(records: Records, conversation: string, change: Change, entriesMax: number) {
+  if (change.kind === "read" || change.kind === "draft") {
+    const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
+    if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
+    if (previous) records.deleteOutboxEntry(previous);
+  }
+  if (records.device.outboxCount >= entriesMax) {
+    const message = `cannot write to ${conversation}: the outbox has ${entriesMax} unsent changes; wait for a network, or discard some`;
+    throw new CarillonError("resource_exhausted", message, "OUTBOX_FULL", { max: String(entriesMax) });
+  }
+  records.putOutboxEntry({ ...change, conversation, place: 0 }, true);
+}
+
+const findSend = async (records: Records, conversation: string, id: string) =>
+  (await records.outbox(conversation)).find(entry => entry.kind === "send" && entry.id === id);
+
+/** Moves a rejected message to the end of the outbox. Does nothing for other messages. */
+export async function retry(records: Records, conversation: string, id: string) {
+  const entry = await findSend(records, conversation, id);
+  if (entry?.kind !== "send" || !entry.rejection) return;
+  records.deleteOutboxEntry(entry, true);
+  const upload = entry.upload && "pending";
+  records.putOutboxEntry({ ...entry, upload, rejection: undefined, firstAttemptMs: undefined }, true);
+}
+
+/** Deletes an unsent message. Does nothing for other messages. */
+export async function discard(records: Records, conversation: string, id: string) {
+  const entry = await findSend(records, conversation, id);
+  if (entry) records.deleteOutboxEntry(entry);
+}

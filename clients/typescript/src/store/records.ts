@@ -1,0 +1,194 @@
+// The layout of the store. A key is a letter and its parts, with spaces between them: ids have none.
+//
+//     d                           the device
+//     c CONVERSATION              the key of its row
+//     r PART PINNED TIME ID       a row; the keys have the order of the list
+//     t CONVERSATION              its history
+//     m CONVERSATION SEQ          a message
+//     o CONVERSATION PLACE        an outbox entry
+//     f ID                        the file of an outbox entry
+//     u USER                      a profile
+import type { Profile } from "../contract.ts";
+import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
+import { unreadOf } from "../core/rows.ts";
+import type { KeyRange, Transaction } from "./store.ts";
+
+/** A number beyond every `seq` and time. */
+export const END = Number.MAX_SAFE_INTEGER;
+/** The limit of a scan whose range has a limit of its own. */
+const UNLIMITED = 2 ** 31 - 1;
+
+const digits = (number: number) => String(number).padStart(16, "0");
+const only = (key: string): KeyRange => [key, key];
+const under = (prefix: string): KeyRange => [`${prefix} `, `${prefix}!`];
+const messageKey = (id: string, seq: number) => `m ${id} ${digits(seq)}`;
+const outboxKey = (entry: OutboxEntry) => `o ${entry.conversation} ${digits(entry.place)}`;
+
+export type ListPart = "listed" | "archived" | "hidden";
+
+export const partOf = ({ state }: Summary): ListPart =>
+  state?.hidden ? "hidden" : state?.archived ? "archived" : "listed";
+
+export const rowKey = (row: Summary) =>
+  `r ${partOf(row)} ${row.state?.pinned ? 0 : 1} ${digits(END - (row.active_at_ms ?? 0))} ${row.conversation_id}`;
+
+/** The ids of what a transaction has changed. With `all`, anything may have changed. */
+export interface Changes {
+  rows: Set<string>;
+  timelines: Set<string>;
+  outboxes: Set<string>;
+  profiles: Set<string>;
+  all?: boolean;
+}
+
+export const noChanges = (): Changes => ({
+  rows: new Set(),
+  timelines: new Set(),
+  outboxes: new Set(),
+  profiles: new Set(),
+});
+
+/** Typed access to the store in one transaction. */
+export class Records {
+  readonly changes = noChanges();
+  /** Changes of it are stored at the end of a transaction that writes. */
+  readonly device: DeviceRecord;
+  readonly #transaction: Transaction;
+
+  private constructor(transaction: Transaction, device: DeviceRecord) {
+    this.#transaction = transaction;
+    this.device = device;
+  }
+
+  /** Runs `work`. `initial` is the device of an empty store. */
+  static async run<Result>(
+    transaction: Transaction,
+    initial: DeviceRecord,
+    work: (records: Records) => Promise<Result>,
+    isWriting: boolean,
+  ): Promise<[Result, Changes]> {
+    const records = new Records(transaction, (await transaction.get("d")) ?? { ...initial });
+    const result = await work(records);
+    if (isWriting) transaction.put("d", records.device);
+    return [result, records.changes];
+  }
+
+  async row(id: string) {
+    const key = await this.#transaction.get<string>(`c ${id}`);
+    return key ? this.#transaction.get<Summary>(key) : undefined;
+  }
+
+  /** The rows of a part in their order, from the start or after a `rowKey`. */
+  rows(part: ListPart, limit: number, afterKey?: string) {
+    const [from, to] = under(`r ${part}`);
+    return this.#transaction.scan<Summary>([afterKey ? `${afterKey} ` : from, to], limit);
+  }
+
+  /** Stores a row instead of `stored`, its present copy. */
+  putRow(row: Summary, stored: Summary | undefined) {
+    const key = rowKey(row);
+    if (!stored || rowKey(stored) !== key) {
+      if (stored) this.#transaction.delete(only(rowKey(stored)));
+      this.#transaction.put(`c ${row.conversation_id}`, key);
+    }
+    this.#transaction.put(key, row);
+    this.device.unreadTotal += unreadOf(row) - unreadOf(stored);
+    this.changes.rows.add(row.conversation_id);
+  }
+
+  history(id: string) {
+    return this.#transaction.get<History>(`t ${id}`);
+  }
+
+  histories(limit: number, afterId = "") {
+    return this.#transaction.scan<History>([`t ${afterId} `, "t!"], limit);
+  }
+
+  putHistory(history: History) {
+    this.#transaction.put(`t ${history.id}`, history);
+    this.changes.timelines.add(history.id);
+  }
+
+  message(id: string, seq: number) {
+    return this.#transaction.get<StoredMessage>(messageKey(id, seq));
+  }
+
+  /** The first messages from `from` through `to`, or with `newestFirst` the last ones. */
+  messages(id: string, from: number, to: number, limit = UNLIMITED, newestFirst = false) {
+    return this.#transaction.scan<StoredMessage>(
+      [messageKey(id, from), messageKey(id, to)],
+      limit,
+      newestFirst,
+    );
+  }
+
+  putMessage(id: string, message: StoredMessage) {
+    this.#transaction.put(messageKey(id, message.seq), message);
+    this.device.storedSincePrune++;
+  }
+
+  deleteMessages(id: string, from: number, to: number) {
+    this.#transaction.delete([messageKey(id, from), messageKey(id, to)]);
+  }
+
+  /** The outbox of one conversation in its order, or those of all conversations. */
+  async outbox(id?: string) {
+    if (!this.device.outboxCount) return [];
+    return this.#transaction.scan<OutboxEntry>(under(id ? `o ${id}` : "o"), UNLIMITED);
+  }
+
+  outboxEntry(entry: OutboxEntry) {
+    return this.#transaction.get<OutboxEntry>(outboxKey(entry));
+  }
+
+  /** Stores a changed entry, or with `isNew` adds it at the end. */
+  putOutboxEntry(entry: OutboxEntry, isNew = false) {
+    if (isNew) {
+      entry = { ...entry, place: ++this.device.outboxPlace };
+      this.device.outboxCount++;
+    }
+    this.#transaction.put(outboxKey(entry), entry);
+    this.changes.outboxes.add(entry.conversation);
+  }
+
+  /** Deletes an entry that exists, and its file unless `keepsFile`. */
+  deleteOutboxEntry(entry: OutboxEntry, keepsFile = false) {
+    this.#transaction.delete(only(outboxKey(entry)));
+    if (entry.kind === "send" && entry.upload && !keepsFile) this.#transaction.delete(only(`f ${entry.id}`));
+    this.device.outboxCount--;
+    this.changes.outboxes.add(entry.conversation);
+  }
+
+  file(id: string) {
+    return this.#transaction.get<Uint8Array<ArrayBuffer>>(`f ${id}`);
+  }
+
+  putFile(id: string, bytes: Uint8Array) {
+    this.#transaction.put(`f ${id}`, bytes);
+  }
+
+  profile(userId: string) {
+    return this.#transaction.get<Profile>(`u ${userId}`);
+  }
+
+  /** Stores the profiles that are newer. Pages and rows have no attributes, so `isComplete` wins a tie. */
+  async putProfiles(profiles: Profile[], isComplete = false) {
+    const stored = await Promise.all(profiles.map(profile => this.profile(profile.user_id!)));
+    profiles.forEach((profile, index) => {
+      const age = stored[index] ? (stored[index].changed_at_ms ?? 0) - (profile.changed_at_ms ?? 0) : -1;
+      if (age >= 0 && !isComplete) return;
+      this.#transaction.put(`u ${profile.user_id}`, profile);
+      this.changes.profiles.add(profile.user_id!);
+    });
+  }
+
+  /** Deletes all that came from the cluster. The outbox and the device's id stay. */
+  clearCache() {
+    for (const letter of "crtmu") this.#transaction.delete(under(letter));
+    const { device } = this;
+    device.cursor = device.changeToken = device.listHead = undefined;
+    device.unreadTotal = 0;
+    device.epoch++;
+    this.changes.all = true;
+  }
+}

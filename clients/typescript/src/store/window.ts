@@ -1,0 +1,131 @@
+// Reads the window of a timeline, and decides which page it lacks.
+import type { ListMessagesRequest } from "../contract.ts";
+import type { History, StoredMessage } from "../core/model.ts";
+import { addSpan, spanAt, type Span } from "../core/spans.ts";
+import { floorOf } from "./history.ts";
+import { END, type Records } from "./records.ts";
+
+/** The items of a new window, and those by which it grows. */
+export const PAGE_ITEMS = 50;
+/** The spans in which a new window looks for the newest message. */
+const SEARCHED_SPANS_MAX = 20;
+
+/** The range of a window, which lies in one span, and the messages that it still wants on each side. */
+export interface Position {
+  from: number;
+  to: number;
+  /** Whether the window grows with new messages. */
+  isAtEnd: boolean;
+  older: number;
+  newer: number;
+}
+
+export const AT_END: Position = { from: END, to: END, isAtEnd: true, older: 0, newer: 0 };
+
+export function around(seq: number, itemsMax: number): Position {
+  const items = Math.min(PAGE_ITEMS, itemsMax);
+  return {
+    from: seq + 1,
+    to: seq,
+    isAtEnd: false,
+    older: Math.ceil(items / 2),
+    newer: Math.floor(items / 2),
+  };
+}
+
+export interface Window {
+  position: Position;
+  messages: StoredMessage[];
+  /** Messages of the outbox that the cluster has stored after a gap. */
+  beyondGap: StoredMessage[];
+  hasOlder: boolean;
+  hasNewer: boolean;
+  /** The page that the window lacks. */
+  missing?: ListMessagesRequest;
+}
+
+/** The newest span that has a message, else the newest one. */
+async function newestSpan(records: Records, id: string, spans: readonly Span[]) {
+  for (const span of spans.slice(-SEARCHED_SPANS_MAX).reverse()) {
+    if ((await records.messages(id, ...span, 1)).length) return span;
+  }
+  return spans.at(-1)!;
+}
+
+/** `lastSeq` is the newest entry that is known to exist. */
+export async function readWindow(
+  records: Records,
+  history: History,
+  position: Position,
+  lastSeq: number,
+  itemsMax: number,
+): Promise<Window> {
+  const { id } = history;
+  const pageItems = Math.min(PAGE_ITEMS, itemsMax);
+  // The first span starts at 0, so a window in it has no older messages.
+  const spans = addSpan(history.spans, 0, floorOf(history));
+  let { from, to, isAtEnd, older, newer } = position;
+  let span = spanAt(spans, to);
+  let messages: StoredMessage[] = [];
+
+  if (!isAtEnd && !span) {
+    if (history.pagedSeq && to > lastSeq) return readWindow(records, history, AT_END, lastSeq, itemsMax);
+    const missing = { around_seq: to };
+    const restarted = from > to ? position : around(to, itemsMax);
+    return { position: restarted, messages, beyondGap: [], hasOlder: false, hasNewer: false, missing };
+  }
+  if (span) {
+    from = Math.max(from, span[0]);
+    if (isAtEnd) to = span[1];
+    messages = await records.messages(id, from, to, itemsMax + 1);
+  }
+  // A window at the end moves over a gap if it has nothing to show, or if filling the gap would replace it.
+  const isLeftBehind = span && lastSeq - span[1] > itemsMax && spans.at(-1)![1] >= lastSeq;
+  if (!span || (isAtEnd && (!messages.length || isLeftBehind))) {
+    span = isLeftBehind ? spans.at(-1)! : await newestSpan(records, id, spans);
+    [from, to, messages] = [span[1] + 1, span[1], []];
+  } else if (messages.length > itemsMax) {
+    messages = (await records.messages(id, from, to, itemsMax, true)).reverse();
+    from = messages[0]!.seq;
+  }
+
+  const dropsNewest = older > 0;
+  const wanted = Math.max(older, isAtEnd ? pageItems - messages.length : 0);
+  const before = await records.messages(id, span[0], from - 1, wanted + 1, true);
+  const added = before.slice(0, wanted).reverse();
+  messages = [...added, ...messages];
+  from = before.length > wanted ? (added[0]?.seq ?? from) : span[0];
+  let hasOlder = from > 0;
+  older = hasOlder ? Math.max(0, older - added.length) : 0;
+  const lacksOlder = hasOlder && added.length < wanted;
+
+  if (!isAtEnd) {
+    const after = await records.messages(id, to + 1, span[1], newer + 1);
+    messages.push(...after.slice(0, newer));
+    to = after.length > newer ? (after[newer - 1]?.seq ?? to) : span[1];
+    isAtEnd = to >= lastSeq;
+    newer = Math.max(0, newer - after.length);
+  }
+  if (messages.length > itemsMax && dropsNewest) {
+    messages = messages.slice(0, itemsMax);
+    [to, isAtEnd, newer] = [messages.at(-1)!.seq, false, 0];
+  } else if (messages.length > itemsMax) {
+    messages = messages.slice(-itemsMax);
+    [from, hasOlder] = [messages[0]!.seq, true];
+  }
+
+  const gap = isAtEnd ? lastSeq - to : 0;
+  let missing: ListMessagesRequest | undefined;
+  if (gap > 0) missing = gap > itemsMax || !messages.length ? {} : { after_seq: to, page_size: gap };
+  else if (lacksOlder) missing = { before_seq: from };
+  else if (!isAtEnd && newer) missing = { after_seq: to };
+  const later = gap > 0 ? await records.messages(id, to + 1, END, itemsMax, true) : [];
+  return {
+    position: { from, to, isAtEnd, older, newer: isAtEnd ? 0 : newer },
+    messages,
+    beyondGap: later.filter(message => message.fromOutbox).reverse(),
+    hasOlder,
+    hasNewer: !isAtEnd || gap > 0,
+    missing,
+  };
+}

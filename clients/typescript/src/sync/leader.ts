@@ -1,0 +1,283 @@
+// The work of the leading tab: it holds the stream, stores its events, and sends the outbox.
+import {
+  CarillonError,
+  Connection,
+  retryMs,
+  type ConnectionEvent,
+  type ConnectionOptions,
+} from "../connection.ts";
+import type { Context, PlainStatus, Signal } from "../context.ts";
+import type * as contract from "../contract.ts";
+import { changeHistory, KEPT_MESSAGES, prune, sizeOf, storeDelivery, storeUpdate } from "../store/history.ts";
+import type { Records } from "../store/records.ts";
+import { isRejection, pause, serial } from "../tasks.ts";
+import { applyInboxEntry, applyTimelineMessage, readList, readNames } from "./list.ts";
+import { Sender } from "./sender.ts";
+import { Watches } from "./watches.ts";
+
+/** The shortest time between two reads of the list that entries cause. */
+const LIST_INTERVAL_MS = 250;
+/** The delay of the first rows' names after a start, so that they do not delay what is on the screen. */
+const NAMES_DELAY_MS = 500;
+/** The store is pruned each time that this part of its limit was written. */
+const PRUNE_FRACTION = 0.1;
+const PRUNE_PAGE_HISTORIES = 500;
+
+/** The store's cursor or token belongs to another cluster, or to one that was restored from a backup. */
+const isOtherCluster = (error: unknown) => isRejection(error) && error.reason === "CURSOR_BEYOND_HEAD";
+
+export class Leader {
+  readonly #context: Context;
+  readonly #options: ConnectionOptions;
+  readonly #signal: AbortSignal;
+  /** Calls back when a tab has closed. */
+  readonly #onTabClosed: (tab: string, callback: () => void) => void;
+  readonly #watches = new Watches();
+  /** Runs events and reads of the list one at a time. */
+  readonly #inTurn = serial();
+  readonly #presences = new Map<string, contract.Presence>();
+  #connection: Connection | undefined;
+  #status: PlainStatus;
+  /** Watched conversations that did not exist for the user. */
+  #notFound: string[] = [];
+  #isListStale = false;
+  #isReadingList = false;
+  #isPruning = false;
+  #needsNames = false;
+
+  constructor(
+    context: Context,
+    options: ConnectionOptions,
+    signal: AbortSignal,
+    onTabClosed: (tab: string, callback: () => void) => void,
+  ) {
+    this.#context = context;
+    this.#options = options;
+    this.#signal = signal;
+    this.#onTabClosed = onTabClosed;
+    this.#status = { state: "connecting", features: context.status.features };
+  }
+
+  /** Leads until the signal aborts, or the cluster forbids reconnecting. */
+  async run() {
+    const context = this.#context;
+    const stopped = new Promise(resolve => this.#signal.addEventListener("abort", resolve));
+    const unlisten = context.listen(signal => this.#onSignal(signal));
+    context.post({ type: "leading" });
+    for (let tried = 0; !this.#signal.aborted; tried++) {
+      try {
+        // A call on a dead network must not delay the next leader.
+        await Promise.race([this.#connect(), stopped]);
+      } catch (error) {
+        if (isOtherCluster(error)) await this.#clearCache().catch(context.report);
+        else if (error instanceof CarillonError && !error.isTransient) {
+          this.#setStatus("closed", error);
+          break;
+        } else {
+          // The store has failed. The next stream continues at the stored cursor.
+          context.report(error);
+          this.#setStatus("offline", new CarillonError("internal", String(error), "STORE_FAILED", {}, 0));
+        }
+        await pause(retryMs(tried), this.#signal);
+      }
+    }
+    unlisten();
+  }
+
+  #clearCache() {
+    return this.#inTurn(() => this.#context.write(async records => records.clearCache()));
+  }
+
+  async #connect() {
+    const context = this.#context;
+    const { cursor, changeToken } = await context.read(async records => records.device);
+    if (this.#signal.aborted) return;
+    this.#needsNames = changeToken !== undefined;
+    const connection = (this.#connection = new Connection({
+      ...this.#options,
+      cursor: cursor ?? "now",
+      catchUpEntriesMax: context.limits.syncEntriesMax,
+      onEphemeralEvent: event => context.post({ type: "ephemeral", event }),
+    }));
+    const sender = new Sender(context, connection);
+    const stop = () => {
+      this.#signal.removeEventListener("abort", stop);
+      sender.stop();
+      connection.close();
+    };
+    this.#signal.addEventListener("abort", stop);
+    this.#watches.send(connection, true);
+    try {
+      for await (const event of connection) {
+        if (this.#signal.aborted) break;
+        await this.#onEvent(event);
+      }
+    } finally {
+      stop();
+    }
+  }
+
+  #setStatus(state: PlainStatus["state"], error?: CarillonError, connected?: Partial<PlainStatus>) {
+    if (this.#signal.aborted) return;
+    this.#presences.clear();
+    this.#status = {
+      state,
+      features: this.#status.features,
+      error: error && [error.code, error.message, error.reason, error.metadata, error.retryDelayMs],
+      ...connected,
+    };
+    this.#context.post({ type: "status", status: this.#status });
+  }
+
+  #onSignal(signal: Signal) {
+    if (signal.type === "frame") this.#connection?.sendFrame(signal.frame);
+    else if (signal.type === "changed" && signal.changes.timelines.size) this.#prune();
+    else if (signal.type === "watch" && !this.#signal.aborted) {
+      const send = () => this.#connection && this.#watches.send(this.#connection);
+      if (this.#watches.set(signal)) {
+        this.#onTabClosed(signal.tab, () => {
+          this.#watches.delete(signal.tab);
+          send();
+        });
+      }
+      send();
+      this.#context.post({ type: "status", status: this.#status });
+      // The node tells a user's presence only when the stream begins to watch the user.
+      for (const presence of signal.users.flatMap(id => this.#presences.get(id) ?? [])) {
+        this.#context.post({ type: "presence", presence });
+      }
+    }
+  }
+
+  async #onEvent({ type, data }: ConnectionEvent) {
+    const context = this.#context;
+    /** `work` returns whether the list must be read. */
+    const write = async (work: (records: Records) => Promise<boolean | void>) => {
+      if (await this.#inTurn(async () => !this.#signal.aborted && context.write(work))) this.#readList();
+    };
+    if (type === "connected") {
+      this.#setStatus("online", undefined, { endpoint: data.endpoint, features: data.features });
+      // The list comes first: it is current after one call, however long the catch-up takes.
+      this.#readList();
+      await write(async records => void (records.device.cursor ??= data.inbox_cursor));
+    } else if (type === "disconnected") {
+      this.#setStatus("offline", data);
+    } else if (type === "message" || type === "state" || type === "contact") {
+      await write(records => this.#storeInboxEntry(records, data));
+      const { conversation_id: id = "", system } = data.message ?? {};
+      const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));
+      if (mayHaveJoined) this.#watches.send(this.#connection!, true);
+    } else if (type === "inbox_expired") {
+      await write(async ({ device, changes }) => {
+        device.cursor = data.through;
+        device.epoch++;
+        changes.all = true;
+        return data.through > (device.listHead ?? 0);
+      });
+    } else if (type === "timeline_message") {
+      await write(async records => {
+        if (await this.#keepsMessages(records, data.conversation_id!)) await storeDelivery(records, data);
+        return applyTimelineMessage(records, data);
+      });
+    } else if (type === "timeline_head") {
+      const { conversation_id: id = "", last_seq = 0 } = data;
+      await write(async records => {
+        if (await this.#keepsMessages(records, id)) {
+          await changeHistory(
+            records,
+            id,
+            history => (history.lastSeq = Math.max(history.lastSeq, last_seq)),
+          );
+        }
+        const row = await records.row(id);
+        return row && last_seq > (row.state?.last_seq ?? 0);
+      });
+    } else if (type === "messages_updated") {
+      await write(records => storeUpdate(records, data));
+    } else if (type === "watch_ack") {
+      this.#notFound = data.not_found_ids ?? [];
+      for (const id of this.#presences.keys()) if (!this.#watches.hasUser(id)) this.#presences.delete(id);
+    } else if (type === "presence") {
+      this.#presences.set(data.user_id!, data);
+      context.post({ type: "presence", presence: data });
+    } else if (type === "error") {
+      context.report(new Error(`the cluster rejects a frame of the stream: ${data.message}`));
+    }
+  }
+
+  /** Of a large group that the user has never opened, the store keeps only the row. */
+  async #keepsMessages(records: Records, id: string) {
+    return this.#watches.has(id) || Boolean(await records.history(id));
+  }
+
+  async #storeInboxEntry(records: Records, entry: contract.InboxEntry) {
+    const { conversation_id: id = "", hidden_through_seq: seq } = entry.state ?? {};
+    if (seq) await changeHistory(records, id, history => (history.hiddenThroughSeq = seq));
+    if (entry.message) await storeDelivery(records, entry.message);
+    records.device.cursor = entry.inbox_seq;
+    return applyInboxEntry(records, entry);
+  }
+
+  /** Reads the changed rows soon. After a disconnect, the next connection does. */
+  async #readList() {
+    const context = this.#context;
+    this.#isListStale = true;
+    if (this.#isReadingList) return;
+    this.#isReadingList = true;
+    for (let failed = 0; this.#isListStale && this.#status.state === "online" && !this.#signal.aborted;) {
+      try {
+        await this.#inTurn(() => {
+          this.#isListStale = false;
+          return readList(context, this.#signal);
+        });
+        failed = 0;
+        if (this.#needsNames) this.#readNames();
+      } catch (error) {
+        this.#isListStale = true;
+        failed++;
+        if (isOtherCluster(error) || (isRejection(error) && error.reason === "INVALID_PAGE_TOKEN")) {
+          await this.#clearCache().catch(context.report);
+        } else if (!(error instanceof CarillonError) || isRejection(error)) context.report(error);
+      }
+      await pause(failed ? retryMs(failed) : LIST_INTERVAL_MS, this.#signal);
+    }
+    this.#isReadingList = false;
+  }
+
+  async #readNames() {
+    this.#needsNames = false;
+    await pause(NAMES_DELAY_MS, this.#signal);
+    if (!this.#signal.aborted)
+      await this.#inTurn(() => readNames(this.#context, this.#signal)).catch(() => (this.#needsNames = true));
+  }
+
+  /** If the store has too many messages, prunes the largest conversations that are not open. */
+  async #prune() {
+    if (this.#isPruning) return;
+    this.#isPruning = true;
+    const { read, write, limits, report } = this.#context;
+    try {
+      const written = await read(async records => records.device.storedSincePrune);
+      if (written < limits.storeMessagesMax * PRUNE_FRACTION) return;
+      await write(async records => void (records.device.storedSincePrune = 0));
+      const sizes: [id: string, size: number][] = [];
+      for (
+        let page;
+        (page = await read(records => records.histories(PRUNE_PAGE_HISTORIES, sizes.at(-1)?.[0]))).length;
+      ) {
+        for (const history of page) sizes.push([history.id, sizeOf(history)]);
+      }
+      let excess = sizes.reduce((sum, [, size]) => sum + size, 0) - limits.storeMessagesMax;
+      for (const [id, size] of sizes.sort((one, other) => other[1] - one[1])) {
+        if (excess <= 0 || size <= KEPT_MESSAGES || this.#signal.aborted) break;
+        if (this.#watches.has(id)) continue;
+        await write(records => prune(records, id));
+        excess -= size - KEPT_MESSAGES;
+      }
+    } catch (error) {
+      report(error);
+    } finally {
+      this.#isPruning = false;
+    }
+  }
+}

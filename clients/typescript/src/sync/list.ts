@@ -1,0 +1,90 @@
+// Keeps the stored conversation list current.
+import type { Context } from "../context.ts";
+import type * as contract from "../contract.ts";
+import type { Summary } from "../core/model.ts";
+import { afterInboxEntry, afterTimelineMessage, type RowUpdate } from "../core/rows.ts";
+import type { Records } from "../store/records.ts";
+
+/** A small first page fills the screen soon. Each page costs the cluster a scan, so the others are large. */
+const FIRST_PAGE_ROWS = 50;
+const PAGE_ROWS = 500;
+
+async function storeRows(records: Records, page: contract.ListConversationsResponse) {
+  const rows = (page.conversations ?? []) as Summary[];
+  const stored = await Promise.all(rows.map(row => records.row(row.conversation_id)));
+  rows.forEach((row, index) => records.putRow(row, stored[index]));
+  // An empty first page ends the loading of the list, too.
+  if (records.device.listHead === undefined) records.changes.all = true;
+  records.device.listHead ??= 0;
+}
+
+/**
+ * Reads the rows that have changed, or all rows on a new device. No entry may be applied meanwhile, so that
+ * a page is never older than the rows that it replaces.
+ */
+export async function readList(context: Context, signal: AbortSignal): Promise<void> {
+  const changed_after = await context.read(async records => records.device.changeToken);
+  const which = changed_after ? { changed_after } : { filter: "CONVERSATION_FILTER_ALL" as const };
+  const list = (page_size: number, page_token?: string) =>
+    context.call("ListConversations", { ...which, page_size, page_token });
+  const first = await list(changed_after ? PAGE_ROWS : FIRST_PAGE_ROWS);
+  for (let page: typeof first | undefined = first; page && !signal.aborted;) {
+    const current: typeof first = page;
+    const stored = context.write(async records => {
+      await storeRows(records, current);
+      if (changed_after)
+        await records.putProfiles(current.conversations?.flatMap(row => row.last_sender ?? []) ?? []);
+      if (current.next_page_token) return;
+      Object.assign(records.device, { changeToken: first.change_token, listHead: first.inbox_head ?? 0 });
+    });
+    [page] = await Promise.all([
+      current.next_page_token ? list(PAGE_ROWS, current.next_page_token) : undefined,
+      stored,
+    ]);
+  }
+  // The pages miss a row that has moved to the front between them.
+  if (first.next_page_token && !changed_after && !signal.aborted) await readList(context, signal);
+}
+
+/** Reads the first rows again: a changed name or picture of a user is no change of a row. */
+export async function readNames(context: Context, signal: AbortSignal) {
+  const { conversations = [] } = await context.call("ListConversations", { page_size: FIRST_PAGE_ROWS });
+  if (signal.aborted) return;
+  await context.write(async records => {
+    for (const { conversation_id, other_user, last_sender, last_message } of conversations) {
+      const row = await records.row(conversation_id!);
+      const preview = row?.last_message?.seq === last_message?.seq && { last_sender, last_message };
+      if (row) records.putRow({ ...row, other_user, ...preview }, row);
+    }
+  });
+}
+
+/** Stores an update. Returns whether the list must be read. */
+async function storeRow(records: Records, stored: Summary, { summary, isStale }: RowUpdate) {
+  const sender = summary.last_message?.sender_id;
+  if (sender && sender !== summary.last_sender?.user_id) {
+    const profile =
+      summary.other_user?.user_id === sender ? summary.other_user : await records.profile(sender);
+    summary = { ...summary, last_sender: profile ?? { user_id: sender } };
+    isStale ||= !profile;
+  }
+  if (summary !== stored) records.putRow(summary, stored);
+  return isStale;
+}
+
+/** Applies an inbox entry to its row. Returns whether the list must be read. */
+export async function applyInboxEntry(records: Records, entry: contract.InboxEntry) {
+  const id = (entry.message ?? entry.state)?.conversation_id;
+  if (!id || entry.inbox_seq! <= (records.device.listHead ?? 0)) return false;
+  const row = await records.row(id);
+  return !row || storeRow(records, row, afterInboxEntry(row, entry, records.device.user));
+}
+
+/** Applies a message that is in no inbox to its row. Returns whether the list must be read. */
+export async function applyTimelineMessage(records: Records, message: contract.Message) {
+  const row = await records.row(message.conversation_id!);
+  // Rooms and broadcasts need not have a row.
+  return Boolean(
+    row && (await storeRow(records, row, afterTimelineMessage(row, message, records.device.user))),
+  );
+}

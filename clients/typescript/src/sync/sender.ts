@@ -1,0 +1,259 @@
+// Sends the outbox: one entry at a time in each conversation, several conversations in parallel.
+import { CarillonError, retryMs, type Connection } from "../connection.ts";
+import type { Context } from "../context.ts";
+import type * as contract from "../contract.ts";
+import { revisionOf } from "../core/messages.ts";
+import { mediaOf, type OutboxEntry, type Send } from "../core/model.ts";
+import { withRead, withUpdate } from "../core/rows.ts";
+import { upload } from "../files.ts";
+import { storePage, storeSent } from "../store/history.ts";
+import type { Records } from "../store/records.ts";
+import { isRejection, pause } from "../tasks.ts";
+
+const CONVERSATIONS_IN_FLIGHT_MAX = 16;
+/** A draft waits this long for the next key. */
+const DRAFT_DELAY_MS = 400;
+/** The attempts after errors that pass by themselves, although the cluster does not say so. */
+const ATTEMPTS_MAX = 4;
+/** After `RETRY_TOO_OLD`: the pages in which to look for the message, and how wrong the clock may be. */
+const SEARCHED_PAGES_MAX = 20;
+const SEARCHED_PAGE_MESSAGES = 500;
+const CLOCK_ERROR_MS = 86_400_000;
+/** The smallest progress of an upload that the views show. */
+const PROGRESS_STEP = 0.01;
+
+type SendEntry = OutboxEntry & Send;
+
+export class Sender {
+  readonly #context: Context;
+  readonly #connection: Connection;
+  readonly #unlisten: () => void;
+  /** The conversations whose outbox may have work. */
+  readonly #waiting = new Set<string>();
+  /** The conversations that are being sent, with the entry in flight and the means to cancel it. */
+  readonly #running = new Map<string, { entry?: OutboxEntry; abort: AbortController }>();
+  #isStopped = false;
+
+  constructor(context: Context, connection: Connection) {
+    this.#context = context;
+    this.#connection = connection;
+    this.#unlisten = context.listen(signal => {
+      if (signal.type === "changed") for (const id of signal.changes.outboxes) this.#wake(id);
+      if (signal.type !== "statusChanged" || context.status.state !== "online") return;
+      const all = context.read(records => records.outbox());
+      all.then(
+        entries => new Set(entries.map(entry => entry.conversation)).forEach(id => this.#wake(id)),
+        context.report,
+      );
+    });
+  }
+
+  stop() {
+    this.#isStopped = true;
+    this.#unlisten();
+    for (const { abort } of this.#running.values()) abort.abort();
+  }
+
+  get #isOnline() {
+    return !this.#isStopped && this.#context.status.state === "online";
+  }
+
+  #wake(id: string) {
+    this.#waiting.add(id);
+    const { entry, abort } = this.#running.get(id) ?? {};
+    // The entry in flight may have been discarded or replaced.
+    if (entry) {
+      const stored = this.#context.read(records => records.outboxEntry(entry));
+      stored.then(found => found || abort!.abort(), this.#context.report);
+    }
+    this.#startWaiting();
+  }
+
+  #startWaiting() {
+    for (const id of this.#waiting) {
+      if (!this.#isOnline || this.#running.size >= CONVERSATIONS_IN_FLIGHT_MAX) return;
+      if (this.#running.has(id)) continue;
+      this.#waiting.delete(id);
+      this.#sendNext(id).finally(() => {
+        this.#running.delete(id);
+        this.#startWaiting();
+      });
+    }
+  }
+
+  /** Sends the first entry of a conversation that is not rejected. The change of the outbox wakes the next. */
+  async #sendNext(id: string) {
+    const context = this.#context;
+    const running: { entry?: OutboxEntry; abort: AbortController } = { abort: new AbortController() };
+    const { signal } = running.abort;
+    this.#running.set(id, running);
+    for (let tried = 1; this.#isOnline && !signal.aborted; tried++) {
+      try {
+        const entries = (await context.read(records => records.outbox(id))).filter(entry => !entry.rejection);
+        const entry = (running.entry = entries[0]);
+        if (!entry) return;
+        if (entry.kind === "draft" && entries.length === 1) await pause(DRAFT_DELAY_MS, signal);
+        if (signal.aborted) break;
+        return await this.#attempt(entry, signal).catch(error => this.#onError(entry, error, tried));
+      } catch (error) {
+        if (!(error instanceof CarillonError)) context.report(error);
+        await pause(Math.max(retryMs(tried), (error as CarillonError).retryDelayMs ?? 0), signal);
+      }
+    }
+    this.#waiting.add(id);
+  }
+
+  /** Changes the store, unless the entry has left the outbox meanwhile. */
+  #ifQueued(entry: OutboxEntry, work: (records: Records) => unknown) {
+    return this.#context.write(async records => {
+      const isQueued = Boolean(await records.outboxEntry(entry));
+      if (isQueued) await work(records);
+      return isQueued;
+    });
+  }
+
+  #finish(entry: OutboxEntry, work?: (records: Records) => unknown) {
+    return this.#ifQueued(entry, records => {
+      records.deleteOutboxEntry(entry);
+      return work?.(records);
+    });
+  }
+
+  /** Ends an entry after a rejection. Throws the errors after which it is tried again. */
+  async #onError(entry: OutboxEntry, error: unknown, tried: number) {
+    // A rejected token or user ends the stream, too. The entry then waits for the next login.
+    if (!isRejection(error) || error.code === "unauthenticated") throw error;
+    const { reason, message } = error;
+    // The user's list has a conversation only a moment after its first message.
+    const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
+    if (isUnlisted && tried < ATTEMPTS_MAX) throw error;
+    if (entry.kind === "send" && reason === "MEDIA_NOT_FOUND" && entry.upload && tried < ATTEMPTS_MAX) {
+      await this.#ifQueued(entry, records => records.putOutboxEntry({ ...entry, upload: "pending" }));
+      throw error;
+    }
+    // The draft of a conversation without messages stays on this device.
+    if (entry.kind === "send" || (isUnlisted && entry.kind === "draft" && entry.update.draft?.text)) {
+      await this.#ifQueued(entry, records =>
+        records.putOutboxEntry({ ...entry, rejection: { reason, message } }),
+      );
+    } else if ((await this.#finish(entry)) && !(isUnlisted && entry.kind !== "state"))
+      this.#context.report(error);
+  }
+
+  async #attempt(entry: OutboxEntry, signal: AbortSignal): Promise<void> {
+    const { call, read } = this.#context;
+    const conversation_id = entry.conversation;
+    if (entry.kind === "send") return this.#send(entry, signal);
+    if (entry.kind === "read") {
+      const { read_seq = 0, unread = 0 } = await call("MarkRead", { conversation_id, read_seq: entry.seq });
+      await this.#finish(entry, async records => {
+        const row = await records.row(conversation_id);
+        if (row) records.putRow(withRead(row, read_seq, unread), row);
+      });
+    } else if ("update" in entry) {
+      const stateOf = async (records: Records) => {
+        const state = (await records.row(conversation_id))?.state ?? {};
+        return JSON.stringify(Object.keys(entry.update).map(name => state[name as keyof typeof state]));
+      };
+      const before = await read(stateOf);
+      await call("UpdateConversationState", { conversation_id, ...entry.update });
+      await this.#finish(entry, async records => {
+        const row = await records.row(conversation_id);
+        // If the row has changed, the inbox was faster than the response, and may have brought a later state.
+        if (row && before === (await stateOf(records))) records.putRow(withUpdate(row, entry.update), row);
+      });
+    } else {
+      const { kind, seq } = entry;
+      const target = { conversation_id, seq };
+      const { revision = 0 } = await ("reaction" in entry
+        ? call(kind === "react" ? "AddReaction" : "DeleteReaction", { ...target, reaction: entry.reaction })
+        : "content" in entry
+          ? call("EditMessage", { ...target, content: entry.content })
+          : call("DeleteMessage", target));
+      // The views show the entry's effect until the store has the changed message.
+      const [stored, epoch] = await read(
+        async records => [await records.message(conversation_id, seq), records.device.epoch] as const,
+      );
+      const request = { conversation_id, seqs: { seqs: [seq] } };
+      const isCurrent = !stored || (revisionOf(stored) >= revision && !("reaction" in entry));
+      const page = isCurrent ? undefined : await call("ListMessages", request);
+      await this.#finish(entry, async records => {
+        if (page) await storePage(records, request, page, epoch);
+        const row = await records.row(conversation_id);
+        const message = await records.message(conversation_id, seq);
+        if (message && row?.last_message?.seq === seq && !("reaction" in entry)) {
+          records.putRow({ ...row, last_message: message }, row);
+        }
+      });
+    }
+  }
+
+  /** `entry` changes with each step that the store has. */
+  async #send(entry: SendEntry, signal: AbortSignal) {
+    const { conversation: conversation_id, id: client_message_id, expiry } = entry;
+    const save = (change: Partial<Send>) =>
+      this.#ifQueued(entry, records => records.putOutboxEntry(Object.assign(entry, change)));
+    if (entry.upload === "pending" && !(await save(await this.#upload(entry, signal)))) return;
+    if (!entry.firstAttemptMs && !(await save({ firstAttemptMs: Date.now() }))) return;
+    if (signal.aborted) return;
+    const { content, firstAttemptMs: first_attempt_ms } = entry;
+    let ack: contract.SendMessageResponse | undefined;
+    try {
+      ack = await this.#connection.send(conversation_id, content, {
+        client_message_id,
+        expiry,
+        first_attempt_ms,
+        signal,
+      });
+    } catch (error) {
+      if (!isRejection(error) || error.reason !== "RETRY_TOO_OLD") throw error;
+      ack = await this.#findSent(entry, error);
+      if (!ack) return void (await save({ firstAttemptMs: undefined }));
+    }
+    const { seq = 0, sent_at_ms, duplicate = false } = ack;
+    const message = {
+      conversation_id,
+      seq,
+      sender_id: this.#context.user,
+      client_message_id,
+      sent_at_ms,
+      content,
+    };
+    await this.#finish(entry, records => storeSent(records, message, duplicate));
+  }
+
+  async #upload({ conversation, id, content }: SendEntry, signal: AbortSignal): Promise<Partial<Send>> {
+    const { call, read, post } = this.#context;
+    const bytes = await read(records => records.file(id));
+    // The entry was discarded.
+    if (!bytes) return {};
+    const uploaded: contract.Content = JSON.parse(JSON.stringify(content));
+    const media = mediaOf(uploaded);
+    let shown = 0;
+    const onProgress = (progress: number) => {
+      if (progress - shown >= PROGRESS_STEP)
+        post({ type: "progress", conversation, id, progress: (shown = progress) });
+    };
+    media.url = await upload(call, bytes, media.mime_type!, onProgress, signal);
+    return { content: uploaded, upload: "done" };
+  }
+
+  /** Looks for a message that the cluster may have stored long ago. Throws `error` if it cannot tell. */
+  async #findSent(entry: SendEntry, error: CarillonError) {
+    const { call, user } = this.#context;
+    const request = { conversation_id: entry.conversation, page_size: SEARCHED_PAGE_MESSAGES };
+    for (let pages = 0, page_token: string | undefined; pages < SEARCHED_PAGES_MAX; pages++) {
+      const { messages = [], next_page_token }: contract.ListMessagesResponse = await call("ListMessages", {
+        ...request,
+        page_token,
+      });
+      const found = messages.find(
+        message => message.sender_id === user && message.client_message_id === entry.id,
+      );
+      if (found) return { seq: found.seq, sent_at_ms: found.sent_at_ms, duplicate: true };
+      if (!next_page_token || messages.at(-1)?.sent_at_ms! < entry.firstAttemptMs! - CLOCK_ERROR_MS) return;
+      page_token = next_page_token;
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,39 @@
+import type { Connection } from "../connection.ts";
+import type { Signal } from "../context.ts";
+
+/** The limits of a stream. */
+const WATCHED_MAX = { conversations: 10, users: 200 };
+
+type Lists = Extract<Signal, { type: "watch" }>;
+
+/** Joins what the tabs have on their screens into the lists of one stream. The newest ids win. */
+export class Watches {
+  readonly #tabs = new Map<string, Lists>();
+  #sent = "";
+
+  has = (id: string) => [...this.#tabs.values()].some(lists => lists.conversations.includes(id));
+
+  hasUser = (id: string) => [...this.#tabs.values()].some(lists => lists.users.includes(id));
+
+  /** Returns whether the tab is new. */
+  set(lists: Lists) {
+    const isNew = !this.#tabs.delete(lists.tab);
+    this.#tabs.set(lists.tab, lists);
+    return isNew;
+  }
+
+  delete(tab: string) {
+    this.#tabs.delete(tab);
+  }
+
+  /** Sends the lists if they have changed, or `always`. */
+  send(connection: Connection, always = false) {
+    const [conversation_ids, user_ids] = (["conversations", "users"] as const).map(kind => {
+      const newestFirst = [...this.#tabs.values()].flatMap(lists => lists[kind]).reverse();
+      return [...new Set(newestFirst)].slice(0, WATCHED_MAX[kind]).sort();
+    });
+    const text = JSON.stringify([conversation_ids, user_ids]);
+    if (always || text !== this.#sent) connection.watch({ conversation_ids, user_ids });
+    this.#sent = text;
+  }
+}

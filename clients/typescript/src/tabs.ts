@@ -1,0 +1,55 @@
+// Makes the tabs with the same store one device. Web Locks elect the leading tab, and a BroadcastChannel
+// carries the signals. A store that is not shared has one tab, which always leads.
+import { randomId } from "./connection.ts";
+import type { Signal } from "./context.ts";
+
+export class Tabs {
+  readonly id = randomId();
+  readonly #name: string;
+  readonly #locks: LockManager | undefined;
+  readonly #channel: BroadcastChannel | undefined;
+  #release = () => {};
+  #isClosed = false;
+  /** Resolves when other tabs can tell that this one is open. */
+  readonly ready: Promise<void>;
+
+  constructor(sharedName: string | undefined, onSignal: (signal: Signal) => void) {
+    this.#name = `carillon ${sharedName}`;
+    // Pages without HTTPS have no Web Locks. Their newest tab replaces the others.
+    const locks = (this.#locks = sharedName ? globalThis.navigator?.locks : undefined);
+    if (locks) {
+      this.#channel = new BroadcastChannel(this.#name);
+      this.#channel.onmessage = event => onSignal(event.data);
+    }
+    this.ready = new Promise(resolve => {
+      if (!locks) return resolve();
+      locks.request(`${this.#name} ${this.id}`, () => {
+        resolve();
+        return new Promise<void>(release => (this.#release = release));
+      });
+    });
+  }
+
+  post(signal: Signal) {
+    if (!this.#isClosed) this.#channel?.postMessage(signal);
+  }
+
+  /** Runs `work` once no other tab leads, unless `signal` aborts before. */
+  async lead(signal: AbortSignal, work: () => Promise<void>) {
+    if (!this.#locks) return work();
+    await this.#locks
+      .request(this.#name, { signal }, work)
+      .catch(error => signal.aborted || Promise.reject(error));
+  }
+
+  /** Calls back when a tab has closed or crashed, unless `signal` aborts before. */
+  onClosed(tab: string, signal: AbortSignal, callback: () => void) {
+    this.#locks?.request(`${this.#name} ${tab}`, { signal }, callback).catch(() => {});
+  }
+
+  close() {
+    this.#isClosed = true;
+    this.#channel?.close();
+    this.#release();
+  }
+}

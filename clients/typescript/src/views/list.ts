@@ -1,0 +1,100 @@
+import type { ConversationList, ConversationListSnapshot, ConversationRow } from "../api.ts";
+import type { Context, Signal } from "../context.ts";
+import type { Summary } from "../core/model.ts";
+import { toRow, unreadOf, withOutbox } from "../core/rows.ts";
+import { partOf, rowKey, type ListPart, type Records } from "../store/records.ts";
+import { LiveView, reuse, reuseFields } from "./view.ts";
+
+const PAGE_ROWS = 50;
+
+/** A stored row with its key, and the row that shows it while it has no unsent changes. */
+interface Entry {
+  key: string;
+  summary: Summary;
+  row?: ConversationRow;
+}
+
+const toEntry = (summary: Summary): Entry => ({ key: rowKey(summary), summary });
+const byKey = (one: Entry, other: Entry) => (one.key < other.key ? -1 : 1);
+
+export class ListView extends LiveView<ConversationListSnapshot> implements ConversationList {
+  readonly #part: ListPart;
+  #size = PAGE_ROWS;
+  /** The first stored rows of the part. There is one more than the window shows, if the store has it. */
+  #entries: Entry[] = [];
+  /** The rows that have changed since they were read. Unset: all. */
+  #changed: Set<string> | undefined;
+
+  constructor(context: Context, part: ListPart) {
+    super(context, { rows: [], unreadTotal: 0, hasMore: false, loading: true });
+    this.#part = part;
+  }
+
+  loadMore = (count?: number) => {
+    // An event handler passes its event.
+    this.#size =
+      Math.max(PAGE_ROWS, this.getSnapshot().rows.length) + (typeof count === "number" ? count : PAGE_ROWS);
+    return this.refresh();
+  };
+
+  protected override onOpen() {
+    this.#changed = undefined;
+  }
+
+  protected onSignal(signal: Signal) {
+    if (signal.type !== "changed") return signal.type === "statusChanged";
+    const { all, rows, outboxes } = signal.changes;
+    for (const id of rows) this.#changed?.add(id);
+    // Then one scan of the window is cheaper.
+    if (all || (this.#changed?.size ?? 0) > this.#size) this.#changed = undefined;
+    return all || rows.size + outboxes.size > 0;
+  }
+
+  /** Reads the changed rows, and those that the window lacks at its end. */
+  async #readEntries(records: Records, changed: Set<string> | undefined, count: number) {
+    const lastKey = changed && this.#entries.at(-1)?.key;
+    if (!lastKey) return (await records.rows(this.#part, count)).map(toEntry);
+    const kept = this.#entries.filter(entry => !changed.has(entry.summary.conversation_id));
+    for (const summary of await Promise.all([...changed].map(id => records.row(id)))) {
+      if (summary && partOf(summary) === this.#part && rowKey(summary) <= lastKey)
+        kept.push(toEntry(summary));
+    }
+    const added = await records.rows(this.#part, count - kept.length, lastKey);
+    // A row may have moved to the end in a transaction whose signal is still on its way.
+    const addedIds = new Set(added.map(summary => summary.conversation_id));
+    const entries = kept.filter(entry => !addedIds.has(entry.summary.conversation_id)).sort(byKey);
+    return [...entries, ...added.map(toEntry)].slice(0, count);
+  }
+
+  protected async compute(previous: ConversationListSnapshot) {
+    const changed = this.isOpen ? this.#changed : undefined;
+    const size = this.#size;
+    this.#changed = new Set();
+    const { device, outbox, pending } = await this.context.read(async records => {
+      const outbox = (await records.outbox()).filter(entry => entry.kind !== "send");
+      const ids = [...new Set(outbox.map(entry => entry.conversation))];
+      const pending = (await Promise.all(ids.map(id => records.row(id)))).filter(row => row !== undefined);
+      this.#entries = await this.#readEntries(records, changed, size + 1 + pending.length);
+      return { device: records.device, outbox, pending };
+    });
+    // Unsent changes can move a row into the window, or out of it.
+    const pendingIds = new Set(pending.map(summary => summary.conversation_id));
+    const entries = this.#entries.filter(entry => !pendingIds.has(entry.summary.conversation_id));
+    let { unreadTotal } = device;
+    for (const stored of pending) {
+      const summary = withOutbox(stored, outbox);
+      unreadTotal += unreadOf(summary) - unreadOf(stored);
+      if (partOf(summary) === this.#part) entries.push(toEntry(summary));
+    }
+    const shown = entries.sort(byKey).slice(0, size);
+    const nowMs = Date.now();
+    const expiries = shown.map(entry => entry.summary.last_message?.expires_at_ms);
+    this.refreshAt(expiries, nowMs);
+    const next = shown.map((entry, index) => (!expiries[index] && entry.row) || toRow(entry.summary, nowMs));
+    const rows = reuse(previous.rows, next);
+    shown.forEach((entry, index) => (entry.row = rows[index]));
+    const loading =
+      device.listHead === undefined && !["offline", "suspended"].includes(this.context.status.state);
+    return reuseFields(previous, { rows, unreadTotal, hasMore: entries.length > size, loading });
+  }
+}

@@ -1,0 +1,78 @@
+import { CarillonError, retryMs } from "../connection.ts";
+import type { Context } from "../context.ts";
+import type { ListMessagesRequest } from "../contract.ts";
+import type { History } from "../core/model.ts";
+import { storePage } from "../store/history.ts";
+import { isRejection } from "../tasks.ts";
+import { isEqual } from "./view.ts";
+
+/** Reads the pages that an open timeline lacks into the store, one at a time. */
+export class PageLoader {
+  /** The page on its way. It never fails. */
+  running: Promise<void> | undefined;
+  error: CarillonError | undefined;
+  /** The time before which the last request is not repeated. */
+  retryAtMs = 0;
+  readonly #context: Context;
+  readonly #id: string;
+  /** Whether a page has told the conversation's end and revision since the last break. */
+  #isVerified = false;
+  #breaks = 0;
+  #last: ListMessagesRequest | undefined;
+  #repeats = 0;
+
+  constructor(context: Context, id: string) {
+    this.#context = context;
+    this.#id = id;
+  }
+
+  /** The timeline may have missed changes, or the user may have joined its conversation. */
+  onBreak() {
+    this.#isVerified = false;
+    this.#breaks++;
+    this.#last = undefined;
+  }
+
+  /** The next request: what makes the stored messages current comes before `missing`, which adds more. */
+  next(
+    history: History,
+    epoch: number,
+    missing: ListMessagesRequest | undefined,
+    restart: ListMessagesRequest,
+  ) {
+    const min_seq = history.spans[0]?.[0];
+    if (history.epoch < epoch || (!min_seq && !this.#isVerified)) return restart;
+    const lacksChanges = min_seq && (!this.#isVerified || history.revision < history.lastRevision);
+    return lacksChanges ? { changed_after_revision: history.revision, min_seq } : missing;
+  }
+
+  /** Starts a request, unless it must wait. Calls `onDone` after it. */
+  start(request: ListMessagesRequest | undefined, epoch: number, onDone: () => void) {
+    if (!request) this.#last = this.error = undefined;
+    if (!request || this.running || this.#context.status.state !== "online") return;
+    // The same request again has failed, or has not helped.
+    const isRepeat = isEqual(request, this.#last);
+    if (isRepeat && (isRejection(this.error) || Date.now() < this.retryAtMs)) return;
+    this.#repeats = isRepeat ? this.#repeats + 1 : 0;
+    this.#last = request;
+    this.running = this.#load({ conversation_id: this.#id, ...request }, epoch).then(() => {
+      this.running = undefined;
+      this.retryAtMs = Date.now() + Math.max(retryMs(this.#repeats), this.error?.retryDelayMs ?? 0);
+      onDone();
+    });
+  }
+
+  async #load(request: ListMessagesRequest, epoch: number) {
+    const breaks = this.#breaks;
+    try {
+      const page = await this.#context.call("ListMessages", request);
+      await this.#context.write(records => storePage(records, request, page, epoch));
+      const hasAllChanges = request.changed_after_revision === undefined || !page.next_page_token;
+      this.#isVerified = breaks === this.#breaks && hasAllChanges && !page.reset;
+      this.error = undefined;
+    } catch (error) {
+      if (error instanceof CarillonError) this.error = error;
+      else this.#context.report(error);
+    }
+  }
+}

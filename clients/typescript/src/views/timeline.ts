@@ -1,0 +1,348 @@
+import type {
+  Delivery,
+  FileOptions,
+  FileSource,
+  ImageOptions,
+  SendOptions,
+  Timeline,
+  TimelineItem,
+  TimelineSnapshot,
+} from "../api.ts";
+import { CarillonError, randomId } from "../connection.ts";
+import type { Context, Signal } from "../context.ts";
+import type * as contract from "../contract.ts";
+import { atTime, toItem, withChange } from "../core/messages.ts";
+import {
+  OUTBOX_SCHEME,
+  type Change,
+  type OutboxEntry,
+  type Send,
+  type StoredMessage,
+} from "../core/model.ts";
+import { toRow, withOutbox } from "../core/rows.ts";
+import { describeImage, readFile } from "../files.ts";
+import { historyOf } from "../store/history.ts";
+import { discard, enqueue, retry } from "../store/outbox.ts";
+import type { Records } from "../store/records.ts";
+import { around, AT_END, PAGE_ITEMS, readWindow, type Position } from "../store/window.ts";
+import { serial } from "../tasks.ts";
+import { MemberActivity } from "./members.ts";
+import { PageLoader } from "./pages.ts";
+import { LiveView, reuse, reuseFields } from "./view.ts";
+
+const DRAFT_BYTES_MAX = 4_096;
+/** A function that loads resolves after this many pages, also if the window still lacks some. */
+const AWAITED_PAGES_MAX = 10;
+const REPLIED_SEQS_MAX = 500;
+const SENT: Delivery = { state: "sent" };
+
+const EMPTY: TimelineSnapshot = {
+  items: [],
+  hasOlder: false,
+  hasNewer: false,
+  typing: [],
+  receipts: [],
+  readSeq: 0,
+  draft: undefined,
+  row: undefined,
+  loading: true,
+  error: undefined,
+};
+
+export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline {
+  readonly id: string;
+  readonly #pages: PageLoader;
+  readonly #members: MemberActivity;
+  /** Keeps the order of writes, although files take time to read. */
+  readonly #inOrder = serial();
+  #position: Position;
+  /** What the application has asked of the window since the last snapshot began. */
+  #moves: ((position: Position) => Position)[] = [];
+  #lastSeq = 0;
+  #isListed = false;
+  #needsReceipts = true;
+  /** The progress of the running upload. */
+  #upload: { id: string; progress: number } | undefined;
+  /** The senders and the replied messages that were asked for, as far as the window has them. */
+  #askedUsers = new Set<string>();
+  #askedSeqs = new Set<number>();
+
+  constructor(context: Context, id: string, aroundSeq?: number) {
+    super(context, EMPTY);
+    this.id = id;
+    this.#pages = new PageLoader(context, id);
+    this.#members = new MemberActivity(context, id);
+    this.#position = this.#positionAt(aroundSeq);
+  }
+
+  loadOlder = () => this.#move(position => ({ ...position, older: this.#pageItems, newer: 0 }));
+  loadNewer = () => this.#move(position => ({ ...position, older: 0, newer: this.#pageItems }));
+  jumpTo = (seq?: number) => this.#move(() => this.#positionAt(seq));
+
+  send = (content: string | contract.Content, options: SendOptions = {}) =>
+    this.#inOrder(() =>
+      this.#send(randomId(), typeof content === "string" ? { text: content } : content, options),
+    );
+  sendImage = (file: FileSource, options: ImageOptions = {}) => this.#sendFile(file, options, true);
+  sendFile = (file: FileSource, options: FileOptions = {}) => this.#sendFile(file, options, false);
+
+  edit = (seq: number, content: string | contract.Content) =>
+    this.#write(async records => {
+      if (typeof content === "string") {
+        const stored = await records.message(this.id, seq);
+        if (!stored)
+          throw new CarillonError(
+            "not_found",
+            `cannot edit message ${seq}: load it first`,
+            "MESSAGE_NOT_FOUND",
+          );
+        const message = (await records.outbox(this.id)).reduce(withChange, stored);
+        content = { ...message.content, text: content, styles: undefined };
+      }
+      await this.#enqueue(records, { kind: "edit", seq, content });
+    });
+  delete = (seq: number) => this.#change({ kind: "delete", seq });
+  react = (seq: number, reaction: string) => this.#change({ kind: "react", seq, reaction });
+  unreact = (seq: number, reaction: string) => this.#change({ kind: "unreact", seq, reaction });
+  retry = (id: string) => this.#write(records => retry(records, this.id, id));
+  discard = (id: string) => this.#write(records => discard(records, this.id, id));
+  setTyping = (typing?: boolean) => this.#members.setTyping(typing !== false);
+
+  markRead = async (through?: number) => {
+    const { items, readSeq, row } = this.getSnapshot();
+    // An event handler passes its event.
+    const seq = typeof through === "number" ? through : items.findLast(item => item.seq)?.seq;
+    if (row?.summary.kind === "CONVERSATION_KIND_ROOM") return;
+    if (seq && (seq > readSeq || row?.summary.state?.marked_unread))
+      await this.#change({ kind: "read", seq });
+  };
+
+  setDraft = async (text: string, { replyTo }: { replyTo?: number } = {}) => {
+    if (new TextEncoder().encode(text).length > DRAFT_BYTES_MAX) {
+      const message = `cannot store the draft: it has more than ${DRAFT_BYTES_MAX} bytes`;
+      throw new CarillonError("invalid_argument", message, "TOO_LARGE");
+    }
+    await this.#change({ kind: "draft", update: { draft: { text, reply_to_seq: replyTo } } });
+  };
+
+  get #pageItems() {
+    return Math.min(PAGE_ITEMS, this.context.limits.windowItemsMax);
+  }
+
+  #positionAt(seq?: number) {
+    return typeof seq === "number" ? around(seq, this.context.limits.windowItemsMax) : AT_END;
+  }
+
+  async #move(move: (position: Position) => Position) {
+    this.#moves.push(move);
+    await this.refresh();
+    for (let pages = 0; this.#pages.running && pages < AWAITED_PAGES_MAX; pages++) {
+      await this.#pages.running;
+      await this.refresh();
+      if (this.#pages.error) return;
+    }
+  }
+
+  #enqueue(records: Records, change: Change) {
+    return enqueue(records, this.id, change, this.context.limits.outboxEntriesMax);
+  }
+
+  #write(work: (records: Records) => Promise<void>) {
+    return this.#inOrder(() => this.context.write(work, "durable"));
+  }
+
+  #change(change: Change) {
+    return this.#write(records => this.#enqueue(records, change));
+  }
+
+  async #send(id: string, content: contract.Content, { replyTo, expiry }: SendOptions, file?: Uint8Array) {
+    if (replyTo) content = { ...content, reply_to_seq: replyTo };
+    const send: Send = {
+      kind: "send",
+      id,
+      content,
+      expiry,
+      writtenAtMs: Date.now(),
+      upload: file && "pending",
+    };
+    await this.context.write(async records => {
+      await this.#enqueue(records, send);
+      if (file) records.putFile(id, file);
+    }, "durable");
+    this.#members.onSend();
+    this.#moves = [
+      ...this.#moves.slice(-AWAITED_PAGES_MAX),
+      position => (position.isAtEnd ? position : AT_END),
+    ];
+    if (this.isOpen) this.refresh();
+    return id;
+  }
+
+  #sendFile(file: FileSource, options: ImageOptions, isImage: boolean) {
+    return this.#inOrder(async () => {
+      const id = randomId();
+      const { bytes, media } = await readFile(file);
+      const { width, height, thumbnail } = {
+        ...(isImage && (await describeImage(bytes, media.mime_type))),
+        ...options,
+      };
+      const stored = { ...media, url: OUTBOX_SCHEME + id, thumbnail };
+      const attachment = isImage ? { image: { media: stored, width, height } } : { file: { media: stored } };
+      return this.#send(id, { text: options.text, attachments: [attachment] }, options, bytes);
+    });
+  }
+
+  protected override onOpen() {
+    this.#onBreak();
+    return this.context.watch("conversations", this.id);
+  }
+
+  #onBreak() {
+    this.#pages.onBreak();
+    this.#needsReceipts = true;
+    this.#askedUsers.clear();
+    this.#askedSeqs.clear();
+  }
+
+  protected onSignal(signal: Signal) {
+    const { id } = this;
+    if (signal.type === "changed") {
+      const { all, rows, timelines, outboxes, profiles } = signal.changes;
+      if (all) this.#pages.onBreak();
+      return all || rows.has(id) || timelines.has(id) || outboxes.has(id) || profiles.size > 0;
+    }
+    if (signal.type === "statusChanged") this.#onBreak();
+    else if (signal.type === "progress" && signal.conversation === id) this.#upload = signal;
+    else if (signal.type === "ephemeral" && signal.event.conversation_id === id) {
+      this.#members.onEvent(signal.event, this.#lastSeq);
+    } else return false;
+    return true;
+  }
+
+  /** Reads all that a snapshot shows in one transaction, so that no message is both sent and unsent. */
+  async #read(records: Records, position: Position) {
+    const { id } = this;
+    const [history, summary, outbox] = await Promise.all([
+      historyOf(records, id),
+      records.row(id),
+      records.outbox(id),
+    ]);
+    const { last_seq = 0, hidden_through_seq = 0 } = summary?.state ?? {};
+    history.hiddenThroughSeq = Math.max(history.hiddenThroughSeq, hidden_through_seq);
+    const lastSeq = Math.max(history.lastSeq, last_seq);
+    const window = await readWindow(records, history, position, lastSeq, this.context.limits.windowItemsMax);
+    const sends = window.position.isAtEnd ? outbox.filter(entry => entry.kind === "send") : [];
+    const shown = [...window.messages, ...window.beyondGap];
+
+    const bySeq = new Map<number, StoredMessage | undefined>(shown.map(message => [message.seq, message]));
+    const repliedSeqs = new Set([...shown, ...sends].flatMap(({ content }) => content?.reply_to_seq ?? []));
+    const outside = [...repliedSeqs].filter(seq => !bySeq.has(seq) && seq > history.hiddenThroughSeq);
+    await Promise.all(outside.map(async seq => bySeq.set(seq, await records.message(id, seq))));
+
+    const senders = new Set([
+      records.device.user,
+      ...[...bySeq.values()].flatMap(message => message?.sender_id ?? []),
+    ]);
+    const profiles = new Map(
+      await Promise.all([...senders].map(async user => [user, await records.profile(user)] as const)),
+    );
+    const missingSeqs = outside.filter(seq => !bySeq.get(seq));
+    return {
+      epoch: records.device.epoch,
+      history,
+      summary,
+      outbox,
+      lastSeq,
+      window,
+      sends,
+      bySeq,
+      missingSeqs,
+      profiles,
+    };
+  }
+
+  #delivery(entry: OutboxEntry & Send): Delivery {
+    if (entry.rejection) return { state: "rejected", ...entry.rejection };
+    if (entry.upload === "pending") {
+      return { state: "preparing", progress: this.#upload?.id === entry.id ? this.#upload.progress : 0 };
+    }
+    return { state: entry.firstAttemptMs && this.context.status.state === "online" ? "sending" : "queued" };
+  }
+
+  protected async compute(previous: TimelineSnapshot) {
+    const { context } = this;
+    const { user } = context;
+    const wasRunning = this.#pages.running;
+    const position = this.#moves.splice(0).reduce((moved, move) => move(moved), this.#position);
+    const stored = await context.read(records => this.#read(records, position));
+    const { history, summary, outbox, window, bySeq, profiles, epoch } = stored;
+    const isOnline = context.status.state === "online";
+    const nowMs = Date.now();
+    this.#position = window.position;
+    this.#lastSeq = stored.lastSeq;
+    const isListed = Boolean(summary && !summary.state?.hidden);
+    if (isListed && !this.#isListed && this.#pages.error) this.#pages.onBreak();
+    this.#isListed = isListed;
+
+    const unasked = stored.missingSeqs.filter(seq => !this.#askedSeqs.has(seq)).slice(0, REPLIED_SEQS_MAX);
+    const replied = unasked.length ? { seqs: { seqs: unasked } } : undefined;
+    const restart = position.isAtEnd ? {} : { around_seq: Math.max(1, position.to) };
+    const request = this.#pages.next(history, epoch, window.missing ?? replied, restart);
+    // A page that was running during the read may have changed what is missing. Its end causes a refresh.
+    if (this.isOpen && !wasRunning) {
+      this.#pages.start(request, epoch, () => {
+        if (request === replied && !this.#pages.error) this.#askedSeqs = new Set(stored.missingSeqs);
+        this.refresh();
+      });
+    }
+    if (this.isOpen && isOnline && !request) {
+      const unknown = [...profiles].flatMap(([sender, profile]) => (profile ? [] : sender));
+      for (const sender of unknown) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
+      this.#askedUsers = new Set(unknown);
+      if (this.#needsReceipts && isListed && !summary?.state?.large) {
+        this.#needsReceipts = false;
+        this.#members.readReceipts().then(() => this.refresh());
+      }
+    }
+
+    const changes = outbox.filter(entry => entry.kind !== "send");
+    const present = (message: StoredMessage) => changes.reduce(withChange, atTime(message, nowMs));
+    const profileOf = ({ sender_id: sender = "" }: contract.Message) =>
+      profiles.get(sender) ?? (summary?.other_user?.user_id === sender ? summary.other_user : undefined);
+    const item = (message: contract.Message, delivery: Delivery): TimelineItem => {
+      const target = bySeq.get(message.content?.reply_to_seq ?? 0);
+      const repliedTo = target && toItem(present(target), user, profileOf(target), SENT);
+      return toItem(message, user, profileOf(message), delivery, repliedTo);
+    };
+    const items = [
+      ...window.messages.map(message => item(present(message), SENT)),
+      ...window.beyondGap.map(message => item(message, { state: isOnline ? "sending" : "queued" })),
+      ...stored.sends.map(entry => {
+        const { id: client_message_id, content, writtenAtMs: sent_at_ms } = entry;
+        return item({ sender_id: user, client_message_id, content, sent_at_ms }, this.#delivery(entry));
+      }),
+    ];
+
+    const typing = this.#members.typing(window.messages, nowMs);
+    const expiries = [...bySeq.values()].map(message => message?.expires_at_ms);
+    const retryAtMs = request && isOnline && !this.#pages.running ? this.#pages.retryAtMs : 0;
+    this.refreshAt([...expiries, ...this.#members.typingEndsMs, retryAtMs], nowMs);
+    // A conversation without a row shows the draft that the cluster could not store.
+    const local = summary ? outbox : outbox.map(entry => ({ ...entry, rejection: undefined }));
+    const current = withOutbox(summary ?? { conversation_id: this.id }, local);
+    const { error } = this.#pages;
+    const mayLoad = isOnline || context.status.state === "connecting";
+    return reuseFields(previous, {
+      items: reuse(previous.items, items),
+      hasOlder: window.hasOlder,
+      hasNewer: window.hasNewer,
+      typing,
+      receipts: this.#members.receipts,
+      readSeq: current.state?.read_seq ?? 0,
+      draft: current.state?.draft,
+      row: summary && toRow(current, nowMs),
+      loading: Boolean(request && mayLoad && !error && !window.messages.length),
+      error,
+    });
+  }
+}

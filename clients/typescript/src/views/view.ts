@@ -1,0 +1,112 @@
+import type { View } from "../api.ts";
+import type { Context, Signal } from "../context.ts";
+import { serial, type Timer } from "../tasks.ts";
+
+/** The shortest time between two snapshots: one frame of a screen. */
+const FRAME_MS = 16;
+/** Timers overflow after 24 days. */
+const TIMER_MS_MAX = 86_400_000;
+
+/** Whether two values of JSON data are equal. A missing field equals an undefined one. */
+export function isEqual(one: any, other: any): boolean {
+  if (one === other) return true;
+  if (!one || !other || typeof one !== "object" || typeof other !== "object") return false;
+  if (one instanceof Error || one.length !== other.length) return false;
+  for (const key in one) if (!isEqual(one[key], other[key])) return false;
+  for (const key in other) if (!(key in one) && other[key] !== undefined) return false;
+  return true;
+}
+
+/** `next`, with the objects of `previous` that have the same id and are equal. */
+export function reuse<Item extends { id: string }>(previous: readonly Item[], next: Item[]): Item[] {
+  const byId = new Map(previous.map(item => [item.id, item]));
+  return next.map(item => (isEqual(byId.get(item.id), item) ? byId.get(item.id)! : item));
+}
+
+/** `next`, with the fields of `previous` that are equal. */
+export function reuseFields<Snapshot extends object>(previous: Snapshot, next: Snapshot): Snapshot {
+  for (const key in next) if (isEqual(previous[key], next[key])) next[key] = previous[key];
+  return next;
+}
+
+/** The life of a view: it opens with its first subscriber, and computes one snapshot at a time. */
+export abstract class LiveView<Snapshot> implements View<Snapshot> {
+  protected readonly context: Context;
+  #snapshot: Snapshot;
+  readonly #listeners = new Set<{ listener: (snapshot: Snapshot) => void }>();
+  readonly #inTurn = serial();
+  #onClose: (() => void)[] = [];
+  /** The refresh that has not begun yet. */
+  #next: Promise<void> | undefined;
+  #publishedAtMs = -Infinity;
+  #timer: Timer;
+
+  constructor(context: Context, initial: Snapshot) {
+    this.context = context;
+    this.#snapshot = initial;
+  }
+
+  /** Computes the next snapshot. */
+  protected abstract compute(previous: Snapshot): Promise<Snapshot>;
+  /** Returns whether the signal may have changed the view. */
+  protected abstract onSignal(signal: Signal): boolean | undefined;
+  /** Prepares for opening, after any number of missed signals. May return what to do on closing. */
+  protected onOpen(): (() => void) | void {}
+
+  protected get isOpen() {
+    return this.#listeners.size > 0;
+  }
+
+  getSnapshot = () => this.#snapshot;
+
+  subscribe = (listener: (snapshot: Snapshot) => void) => {
+    const subscription = { listener };
+    if (this.#listeners.add(subscription).size === 1) {
+      const unlisten = this.context.listen(signal => this.onSignal(signal) && this.refresh());
+      this.#onClose = [unlisten, this.onOpen() ?? (() => {})];
+      this.refresh();
+    }
+    return () => {
+      if (this.#listeners.delete(subscription) && !this.isOpen) this.close();
+    };
+  };
+
+  close = () => {
+    this.#listeners.clear();
+    clearTimeout(this.#timer);
+    for (const step of this.#onClose.splice(0)) step();
+  };
+
+  /** Resolves when a snapshot has all changes from before this call. */
+  protected refresh(): Promise<void> {
+    return (this.#next ??= this.#inTurn(async () => {
+      const waitMs = this.#publishedAtMs + FRAME_MS - performance.now();
+      if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs));
+      this.#next = undefined;
+      clearTimeout(this.#timer);
+      const snapshot = await this.compute(this.#snapshot);
+      if (isEqual(snapshot, this.#snapshot)) return;
+      this.#snapshot = snapshot;
+      this.#publishedAtMs = performance.now();
+      for (const subscription of [...this.#listeners]) {
+        try {
+          if (this.#listeners.has(subscription)) subscription.listener(snapshot);
+        } catch (error) {
+          this.context.report(error);
+        }
+      }
+    }).catch(this.context.report));
+  }
+
+  /** For `compute`: refreshes at the first of these times that is after `nowMs`. */
+  protected refreshAt(timesMs: (number | undefined)[], nowMs: number) {
+    const nextMs = timesMs.reduce<number>(
+      (first, ms = 0) => (ms > nowMs ? Math.min(first, ms) : first),
+      Infinity,
+    );
+    if (nextMs === Infinity || !this.isOpen || this.context.status.state === "closed") return;
+    this.#timer = setTimeout(() => this.refresh(), Math.min(TIMER_MS_MAX, nextMs - Date.now()));
+    // A view alone does not keep a Node.js process alive.
+    (this.#timer as { unref?(): void }).unref?.();
+  }
+}
