@@ -230,9 +230,10 @@ export class Chat {
    * @param {Object} [more] further fields: `expiry`; and for a message that the application has stored and sends again,
    *   the same `client_message_id` and `first_attempt_ms`, this device's time when it was first sent. If the cluster may
    *   no longer recognise it, this fails with `RETRY_TOO_OLD`, so a message is never stored twice. `signal`, an
-   *   AbortSignal, ends the retries: the send fails with `CLOSED`, and the message may or may not be stored
+   *   AbortSignal, ends the retries: the send fails with `CLOSED`, and the message may or may not be stored. Without
+   *   `retriesErrors`, a node's transient error fails the send, too; a broken stream never does
    */
-  send(conversation, content, { signal, ...more } = {}) {
+  send(conversation, content, { signal, retriesErrors = true, ...more } = {}) {
     if (this.#over) return Promise.reject(this.#over.error ?? closed());
     const request_id = ++this.#requests;
     const own = { client_message_id: randomId(), first_attempt_ms: Date.now() };
@@ -245,7 +246,8 @@ export class Chat {
         settle(answer);
         this.#sendMore();
       };
-      const one = { request_id, message, bytes, isOut: false, tried: 0, stored: end(resolve), failed: end(reject) };
+      const one = { request_id, message, bytes, retriesErrors, isOut: false, tried: 0, stored: end(resolve),
+        failed: end(reject) };
       const late = () => one.failed(passing("deadline_exceeded", "the message was not acknowledged in time"));
       const timer = setTimeout(late, this.#options.sendTimeoutMs);
       signal?.addEventListener("abort", () => one.failed(closed()));
@@ -701,7 +703,7 @@ export class Chat {
   /** Handles a rejected send: fails it, or retries it after a delay. */
   #rejected(one, frame) {
     const error = rejection(frame);
-    if (!error.isTransient) return one.failed(error);
+    if (!error.isTransient || !one.retriesErrors) return one.failed(error);
     const waitMs = Math.max(retryMs(one.tried++), error.retryDelayMs ?? 0);
     Object.assign(one, { isOut: false, waits: true });
     setTimeout(() => {

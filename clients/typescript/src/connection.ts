@@ -49,7 +49,7 @@ export interface Connection extends AsyncIterable<ConnectionEvent> {
   send(
     conversation: string,
     content: contract.Content,
-    more: contract.SendMessageRequest & { signal: AbortSignal },
+    more: contract.SendMessageRequest & { signal: AbortSignal; retriesErrors: boolean },
   ): Promise<contract.SendMessageResponse>;
   watch(lists: contract.Watch): void;
   sendFrame(frame: contract.ClientFrame): boolean;

@@ -1,5 +1,5 @@
 // What the parts of a chat share.
-import type { Chat, Limits, Status } from "./api.ts";
+import type { Chat, Delivery, Limits, Status } from "./api.ts";
 import type * as contract from "./contract.ts";
 import type { Changes, Records } from "./store/records.ts";
 
@@ -26,7 +26,8 @@ export type Signal =
   | { type: "status"; status: PlainStatus }
   | { type: "ephemeral"; event: contract.EphemeralEvent }
   | { type: "presence"; presence: contract.Presence }
-  | { type: "progress"; conversation: string; id: string; progress: number }
+  /** What the store does not tell about a message in flight: its upload's progress, or that it waits. */
+  | { type: "delivery"; conversation: string; id: string; delivery: Delivery }
   /** Only within a tab: `Context.status` has changed. */
   | { type: "statusChanged" };
 

@@ -26,8 +26,8 @@ export function merge(stored: StoredMessage | undefined, received: StoredMessage
     ? !received.deletion
     : revisionOf(received) < revisionOf(stored) && !received.deletion;
   if (isOlder) return stored;
-  const { sender_id, client_message_id, sent_at_ms, fromOutbox } = stored;
-  const merged = { sender_id, client_message_id, sent_at_ms, fromOutbox, ...received };
+  const { sender_id, client_message_id, sent_at_ms, outboxPlace } = stored;
+  const merged = { sender_id, client_message_id, sent_at_ms, outboxPlace, ...received };
   const reactions = received.annotations?.reactions?.map(one => ({
     ...one,
     own: one.own ?? stored.annotations?.reactions?.find(old => old.reaction === one.reaction)?.own,

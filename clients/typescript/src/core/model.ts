@@ -49,8 +49,8 @@ export type Summary = contract.ConversationSummary & { conversation_id: string }
 
 export type StoredMessage = contract.Message & {
   seq: number;
-  /** It came from this device's outbox, so it stays on the screen while earlier messages are missing. */
-  fromOutbox?: true;
+  /** Set if it came from this device's outbox. It stays on the screen while earlier messages are missing. */
+  outboxPlace?: number;
 };
 
 export interface Send {

@@ -42,15 +42,15 @@ async function putMessages(records: Records, history: History, messages: contrac
   for (const [index, received] of (messages as StoredMessage[]).entries()) {
     const { seq } = received;
     const sent = outbox.find(entry => entry.kind === "send" && entry.id === received.client_message_id);
-    const fromOutbox = sent && received.sender_id === user;
-    if (fromOutbox) records.deleteOutboxEntry(sent);
+    const isSent = sent && received.sender_id === user;
+    if (isSent) records.deleteOutboxEntry(sent);
     if (isGone(received)) {
       records.deleteMessages(id, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
     }
     if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
     if (!stored[index] && !isPage && spanAt(history.spans, seq)) continue;
-    records.putMessage(id, { ...merge(stored[index], received), ...(fromOutbox && { fromOutbox }) });
+    records.putMessage(id, { ...merge(stored[index], received), ...(isSent && { outboxPlace: sent.place }) });
   }
 }
 
@@ -75,7 +75,7 @@ export function storeSent(records: Records, message: StoredMessage, isDuplicate:
   return changeHistory(records, message.conversation_id!, async history => {
     history.lastSeq = Math.max(history.lastSeq, seq);
     if (await records.message(history.id, seq)) return;
-    await putMessages(records, history, [{ ...message, fromOutbox: true } as StoredMessage]);
+    await putMessages(records, history, [message]);
     // The message of a duplicate may have changed since.
     const isNext = !isDuplicate && seq > history.pagedSeq && (seq === 1 || spanAt(history.spans, seq - 1));
     if (isNext) history.spans = addSpan(history.spans, seq, seq);
@@ -118,8 +118,10 @@ export async function storePage(
     if (epoch < history.epoch) return;
     const isRange = afterRevision === undefined && !request.seqs;
     if (page.reset || (isRange && epoch > history.epoch)) {
-      records.deleteMessages(history.id, 0, END);
-      Object.assign(history, { spans: [], revision, lastRevision: revision, epoch });
+      // Messages after the page's end have arrived while it was on its way.
+      records.deleteMessages(history.id, 0, last_seq);
+      Object.assign(history, { spans: spansAfter(history.spans, last_seq), revision, epoch });
+      if (page.reset) history.lastRevision = revision;
     }
     history.firstSeq = page.first_seq ?? 1;
     history.lastSeq = Math.max(history.lastSeq, last_seq);

@@ -123,7 +123,7 @@ export async function readWindow(
   return {
     position: { from, to, isAtEnd, older, newer: isAtEnd ? 0 : newer },
     messages,
-    beyondGap: later.filter(message => message.fromOutbox).reverse(),
+    beyondGap: later.filter(message => message.outboxPlace).reverse(),
     hasOlder,
     hasNewer: !isAtEnd || gap > 0,
     missing,

@@ -197,15 +197,25 @@ export class Sender {
     if (!entry.firstAttemptMs && !(await save({ firstAttemptMs: Date.now() }))) return;
     if (signal.aborted) return;
     const { content, firstAttemptMs: first_attempt_ms } = entry;
+    const show = (state: "sending" | "queued") =>
+      this.#context.post({
+        type: "delivery",
+        conversation: conversation_id,
+        id: client_message_id,
+        delivery: { state },
+      });
     let ack: contract.SendMessageResponse | undefined;
+    show("sending");
     try {
       ack = await this.#connection.send(conversation_id, content, {
         client_message_id,
         expiry,
         first_attempt_ms,
         signal,
+        retriesErrors: false,
       });
     } catch (error) {
+      if (!isRejection(error)) show("queued");
       if (!isRejection(error) || error.reason !== "RETRY_TOO_OLD") throw error;
       ack = await this.#findSent(entry, error);
       if (!ack) return void (await save({ firstAttemptMs: undefined }));
@@ -219,7 +229,9 @@ export class Sender {
       sent_at_ms,
       content,
     };
-    await this.#finish(entry, records => storeSent(records, message, duplicate));
+    await this.#finish(entry, records =>
+      storeSent(records, { ...message, outboxPlace: entry.place }, duplicate),
+    );
   }
 
   async #upload({ conversation, id, content }: SendEntry, signal: AbortSignal): Promise<Partial<Send>> {
@@ -232,7 +244,12 @@ export class Sender {
     let shown = 0;
     const onProgress = (progress: number) => {
       if (progress - shown >= PROGRESS_STEP)
-        post({ type: "progress", conversation, id, progress: (shown = progress) });
+        post({
+          type: "delivery",
+          conversation,
+          id,
+          delivery: { state: "preparing", progress: (shown = progress) },
+        });
     };
     media.url = await upload(call, bytes, media.mime_type!, onProgress, signal);
     return { content: uploaded, upload: "done" };

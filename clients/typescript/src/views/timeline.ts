@@ -61,8 +61,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   #lastSeq = 0;
   #isListed = false;
   #needsReceipts = true;
-  /** The progress of the running upload. */
-  #upload: { id: string; progress: number } | undefined;
+  /** The last news of the message in flight. */
+  #inFlight: { id: string; delivery: Delivery } | undefined;
   /** The senders and the replied messages that were asked for, as far as the window has them. */
   #askedUsers = new Set<string>();
   #askedSeqs = new Set<number>();
@@ -212,7 +212,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       return all || rows.has(id) || timelines.has(id) || outboxes.has(id) || profiles.size > 0;
     }
     if (signal.type === "statusChanged") this.#onBreak();
-    else if (signal.type === "progress" && signal.conversation === id) this.#upload = signal;
+    else if (signal.type === "delivery" && signal.conversation === id) this.#inFlight = signal;
     else if (signal.type === "ephemeral" && signal.event.conversation_id === id) {
       this.#members.onEvent(signal.event, this.#lastSeq);
     } else return false;
@@ -263,10 +263,12 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
 
   #delivery(entry: OutboxEntry & Send): Delivery {
     if (entry.rejection) return { state: "rejected", ...entry.rejection };
-    if (entry.upload === "pending") {
-      return { state: "preparing", progress: this.#upload?.id === entry.id ? this.#upload.progress : 0 };
-    }
-    return { state: entry.firstAttemptMs && this.context.status.state === "online" ? "sending" : "queued" };
+    const news = this.#inFlight?.id === entry.id ? this.#inFlight.delivery : undefined;
+    if (entry.upload === "pending")
+      return news?.state === "preparing" ? news : { state: "preparing", progress: 0 };
+    const isSending =
+      entry.firstAttemptMs && this.context.status.state === "online" && news?.state !== "queued";
+    return { state: isSending ? "sending" : "queued" };
   }
 
   protected async compute(previous: TimelineSnapshot) {
@@ -314,13 +316,21 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       const repliedTo = target && toItem(present(target), user, profileOf(target), SENT);
       return toItem(message, user, profileOf(message), delivery, repliedTo);
     };
-    const items = [
-      ...window.messages.map(message => item(present(message), SENT)),
-      ...window.beyondGap.map(message => item(message, { state: isOnline ? "sending" : "queued" })),
+    const unsent = [
+      ...window.beyondGap.map(
+        message => [message.outboxPlace!, item(message, { state: isOnline ? "sending" : "queued" })] as const,
+      ),
       ...stored.sends.map(entry => {
         const { id: client_message_id, content, writtenAtMs: sent_at_ms } = entry;
-        return item({ sender_id: user, client_message_id, content, sent_at_ms }, this.#delivery(entry));
+        return [
+          entry.place,
+          item({ sender_id: user, client_message_id, content, sent_at_ms }, this.#delivery(entry)),
+        ] as const;
       }),
+    ].sort(([one], [other]) => one - other);
+    const items = [
+      ...window.messages.map(message => item(present(message), SENT)),
+      ...unsent.map(([, one]) => one),
     ];
 
     const typing = this.#members.typing(window.messages, nowMs);
