@@ -204,4 +204,4 @@ def test_demo_page_works_through_a_forwarded_port(ca: CertificateAuthority, tmp_
         with started(program, "-q", "-f", file), chromium(tmp_path / "profile") as open_window:
             wait_until(lambda: forwarder.get("/proxy/7801/readyz") == 200)
             window = open_window(f"{forwarder.url}/proxy/7801/?as=alice")
-            window.shows("#state", f"connected to 127.0.0.1:{port}")
+            window.shows("#state", f"Connected to 127.0.0.1:{port}")

@@ -34,8 +34,10 @@ use crate::{BackendService, ChatService};
 use carillon_base::listen::GuardedListener;
 use carillon_base::security::Security;
 
-/// The demo chat page.
-const CHAT: &str = include_str!("chat.html");
+/// The demo chat page, built from `clients/examples/web-chat`.
+const CHAT: &str = include_str!("generated/index.html");
+/// Lets the demo chat page open without a network.
+const CHAT_WORKER: &str = include_str!("generated/service-worker.js");
 /// The JavaScript client. Pages load it from the cluster that they use.
 const CLIENT: &str = include_str!("../../../../clients/javascript/carillon.js");
 const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
@@ -101,7 +103,10 @@ pub async fn serve(
         .max_age(ALLOWED_FOR);
     // The demo chat page is served only without authentication.
     let page = match origins_are_local {
-        true => Router::new().route("/", get(async || Html(CHAT))),
+        true => Router::new().route("/", get(async || Html(CHAT))).route(
+            "/service-worker.js",
+            get(async || ([JAVASCRIPT], CHAT_WORKER)),
+        ),
         false => Router::new(),
     };
     let connect = format!("/{}/Connect", chat_server::SERVICE_NAME);

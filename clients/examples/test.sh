@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Tests the web chat, the React components and the tutorial in Chromium, with real nodes. Arguments go to
+# pytest. With CARILLON_PAGE_FROM_FILES=1 the page comes from its built files, not from the node's binary.
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+root=$(cd "$here/../.." && pwd)
+source "$root/scripts/environment.sh"
+PATH=$("$root/scripts/node.sh"):$PATH
+venv=$("$root/tests/compatibility/venv.sh")
+export CARILLON_NODE_BIN=${CARILLON_NODE_BIN:-$CARILLON_BIN_DIR/carillon-node} PYTHONDONTWRITEBYTECODE=1
+
+"$here/web-chat/build.sh" --check
+cd "$root/clients/typescript"
+npm run --silent build
+npx prettier --config package.json --check --log-level warn "$here/web-chat"
+cd "$here/tests"
+"$venv/bin/ruff" check --quiet --no-cache .
+"$venv/bin/ruff" format --quiet --no-cache --check .
+exec "$venv/bin/python" -m pytest "$@"

@@ -1,0 +1,141 @@
+"""A cluster as `carillon dev` starts it, its users, and a server for static files."""
+
+import contextlib
+import functools
+import http.server
+import json
+import os
+import pathlib
+import socket
+import threading
+import uuid
+from collections.abc import Iterable, Iterator
+from unittest import mock
+
+import requests
+from websockets.sync import client as websocket
+
+import cluster as clusters
+from browser import WAIT_SECONDS_MAX
+
+GENERATED = pathlib.Path(__file__).parents[3] / "node/gateway/src/web/generated"
+# With this variable, the tests use the built page without a new build of the node.
+IS_PAGE_FROM_FILES = bool(os.environ.get("CARILLON_PAGE_FROM_FILES"))
+# The page tries the two ports on each side of its own.
+NEIGHBOURS = 2
+
+
+class QuietHandler(http.server.SimpleHTTPRequestHandler):
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@contextlib.contextmanager
+def serve(directory: pathlib.Path, port: int = 0) -> Iterator[str]:
+    """Serves files, and yields their URL."""
+    handler = functools.partial(QuietHandler, directory=directory)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", port), handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/"
+        finally:
+            server.shutdown()
+
+
+def consecutive_ports(count: int) -> range:
+    for _ in range(clusters.PORT_TRIES_MAX):
+        (first,) = clusters.free_ports(1)
+        with contextlib.suppress(OSError), contextlib.ExitStack() as held:
+            for port in range(first, first + count):
+                held.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return range(first, first + count)
+    raise clusters.ClusterError(f"found no {count} free consecutive ports")
+
+
+class Site:
+    """Nodes with a media store and consecutive web ports, and the URL of their web chat."""
+
+    def __init__(self, nodes: int, media: pathlib.Path) -> None:
+        # Each node has four ports, and its web port is the last. The others come from the start of the range.
+        free = consecutive_ports(4 * nodes + 2 * NEIGHBOURS + 1)
+        web = free[3 * nodes + NEIGHBOURS + 1 :]
+        ports = [port for index in range(nodes) for port in (*free[3 * index : 3 * index + 3], web[index])]
+        with mock.patch.object(clusters, "free_ports", return_value=ports):
+            self.cluster = clusters.Cluster(nodes, shards=4, extra=f'[media]\nstore = "file://{media}"\n')
+        self.nodes = self.cluster.nodes
+        self._page_port = web[0] - 1 if IS_PAGE_FROM_FILES else web[0]
+        self.url = f"http://127.0.0.1:{self._page_port}/"
+        self._files = contextlib.ExitStack()
+
+    def _serve_files(self) -> None:
+        if IS_PAGE_FROM_FILES:
+            self._files.enter_context(serve(GENERATED, self._page_port))
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator["Site"]:
+        with self.cluster, self._files:
+            self._serve_files()
+            yield self
+
+    @contextlib.contextmanager
+    def unreachable(self) -> Iterator[None]:
+        """Kills everything that the page could reach, and starts it again afterwards."""
+        self._files.close()
+        for node in self.nodes:
+            node.kill()
+        try:
+            yield
+        finally:
+            for node in self.nodes:
+                node.start()
+            for node in self.nodes:
+                node.wait_ready()
+            self._serve_files()
+
+
+class User:
+    """A new user with a name, who makes calls: `alice.call("ListMessages", conversation_id="team")`."""
+
+    def __init__(self, site: Site, name: str) -> None:
+        self.id = f"{name.split()[0].lower()}-{uuid.uuid4().hex[:8]}"
+        self.url = f"{site.url}?as={self.id}"
+        self._address = site.nodes[0].web
+        self.call("UpdateProfile", update={"name": name})
+
+    def call(self, method: str, **request: object) -> dict:
+        url = f"http://{self._address}/carillon.v1.Chat/{method}"
+        answer = requests.post(
+            url, json=request, headers={"carillon-user": self.id}, timeout=WAIT_SECONDS_MAX
+        )
+        assert answer.ok, answer.text
+        return answer.json()
+
+    def say(self, conversation: str, text: str, **content: object) -> int:
+        request = {"client_message_id": uuid.uuid4().hex, "content": {"text": text, **content}}
+        return self.call("SendMessage", conversation_id=conversation, **request)["seq"]
+
+    def create_group(self, name: str, *members: "User") -> str:
+        request = {"request_id": uuid.uuid4().hex, "name": name, "member_ids": [one.id for one in members]}
+        return self.call("CreateConversation", **request)["conversation"]["conversation_id"]
+
+    def say_many(self, messages: Iterable[tuple[str, str]]) -> None:
+        """Sends (conversation, text) pairs in order on a stream, which is faster than calls."""
+        url = f"ws://{self._address}/carillon.v1.Chat/Connect"
+        with websocket.connect(url, subprotocols=["carillon.v1.json"], max_queue=None) as stream:
+
+            def receive(kind: str) -> dict:
+                while kind not in (frame := json.loads(stream.recv(WAIT_SECONDS_MAX))):
+                    assert "error" not in frame, frame
+                return frame[kind]
+
+            stream.send(json.dumps({"hello": {"user_id": self.id, "device_id": "test", "platform": "test"}}))
+            in_flight, in_flight_max = 0, receive("welcome")["limits"]["sends_in_flight_max"]
+            for number, (conversation, text) in enumerate(messages, 1):
+                if in_flight == in_flight_max:
+                    receive("send_ack")
+                    in_flight -= 1
+                send = {"conversation_id": conversation, "client_message_id": uuid.uuid4().hex}
+                stream.send(json.dumps({"request_id": number, "send": {**send, "content": {"text": text}}}))
+                in_flight += 1
+            for _ in range(in_flight):
+                receive("send_ack")

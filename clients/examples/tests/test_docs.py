@@ -1,0 +1,116 @@
+"""Compiles the code of the tutorial and of the React page with the packed SDK, and uses it."""
+
+import json
+import pathlib
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from browser import element
+from page import SDK, png
+from servers import serve
+
+DOCS = SDK.parents[1] / "docs/clients"
+WEB_CHAT = SDK.parent / "examples/web-chat"
+# The addresses in the pages: those of the nodes of `make run`.
+ENDPOINTS = re.compile(r"127\.0\.0\.1:780\d")
+# What src/main.tsx of Vite's template does.
+MAIN = """
+    import { StrictMode } from "react";
+    import { createRoot } from "react-dom/client";
+    import "./index.css";
+    import App from "./App.tsx";
+    createRoot(document.getElementById("root")!).render(<StrictMode><App /></StrictMode>);
+"""
+TUTORIAL_LINES_MAX = 99
+# The options of Vite's template for React with TypeScript.
+COMPILER_OPTIONS = {
+    "target": "es2023",
+    "module": "esnext",
+    "moduleResolution": "bundler",
+    "jsx": "react-jsx",
+    **dict.fromkeys(["strict", "noEmit", "skipLibCheck", "verbatimModuleSyntax", "noUnusedLocals"], True),
+    "allowImportingTsExtensions": True,
+    "types": ["vite/client"],
+}
+
+
+def blocks(page: str, language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", (DOCS / page).read_text(), re.MULTILINE | re.DOTALL)
+
+
+@pytest.fixture(scope="module")
+def projects(tmp_path_factory) -> pathlib.Path:
+    """A directory whose node_modules has the packed SDK, and the SDK's versions of the other packages."""
+    directory = tmp_path_factory.mktemp("projects")
+    package = directory / "node_modules/@carillon/client"
+    package.mkdir(parents=True)
+    subprocess.run(["npm", "pack", "--silent", "--pack-destination", directory], cwd=SDK, check=True)
+    subprocess.run(["tar", "xf", *directory.glob("*.tgz"), "--strip-components=1"], cwd=package, check=True)
+    for name in ["react", "react-dom", "vite", "@tanstack", "@types"]:
+        (directory / "node_modules" / name).symlink_to(SDK / "node_modules" / name)
+    return directory
+
+
+def build(project: pathlib.Path, files: dict[str, str], address: str) -> pathlib.Path:
+    """Checks the types of an app and builds it, as `npm run build` does. Returns the built directory."""
+    (project / "src").mkdir(parents=True)
+    for name, text in files.items():
+        (project / "src" / name).write_text(ENDPOINTS.sub(address, text))
+    shutil.copy(WEB_CHAT / "index.html", project)
+    (project / "tsconfig.json").write_text(
+        json.dumps({"compilerOptions": COMPILER_OPTIONS, "include": ["src"]})
+    )
+    for command, *arguments in [["tsc"], ["vite", "build", "--logLevel", "warn"]]:
+        subprocess.run([SDK / "node_modules/.bin" / command, *arguments], cwd=project, check=True)
+    return project / "dist"
+
+
+def tutorial_files() -> dict[str, str]:
+    """Returns the blocks by the file name in their first line."""
+    found = blocks("tutorial.md", "(?:tsx?|css)")
+    return {re.match(r"(?://|/\*) src/(\S+)", block)[1]: block for block in found}
+
+
+def test_tutorial_has_under_100_lines():
+    lines = "".join(tutorial_files().values()).splitlines()
+    assert len(lines) <= TUTORIAL_LINES_MAX
+    assert max(map(len, lines)) <= 110
+
+
+def test_two_people_chat_in_tutorial_app(site, projects, alice, bob, visit, tmp_path):
+    bob.say(f"@{alice.id}", "Lunch?")
+    files = {"main.tsx": MAIN, **tutorial_files()}
+    with serve(build(projects / "tutorial", files, site.nodes[0].web)) as url:
+        left, right = visit(f"{url}?as={alice.id}"), visit(f"{url}?as={bob.id}")
+        left.shows("nav mark", "1")
+        left.click("nav button", "Bob")
+        right.click("nav button", "Alice")
+        left.shows("nav mark")
+        left.type("[name=text]", "Yes!")
+        left.press("Enter")
+        right.shows("article p", "Lunch?", "Yes!")
+        right.click("article button", "👍")
+        left.shows("article button", "👍 ", "👍 1")
+        (tmp_path / "view.png").write_bytes(png(240, 120))
+        right.choose_file("[type=file]", tmp_path / "view.png")
+        left.wait_for(f"{element('article img')}?.naturalWidth", 240)
+
+
+def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob, visit):
+    first, *others = blocks("react.md", "tsx")
+    files = {"main.tsx": first.replace('"alice"', f'"{alice.id}"')}
+    files |= {f"part-{number}.tsx": block for number, block in enumerate(others)}
+    bob.say(f"@{alice.id}", "Lunch?")
+    with serve(build(projects / "react", files, site.nodes[0].web)) as url:
+        page = visit(url)
+        page.click(".carillon-row", "Bob")
+        page.send("Yes!")
+        page.shows("[data-delivery=sent] .carillon-text", "Lunch?", "Yes!")
+
+
+def test_web_chat_compiles_as_a_copy_in_a_vite_project(projects):
+    files = {file.name: file.read_text() for file in (WEB_CHAT / "src").iterdir()}
+    assert (build(projects / "web-chat", files, "") / "index.html").exists()

@@ -1,0 +1,190 @@
+"""What people do in the web chat."""
+
+import re
+
+from browser import element
+from page import SHIFT, labelled, png
+from servers import Site, User
+
+TEXTS = ".carillon-text"
+INPUT = element(".carillon-input")
+
+
+def stored_texts(user: User, conversation: str) -> list[str]:
+    messages = user.call("ListMessages", conversation_id=conversation)["messages"]
+    return [message["content"]["text"] for message in reversed(messages) if "content" in message]
+
+
+def test_two_people_chat(alice, bob, visit, tmp_path):
+    left, right = visit(f"{alice.url}&with={bob.id}"), visit(f"{bob.url}#none")
+    left.send("helo")
+    right.shows(".carillon-row-preview", "helo")
+    right.sees(labelled("1 unread"))
+    right.click(".carillon-row", "Alice")
+    right.shows(TEXTS, "helo")
+    right.shows(".carillon-badge")
+    left.sees(labelled("Read"))
+    left.sees(".header", "Online")
+
+    right.act("helo", "Add a reaction")
+    right.click(".carillon-emoji-picker button", "👍")
+    left.click(".carillon-reaction[aria-pressed=false]", "👍 1")
+    for page in (left, right):
+        page.shows(".carillon-reaction[aria-pressed=true]", "👍 2")
+
+    left.act("helo", "Edit")
+    left.wait_for(f"{INPUT}.value", "helo")
+    left.write(" <b>**Bob**</b>")
+    left.press("Enter")
+    right.shows(TEXTS, "helo <b>Bob</b>")
+    right.shows(f"{TEXTS} strong", "Bob")
+    right.sees(".carillon-meta", "edited")
+
+    right.act("helo", "Reply")
+    right.write("The view from here")
+    left.shows(".carillon-typing", "Bob is typing…")
+    (tmp_path / "view.png").write_bytes(png(240, 120))
+    right.drop(".carillon-timeline", tmp_path / "view.png")
+    right.shows(".carillon-files li", "view.png")
+    right.press("Enter")
+    left.shows(TEXTS, "helo <b>Bob</b>", "The view from here")
+    left.shows(".carillon-reply bdi", "Alice", "helo <b>Bob</b>")
+    left.wait_for(f"{element('.carillon-picture img')}?.naturalWidth", 240)
+    left.shows("[aria-live=polite]", "Bob: The view from here")
+
+    (tmp_path / "notes.txt").write_text("the notes")
+    left.choose_file(".carillon-composer [type=file]", tmp_path / "notes.txt")
+    left.click(labelled("Send"))
+    right.sees(".carillon-card[href]", "notes.txt")
+    assert right.run(f"fetch({element('.carillon-card')}.href).then(file => file.text())") == "the notes"
+
+    left.act("notes.txt", "Delete")
+    left.click("button", "Delete for everyone")
+    right.shows(".carillon-deleted", "Message deleted")
+
+
+def test_group_with_mentions_members_and_settings(site, alice, bob, visit, tmp_path):
+    carol = User(site, "Carol")
+    left, right = visit(alice.url), visit(f"{bob.url}#none")
+    left.click(labelled("New chat"))
+    left.type("[name=name]", "Team")
+    left.type("[name=members]", bob.id)
+    left.press("Enter")
+    left.shows(".carillon-system", "Alice created the group")
+
+    left.type(".carillon-input", "Hi @b")
+    left.sees(".carillon-suggestions [aria-selected=true]", "Bob")
+    left.press("Enter", "Enter")
+    right.sees(labelled("1 mention"))
+    right.click(".carillon-row", "Team")
+    right.shows("[data-mentioned=true] .carillon-mention", "@Bob")
+
+    left.click(labelled("Details"))
+    left.shows(".members bdi", "Alice", "Bob")
+    left.type("[name=members]", carol.id)
+    left.press("Enter")
+    left.shows(".members bdi", "Alice", "Bob", "Carol")
+    left.click(labelled("Remove Carol"))
+    left.shows(".members bdi", "Alice", "Bob")
+    right.shows(".carillon-system", "Alice created the group", "Alice added Carol", "Alice removed Carol")
+    left.click(".setting", "Pin to the top")
+    left.press("Escape")
+    left.sees(labelled("Pinned"))
+
+    right.click(labelled("Settings"))
+    right.type("[name=name]", "by")
+    right.press("Enter")
+    right.shows("h1", "Bobby")
+    (tmp_path / "face.png").write_bytes(png(64, 64))
+    right.choose_file("dialog [type=file]", tmp_path / "face.png")
+    right.wait_for(f"{element('.profile img')}?.naturalWidth", 64)
+    right.click(".setting", "what I have read")
+    right.wait_for(f"{element('.setting input')}.checked", False)
+    assert bob.call("GetSettings")["settings"]["read_receipts"] is False
+
+
+def test_enter_sends_neither_with_shift_nor_during_composition(alice, bob, visit):
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.type(".carillon-input", "one")
+    page.press("Enter", modifiers=SHIFT)
+    page.command("Input.imeSetComposition", text="にほん", selectionStart=3, selectionEnd=3)
+    page.command("Input.dispatchKeyEvent", type="rawKeyDown", key="Enter", windowsVirtualKeyCode=13)
+    page.write("日本")
+    page.press("Enter")
+    page.shows(f"[data-delivery=sent] {TEXTS}", "one\n日本")
+
+
+def test_draft_survives_reload_and_ends_with_sending(alice, bob, visit):
+    bob.say(f"@{alice.id}", "hello")
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.type(".carillon-input", "half a thought")
+    page.sees(".carillon-row-draft")
+    page.load()
+    page.wait_for(f"{INPUT}?.value", "half a thought")
+    page.click(labelled("Send"))
+    page.shows(".carillon-row-preview", "You: half a thought")
+
+
+def test_rejected_message_is_sent_by_retry(alice, bob, visit):
+    bob.call("BlockUser", user_id=alice.id, block_mode="BLOCK_MODE_REJECT")
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.send("hello")
+    page.sees(".carillon-rejection", "Not sent")
+    bob.call("UnblockUser", user_id=alice.id)
+    page.click("button", "Retry")
+    page.shows(f"[data-delivery=sent] {TEXTS}", "hello")
+
+
+def test_unsafe_urls_are_not_rendered(alice, bob, visit):
+    unsafe = ["javascript:alert(1)", " JavaScript:alert(1)", "data:text/html,x", "file:///etc/passwd"]
+    for url in unsafe:
+        media = {"media": {"url": url}}
+        attachments = [
+            {"image": media},
+            {"file": media},
+            {"audio": media},
+            {"fallback": "x", "link": {"url": url}},
+        ]
+        bob.say(f"@{alice.id}", "link", styles=[{"length": 4, "link_url": url}], attachments=attachments)
+    bob.say(f"@{alice.id}", "see https://example.com/a_b_c.")
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.resize(1000, 3000)
+    page.shows(TEXTS, *["link"] * len(unsafe), "see https://example.com/a_b_c.")
+    urls = page.run(
+        "[...document.querySelectorAll('main [href], main [src]')].map(one => one.href ?? one.src)"
+    )
+    assert urls == ["https://example.com/a_b_c"]
+
+
+def test_chat_continues_when_its_node_is_killed(visit, tmp_path):
+    with Site(3, tmp_path / "media").running() as site:
+        alice, bob = User(site, "Alice"), User(site, "Bob")
+        left, right = visit(f"{alice.url}&with={bob.id}"), visit(f"{bob.url}&with={alice.id}")
+        left.send("before")
+        right.shows(TEXTS, "before")
+        left.sees("#state", "Connected to")
+        address = re.search(r"127\S+", left.run(f"{element('#state')}.textContent"))[0]
+        next(node for node in site.nodes if node.web == address).kill()
+
+        left.send("during")
+        right.shows(TEXTS, "before", "during")
+        right.send("after")
+        for page in (left, right):
+            page.shows(f"[data-delivery=sent] {TEXTS}", "before", "during", "after")
+
+
+def test_reload_without_network_shows_messages_and_keeps_unsent_ones(site, alice, bob, visit):
+    bob.say(f"@{alice.id}", "stored")
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.shows(TEXTS, "stored")
+    page.run("navigator.serviceWorker.ready.then(() => true)")
+    with site.unreachable():
+        page.sees("#state:not([data-state=online])")
+        page.send("written offline")
+        page.shows(TEXTS, "stored", "written offline")
+        page.load()
+        page.shows(TEXTS, "stored", "written offline")
+        page.shows(".carillon-row-title", "Bob")
+        page.sees("#state", "Offline")
+    page.shows(f"[data-delivery=sent] {TEXTS}", "stored", "written offline")
+    assert stored_texts(bob, f"@{alice.id}") == ["stored", "written offline"]

@@ -1,0 +1,10 @@
+#!/usr/bin/env bash
+# Builds the web chat into node/gateway/src/web/generated, which is committed so that `make run` needs no
+# Node.js. Run it after a change of this app or of clients/typescript. With --check it only compares.
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+PATH=$("$here/../../../scripts/node.sh"):$PATH
+
+cd "$here/../../typescript"
+npm ls >/dev/null 2>&1 || npm ci
+node "$here/build.mjs" "$@"

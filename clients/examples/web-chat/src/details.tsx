@@ -1,0 +1,108 @@
+import type { contract, ConversationRow, StateUpdate } from "@carillon/client";
+import { useMembers } from "@carillon/client/react";
+import { Avatar, IconButton, useChat } from "@carillon/client/react/components";
+import { ErrorLine, reportError } from "./errors.tsx";
+import { Dialog, Field, Form, PictureField, Switch, useAction, userIds } from "./forms.tsx";
+import { ICONS } from "./icons.ts";
+import { navigate } from "./route.ts";
+
+const ROLES: Partial<Record<contract.MemberRole, string>> = {
+  MEMBER_ROLE_OWNER: "Owner",
+  MEMBER_ROLE_ADMIN: "Admin",
+};
+
+export function Details({
+  row,
+  isGroup,
+  onClose,
+}: {
+  row: ConversationRow;
+  isGroup: boolean;
+  onClose(): void;
+}) {
+  const chat = useChat();
+  const { archived, notifications } = row.summary.state ?? {};
+  const update = (change: StateUpdate) => chat.updateConversationState(row.id, change).catch(reportError);
+  return (
+    <Dialog title={row.title} onClose={onClose}>
+      <div>
+        <Switch label="Pin to the top" on={row.pinned} onChange={pinned => update({ pinned })} />
+        <Switch
+          label="Mute notifications"
+          on={notifications?.level === "NOTIFICATION_LEVEL_NONE"}
+          onChange={on => update({ notifications: on ? { level: "NOTIFICATION_LEVEL_NONE" } : {} })}
+        />
+        <Switch label="Archive" on={archived} onChange={archived => update({ archived })} />
+      </div>
+      {isGroup && <Group row={row} />}
+    </Dialog>
+  );
+}
+
+function Group({ row }: { row: ConversationRow }) {
+  const chat = useChat();
+  const conversation_id = row.id;
+  const members = useMembers(chat, conversation_id);
+  const { run, error } = useAction();
+  const moderates = members.items.some(({ user_id, role }) => user_id === chat.user && role && role in ROLES);
+  const update = (update: contract.ConversationUpdate) =>
+    chat.call("UpdateConversation", { conversation_id, update });
+  const remove = (id: string) => chat.call("RemoveMembers", { conversation_id, member_ids: [id] });
+
+  async function add(field: (name: string) => string, form: HTMLFormElement) {
+    await chat.call("AddMembers", { conversation_id, member_ids: userIds(field("members")) });
+    form.reset();
+    members.reload();
+  }
+
+  return (
+    <>
+      <h3>Members</h3>
+      <ul className="members">
+        {members.items.map(({ user_id, role, profile }) => {
+          const name = profile?.name || user_id;
+          return (
+            <li key={user_id}>
+              <Avatar name={name} picture={profile?.avatar_url} />
+              <bdi className="carillon-ellipsis">{name}</bdi>
+              <small>{role && ROLES[role]}</small>
+              {moderates && user_id !== chat.user && (
+                <IconButton
+                  path={ICONS.close}
+                  label={`Remove ${name}`}
+                  onClick={() => run(() => remove(user_id).then(members.reload))}
+                />
+              )}
+            </li>
+          );
+        })}
+      </ul>
+      {members.hasMore && (
+        <button className="carillon-link-button" onClick={members.loadMore}>
+          Show more
+        </button>
+      )}
+      <ErrorLine error={error ?? members.error} />
+      <Form className="inline" submit="Add" onSubmit={add}>
+        <Field label="User ids to add" name="members" placeholder="carol, dave" required />
+      </Form>
+      {moderates && (
+        <>
+          <h3>Group</h3>
+          <PictureField name={row.title} picture={row.picture} save={avatar_url => update({ avatar_url })} />
+          <Form className="inline" submit="Rename" onSubmit={field => update({ name: field("name") })}>
+            <Field label="Name" name="name" defaultValue={row.summary.name} required />
+          </Form>
+        </>
+      )}
+      <button
+        className="carillon-link-button danger"
+        onClick={() =>
+          confirm(`Leave ${row.title}?`) && run(() => remove(chat.user).then(() => navigate({})))
+        }
+      >
+        Leave the group
+      </button>
+    </>
+  );
+}

@@ -1,0 +1,30 @@
+// The open conversation is in the address, so that a reload and the back button work.
+import { useMemo, useSyncExternalStore } from "react";
+
+export interface Route {
+  id?: string;
+  /** The message to show. */
+  seq?: number;
+}
+
+export function navigate({ id, seq }: Route, { replace = false } = {}) {
+  const hash = `#${new URLSearchParams({ ...(id && { conversation: id }), ...(seq && { seq: String(seq) }) })}`;
+  if (replace) location.replace(hash);
+  else location.assign(hash);
+}
+
+function subscribe(listener: () => void) {
+  addEventListener("hashchange", listener);
+  return () => removeEventListener("hashchange", listener);
+}
+
+export function useRoute(): Route {
+  const hash = useSyncExternalStore(subscribe, () => location.hash);
+  return useMemo(() => {
+    const parameters = new URLSearchParams(hash.slice(1));
+    return {
+      id: parameters.get("conversation") ?? undefined,
+      seq: Number(parameters.get("seq")) || undefined,
+    };
+  }, [hash]);
+}

@@ -1,0 +1,31 @@
+import { useState, type CSSProperties } from "react";
+import { useMediaUrl } from "../views.ts";
+import { useChat } from "./context.tsx";
+
+export interface AvatarProps {
+  /** The name of the user or group. It gives the initials and their colour. */
+  name: string;
+  /** The picture's address, such as `row.picture`. */
+  picture?: string;
+  /** Shows a green dot. */
+  online?: boolean;
+}
+
+/** The picture of a user or group, or else the initials. It is decorative: show the name beside it. */
+export function Avatar({ name, picture, online }: AvatarProps) {
+  const url = useMediaUrl(useChat(), picture);
+  const [failedUrl, setFailedUrl] = useState<string>();
+  const initials = (name.match(/(?<!\S)[\p{L}\p{N}]/gu) ?? []).slice(0, 2).join("").toUpperCase();
+  const hue = [...name].reduce((sum, character) => (sum * 47 + character.codePointAt(0)!) % 360, 0);
+  return (
+    <span
+      className="carillon-avatar"
+      style={{ "--hue": hue } as CSSProperties}
+      data-online={online}
+      aria-hidden
+    >
+      {initials}
+      {url && url !== failedUrl && <img src={url} alt="" onError={() => setFailedUrl(url)} />}
+    </span>
+  );
+}

@@ -1,0 +1,61 @@
+import { useCallback, useRef, useState, type DragEvent, type ReactNode } from "react";
+import type { TimelineItem } from "../../api.ts";
+import { useTimeline, type LiveTimeline } from "../views.ts";
+import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
+import { useEnvironment } from "./context.tsx";
+import { TimelineView, type TimelineHandle } from "./timeline.tsx";
+
+export interface ConversationViewProps {
+  /** The conversation's id. `@bob` is the direct one with bob. */
+  id: string;
+  /** The `seq` of a message to show and highlight, such as a search hit. */
+  around?: number;
+  /** Renders a header above the messages. `timeline.row` has the title and the picture. */
+  renderHeader?: (timeline: LiveTimeline) => ReactNode;
+  className?: string;
+}
+
+/** A timeline with its composer, with replies, edits, and files by drag and drop. Fills its parent's height. */
+export function ConversationView(props: ConversationViewProps) {
+  return <OpenConversation key={props.id} {...props} />;
+}
+
+function OpenConversation({ id, around, renderHeader, className = "" }: ConversationViewProps) {
+  const { chat, texts } = useEnvironment();
+  const timeline = useTimeline(chat, id, { around });
+  const messages = useRef<TimelineHandle>(null);
+  const composer = useRef<ComposerHandle>(null);
+  const [target, setTarget] = useState<ComposerTarget>();
+  const [dragging, setDragging] = useState(false);
+  const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), []);
+  const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), []);
+
+  function onDrag(event: DragEvent) {
+    if (!event.dataTransfer.types.includes("Files")) return;
+    event.preventDefault();
+    setDragging(event.type === "dragover");
+    if (event.type === "drop") composer.current?.addFiles(event.dataTransfer.files);
+  }
+
+  return (
+    <div
+      className={`carillon carillon-conversation ${className}`}
+      onDragOver={onDrag}
+      onDrop={onDrag}
+      onDragLeave={event =>
+        setDragging(dragging && event.currentTarget.contains(event.relatedTarget as Node))
+      }
+    >
+      {renderHeader?.(timeline)}
+      <TimelineView ref={messages} timeline={timeline} around={around} onReply={onReply} onEdit={onEdit} />
+      <Composer
+        ref={composer}
+        timeline={timeline}
+        target={target}
+        onTargetEnd={() => setTarget(undefined)}
+        onSent={() => messages.current?.scrollTo()}
+      />
+      {dragging && <div className="carillon-drop">{texts.dropFiles}</div>}
+    </div>
+  );
+}

@@ -1,0 +1,48 @@
+// Dates, sizes and lists in the user's language.
+
+const DAY_MS = 24 * 60 * 60 * 1000;
+const WEEK_DAYS = 7;
+const SIZE_UNITS = ["byte", "kilobyte", "megabyte", "gigabyte"];
+
+/** The number of calendar days from one time to another, in the device's time zone. */
+export function daysBetween(fromMs: number, toMs: number): number {
+  const midnight = (ms: number) => new Date(ms).setHours(0, 0, 0, 0);
+  // Rounding covers the days on which the clocks change.
+  return Math.round((midnight(toMs) - midnight(fromMs)) / DAY_MS);
+}
+
+export function createFormats(locale: string | undefined) {
+  const dates = (options: Intl.DateTimeFormatOptions) => {
+    const { format } = new Intl.DateTimeFormat(locale, options);
+    // Senders choose some times, and `format` throws for those that no `Date` can hold.
+    return (ms: number) => (Number.isNaN(new Date(ms).getTime()) ? "" : format(ms));
+  };
+  const time = dates({ timeStyle: "short" });
+  const weekday = dates({ weekday: "short" });
+  const shortDate = dates({ dateStyle: "short" });
+  const longDate = dates({ dateStyle: "long" });
+  const relative = new Intl.RelativeTimeFormat(locale, { numeric: "auto" });
+  const lists = new Intl.ListFormat(locale);
+  return {
+    time,
+    list: (parts: string[]) => lists.format(parts),
+    /** "Today", "Yesterday" or the date. */
+    day(ms: number) {
+      const days = daysBetween(ms, Date.now());
+      if (days !== 0 && days !== 1) return longDate(ms);
+      return relative.format(-days, "day").replace(/^./, first => first.toLocaleUpperCase(locale));
+    },
+    /** The time of today, the day of this week, or the date. */
+    recent(ms: number) {
+      const days = daysBetween(ms, Date.now());
+      return days < 1 ? time(ms) : days < WEEK_DAYS ? weekday(ms) : shortDate(ms);
+    },
+    size(bytes: number) {
+      const power = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), SIZE_UNITS.length - 1);
+      const options = { style: "unit", unit: SIZE_UNITS[power], maximumFractionDigits: 1 } as const;
+      return (bytes / 1000 ** power).toLocaleString(locale, options);
+    },
+  };
+}
+
+export type Formats = ReturnType<typeof createFormats>;

@@ -1,0 +1,55 @@
+import type { ComponentProps } from "react";
+
+/** Outlines in a square of 24 units. */
+export const ICONS = {
+  attach: "M12 5v14M5 12h14",
+  clock: "M12 4a8 8 0 1 0 0 16 8 8 0 0 0 0-16M12 8v4l3 2",
+  close: "M6 6l12 12M18 6 6 18",
+  delete: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13",
+  down: "M6 10l6 6 6-6",
+  edit: "M4 20l1-5L16 4l4 4L9 19zM13 7l4 4",
+  emoji: "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18M8.5 14.5q3.5 3 7 0M9 9.5v.5M15 9.5v.5",
+  file: "M6 3h8l5 5v13H6zM13 3v6h6",
+  pin: "M8 4h8l-1 6 3 4H6l3-4zM12 14v7",
+  read: "M2 13l4 4 9-10M11 16l1 1 9-10",
+  reply: "M10 5l-6 6 6 6M4 11h9q7 0 7 8",
+  send: "M12 19V5M6 11l6-6 6 6",
+  sent: "M5 13l4 4 9-10",
+};
+
+interface IconProps {
+  /** An SVG path in a square of 24 units, drawn as an outline. */
+  path: string;
+  /** Mirrors the icon in right-to-left text. */
+  directed?: boolean;
+}
+
+/** A decorative icon. Screen readers skip it. */
+export function Icon({ path, directed }: IconProps) {
+  return (
+    <svg className="carillon-icon" viewBox="0 0 24 24" aria-hidden data-directed={directed}>
+      <path d={path} />
+    </svg>
+  );
+}
+
+/** A round button with an icon. `label` is its name and its tooltip. */
+export function IconButton(props: IconProps & { label: string } & ComponentProps<"button">) {
+  const { path, directed, label, className = "", ...button } = props;
+  return (
+    <button
+      type="button"
+      className={`carillon-icon-button ${className}`}
+      aria-label={label}
+      title={label}
+      {...button}
+    >
+      <Icon path={path} directed={directed} />
+    </button>
+  );
+}
+
+/** A sign with a name for screen readers. */
+export function Sign({ label, ...span }: { label: string } & ComponentProps<"span">) {
+  return <span role="img" aria-label={label} title={label} {...span} />;
+}

@@ -1,0 +1,80 @@
+import { Fragment, useState, type ReactNode } from "react";
+import type { Content, Emphasis } from "../../contract.ts";
+import { useEnvironment } from "./context.tsx";
+import { safeLink, spansOf, type Span } from "./markup.ts";
+
+const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> = {
+  EMPHASIS_BOLD: "strong",
+  EMPHASIS_ITALIC: "em",
+  EMPHASIS_UNDERLINE: "u",
+  EMPHASIS_STRIKETHROUGH: "s",
+  EMPHASIS_CODE: "code",
+};
+
+/** The text of a message with its styles and links. */
+export function StyledText({ content }: { content: Content }) {
+  const text = content.text ?? "";
+  return (
+    <div className="carillon-text" dir="auto">
+      {renderRange(text, 0, text.length, spansOf(content))}
+    </div>
+  );
+}
+
+const kindOf = (span: Span) => span.emphasis ?? (span.link_url ? "link" : span.user_id ? "user" : "code");
+
+/** Nests the spans, and splits those that overlap. No kind nests in itself, which limits the depth. */
+function renderRange(text: string, from: number, to: number, spans: Span[]): ReactNode[] {
+  const nodes: ReactNode[] = [];
+  let position = from;
+  for (;;) {
+    const [outer, ...others] = spans
+      .map(span => ({ ...span, start: Math.max(span.start, position), end: Math.min(span.end, to) }))
+      .filter(span => span.start < span.end)
+      .sort((a, b) => a.start - b.start || b.end - a.end);
+    if (!outer) return [...nodes, text.slice(position, to)];
+    const inner = others.filter(span => span.start < outer.end && kindOf(span) !== kindOf(outer));
+    const children = renderRange(text, outer.start, outer.end, inner);
+    nodes.push(
+      text.slice(position, outer.start),
+      <Fragment key={outer.start}>{wrap(outer, children)}</Fragment>,
+    );
+    position = outer.end;
+    spans = others;
+  }
+}
+
+function wrap(span: Span, children: ReactNode): ReactNode {
+  const Element = span.emphasis && ELEMENTS[span.emphasis];
+  if (Element) return <Element>{children}</Element>;
+  if (span.emphasis === "EMPHASIS_SPOILER")
+    return <Spoiler length={span.end - span.start}>{children}</Spoiler>;
+  if (span.emphasis === "EMPHASIS_QUOTE") return <span className="carillon-quote">{children}</span>;
+  if (span.user_id) return <bdi className="carillon-mention">{children}</bdi>;
+  if (span.code_language !== undefined) return <code className="carillon-code-block">{children}</code>;
+  const href = safeLink(span.link_url);
+  if (!href) return children;
+  return (
+    <a href={href} title={href} target="_blank" rel="noreferrer">
+      {children}
+    </a>
+  );
+}
+
+const SPOILER_WIDTH_MAX = 20;
+
+function Spoiler({ length, children }: { length: number; children: ReactNode }) {
+  const { texts } = useEnvironment();
+  const [shown, setShown] = useState(false);
+  if (shown) return children;
+  return (
+    <button
+      type="button"
+      className="carillon-spoiler"
+      aria-label={texts.spoiler}
+      onClick={() => setShown(true)}
+    >
+      {"\u2002".repeat(Math.min(length, SPOILER_WIDTH_MAX))}
+    </button>
+  );
+}

@@ -1,0 +1,110 @@
+// Hooks for calls that return pages. They need a network, and do not update themselves.
+import { useEffect, useMemo, useState } from "react";
+import type { Chat } from "../api.ts";
+import type { Member, Profile, SearchHit } from "../contract.ts";
+
+/** A search starts when the query has not changed for this time. */
+const SEARCH_DELAY_MS = 200;
+/** `GetProfiles` takes this many users. */
+const MEMBERS_PAGE_SIZE = 100;
+
+/** The pages of a call that are loaded so far. */
+export interface Pages<Item> {
+  readonly items: readonly Item[];
+  readonly loading: boolean;
+  /** Why the last page could not be read. `loadMore` or `reload` tries again. */
+  readonly error: Error | undefined;
+  readonly hasMore: boolean;
+  loadMore(): void;
+  /** Starts again with the first page. */
+  reload(): void;
+}
+
+export type MemberWithProfile = Member & { user_id: string; profile: Profile | undefined };
+
+type ReadPage<Item> = (token: string) => Promise<{ items: Item[]; next: string | undefined }>;
+
+interface Progress<Item> {
+  read: ReadPage<Item> | undefined;
+  items: Item[];
+  /** The token of the page to read next; unset after the last page. */
+  token: string | undefined;
+  loading: boolean;
+  error?: Error;
+}
+
+function start<Item>(read: ReadPage<Item> | undefined): Progress<Item> {
+  return { read, items: [], token: read && "", loading: read !== undefined };
+}
+
+/** Reads pages with `read`, and starts again when `read` changes. Drops answers that come too late. */
+function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number): Pages<Item> {
+  const [progress, setProgress] = useState(() => start(read));
+  if (progress.read !== read) setProgress(start(read));
+
+  useEffect(() => {
+    const { read, token, items, loading } = progress;
+    if (!read || !loading || token === undefined) return;
+    const finish = (change: Partial<Progress<Item>>) =>
+      setProgress(now => (now === progress ? { ...now, loading: false, ...change } : now));
+    const load = () =>
+      read(token).then(
+        page => finish({ items: [...items, ...page.items], token: page.next || undefined }),
+        error => finish({ error }),
+      );
+    const timer = setTimeout(load, token ? 0 : firstDelayMs);
+    return () => clearTimeout(timer);
+  }, [progress, firstDelayMs]);
+
+  return useMemo(
+    () => ({
+      items: progress.items,
+      loading: progress.loading,
+      error: progress.error,
+      hasMore: Boolean(progress.token),
+      loadMore: () =>
+        setProgress(now =>
+          now.loading || now.token === undefined ? now : { ...now, loading: true, error: undefined },
+        ),
+      reload: () => setProgress(now => start(now.read)),
+    }),
+    [progress],
+  );
+}
+
+/** Searches messages while the user types. Open a hit with `useTimeline(chat, id, { around: seq })`. */
+export function useSearch(
+  chat: Chat,
+  query: string,
+  { conversationId }: { conversationId?: string } = {},
+): Pages<SearchHit> {
+  const words = query.trim();
+  const read = useMemo((): ReadPage<SearchHit> | undefined => {
+    if (!words) return;
+    return async page_token => {
+      const page = await chat.search(words, { conversation_id: conversationId, page_token });
+      return { items: page.hits ?? [], next: page.next_page_token };
+    };
+  }, [chat, words, conversationId]);
+  return usePages(read, SEARCH_DELAY_MS);
+}
+
+/** Lists the members of a conversation with their profiles, 100 a page. Reads nothing without an id. */
+export function useMembers(chat: Chat, conversationId: string | undefined): Pages<MemberWithProfile> {
+  const read = useMemo((): ReadPage<MemberWithProfile> | undefined => {
+    if (!conversationId) return;
+    return async page_token => {
+      const request = { conversation_id: conversationId, page_size: MEMBERS_PAGE_SIZE, page_token };
+      const { members = [], next_page_token } = await chat.call("ListMembers", request);
+      const user_ids = members.map(member => member.user_id ?? "");
+      const { profiles = [] } = user_ids.length ? await chat.call("GetProfiles", { user_ids }) : {};
+      const items = members.map(({ user_id = "", ...member }) => ({
+        ...member,
+        user_id,
+        profile: profiles.find(profile => profile.user_id === user_id),
+      }));
+      return { items, next: next_page_token };
+    };
+  }, [chat, conversationId]);
+  return usePages(read, 0);
+}

@@ -1,0 +1,81 @@
+// Hooks for live views. A view is open while its component is mounted.
+import { useMemo, useSyncExternalStore } from "react";
+import type {
+  Chat,
+  ConversationList,
+  ConversationListSnapshot,
+  Status,
+  Timeline,
+  TimelineSnapshot,
+  View,
+} from "../api.ts";
+import type { Presence, Profile } from "../contract.ts";
+
+/** A view's snapshot together with its functions. The functions keep their identity. */
+type Live<Source, Snapshot> = Snapshot & Omit<Source, keyof View<Snapshot>>;
+export type LiveConversationList = Live<ConversationList, ConversationListSnapshot>;
+export type LiveTimeline = Live<Timeline, TimelineSnapshot>;
+
+type Source<Snapshot> = Pick<View<Snapshot>, "subscribe" | "getSnapshot">;
+const NO_VIEW: Source<undefined> = { subscribe: () => () => {}, getSnapshot: () => undefined };
+
+/** Returns the snapshot of any view, and renders again when it changes. */
+export function useView<Snapshot>(view: Source<Snapshot>): Snapshot {
+  return useSyncExternalStore(view.subscribe, view.getSnapshot, view.getSnapshot);
+}
+
+/** Returns the state of the connection. */
+export function useStatus(chat: Chat): Status {
+  return useView(chat.status);
+}
+
+/** Returns the conversation list, or its archived part. */
+export function useConversations(chat: Chat, { archived = false } = {}): LiveConversationList {
+  const list = useMemo(() => chat.conversations({ archived }), [chat, archived]);
+  const snapshot = useView(list);
+  return useMemo(() => ({ ...list, ...snapshot }), [list, snapshot]);
+}
+
+/** Returns a conversation's timeline, at its end or around a `seq`. `@bob` is the direct one with bob. */
+export function useTimeline(chat: Chat, id: string, { around }: { around?: number } = {}): LiveTimeline {
+  const timeline = useMemo(() => chat.timeline(id, { around }), [chat, id, around]);
+  const snapshot = useView(timeline);
+  return useMemo(() => ({ ...timeline, ...snapshot }), [timeline, snapshot]);
+}
+
+/** Returns a user's profile. It is unset without an id, and until it is known. */
+export function useProfile(chat: Chat, userId: string | undefined): Profile | undefined {
+  return useView(useMemo(() => (userId ? chat.profile(userId) : NO_VIEW), [chat, userId]));
+}
+
+/** Returns the names of users. The id stands for a name that is empty or not known yet. */
+export function useNames(chat: Chat, userIds: readonly string[]): string[] {
+  const key = JSON.stringify(userIds);
+  const names = useMemo((): Source<string> => {
+    const ids: string[] = JSON.parse(key);
+    const views = ids.map(id => chat.profile(id));
+    return {
+      subscribe(listener) {
+        const subscriptions = views.map(view => view.subscribe(() => listener(names.getSnapshot())));
+        return () => subscriptions.forEach(unsubscribe => unsubscribe());
+      },
+      // React compares snapshots by identity, which equal strings have.
+      getSnapshot: () => JSON.stringify(views.map((view, index) => view.getSnapshot()?.name || ids[index])),
+    };
+  }, [chat, key]);
+  return JSON.parse(useView(names));
+}
+
+/** Returns whether a user is online. It is unset without an id, and while this device is offline. */
+export function usePresence(chat: Chat, userId: string | undefined): Presence | undefined {
+  return useView(useMemo(() => (userId ? chat.presence(userId) : NO_VIEW), [chat, userId]));
+}
+
+/**
+ * Returns the URL from which to load a `Media.url` or an `avatar_url`. It is unset until it is known, and for
+ * schemes other than `https:`, `http:` and `blob:`, because senders choose the address.
+ */
+export function useMediaUrl(chat: Chat, address: string | undefined): string | undefined {
+  const url = useView(useMemo(() => (address ? chat.mediaUrl(address) : NO_VIEW), [chat, address]));
+  return url && /^(https?|blob):/i.test(url) ? url : undefined;
+}
