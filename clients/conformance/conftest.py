@@ -5,6 +5,7 @@ import shutil
 from collections.abc import Iterator
 
 import pytest
+
 from driver import scenario
 from driver.device import RUNNERS
 from driver.schedule import Schedule

@@ -2,6 +2,7 @@
 
 import pytest
 import yaml
+
 from driver import Failure, patterns, scenario
 from driver.checker import Checker, Written
 
@@ -57,7 +58,10 @@ ALL = [ONE, TWO, THREE]
 @pytest.mark.parametrize(
     ("history", "stored"),
     [
-        (["a", screen(ONE, unsent("a")), ..., screen(), screen(ONE, own(2, "a"))], [ONE, own(2, "a")]),
+        (
+            ["a", screen(ONE, unsent("a")), ..., screen(), screen(ONE, own(2, "a"))],
+            [ONE, own(2, "a")],
+        ),
         ([screen(ONE, TWO), screen(TWO, THREE, has_older=True)], ALL),
         ([screen(TWO, THREE, has_older=True), screen(ONE, TWO, has_newer=True)], ALL),
         ([screen(*ALL), screen(ONE, THREE)], [ONE, THREE]),
@@ -138,7 +142,12 @@ def test_final_views_must_equal_the_cluster():
     ]:
         assert not patterns.list_is_true(wrong, truth)
     assert patterns.timeline_is_true(screen(TWO, THREE, has_older=True), ALL)
-    for wrong in [screen(), screen(ONE, TWO), screen(*ALL, unsent("a")), screen(ONE, TWO, own(3, "a"))]:
+    for wrong in [
+        screen(),
+        screen(ONE, TWO),
+        screen(*ALL, unsent("a")),
+        screen(ONE, TWO, own(3, "a")),
+    ]:
         assert not patterns.timeline_is_true(wrong, ALL)
 
 

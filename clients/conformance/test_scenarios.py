@@ -1,6 +1,7 @@
 """Reports the result of each scenario for each runner."""
 
 import pytest
+
 from driver import Failure
 
 

@@ -91,7 +91,9 @@ class TimelineChecker:
         require(not repeated([item["id"] for item in items]), "an id is doubled", screen)
         require(not repeated(seqs), "a seq is doubled", screen)
         require(seqs == sorted(seqs), "sent items are reordered", screen)
-        require(all(item["seq"] for item in items[: len(seqs)]), "unsent items are not last", screen)
+        require(
+            all(item["seq"] for item in items[: len(seqs)]), "unsent items are not last", screen
+        )
         texts = [item["text"] for item in items if item["text"]]
         require(not repeated(texts), "a message is doubled", screen)
         for item in items[: len(seqs)]:

@@ -14,7 +14,13 @@ from .proxy import Proxy
 from .scenario import HERE
 
 # The port of a node that each runner uses.
-RUNNERS = {"rust": "client", "python": "client", "kotlin": "client", "node": "web", "chromium": "web"}
+RUNNERS = {
+    "rust": "client",
+    "python": "client",
+    "kotlin": "client",
+    "node": "web",
+    "chromium": "web",
+}
 LINE_BYTES_MAX = 16 << 20
 LOG_LINES_SHOWN = 30
 

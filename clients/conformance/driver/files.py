@@ -15,7 +15,9 @@ def content(mime_type: str, seed: str) -> bytes:
         return chance.randbytes(FILE_BYTES)
 
     def chunk(kind: bytes, data: bytes) -> bytes:
-        return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
+        return (
+            struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
+        )
 
     # 8 bits for each of red, green and blue. A line starts with its filter.
     header = struct.pack(">IIBBBBB", IMAGE_PIXELS, IMAGE_PIXELS, 8, 2, 0, 0, 0)

@@ -12,7 +12,9 @@ def items(patterns: object) -> list[dict]:
     def long_form(pattern: object) -> dict:
         if isinstance(pattern, dict):
             return pattern
-        return {"kind": KINDS[pattern]} if pattern in KINDS else {"text": pattern, "delivery": "sent"}
+        return (
+            {"kind": KINDS[pattern]} if pattern in KINDS else {"text": pattern, "delivery": "sent"}
+        )
 
     return [long_form(pattern) for pattern in expand(patterns)]
 

@@ -18,7 +18,9 @@ POLL_SECONDS = 0.25
 TYPING_SECONDS = 1.0
 # Commands of the runner protocol that need no more than their arguments.
 PLAIN_COMMANDS = {"suspend", "resume", "load_more"}
-TIMELINE_COMMANDS = set("load_older load_newer edit delete react unreact mark_read set_draft".split())
+TIMELINE_COMMANDS = set(
+    "load_older load_newer edit delete react unreact mark_read set_draft".split()
+)
 
 
 class Play:
@@ -56,7 +58,9 @@ class Play:
             steps = "\n".join(f"  {number:3} {step}" for number, step in enumerate(done, 1))
             logs = "\n".join(device.report() for device in self._devices.values())
             about = self._scenario.about
-            raise Failure(f"{failure}\n---- {about} The last step failed:\n{steps}\n{logs}") from None
+            raise Failure(
+                f"{failure}\n---- {about} The last step failed:\n{steps}\n{logs}"
+            ) from None
         finally:
             for device in self._devices.values():
                 device.proxy.close()
@@ -151,7 +155,9 @@ class Play:
     async def step_stop(self, **device: str) -> None:
         await (await self._device(**device)).stop()
 
-    async def step_open(self, device: str = "phone", conversation: str | None = None, **rest) -> None:
+    async def step_open(
+        self, device: str = "phone", conversation: str | None = None, **rest
+    ) -> None:
         one, id_ = await self._device(device), self._conversation(conversation)
         one.checker.views.pop(id_, None)
         one.checker.timeline(id_).opened()
@@ -293,7 +299,9 @@ class Play:
             expected[key] = self._rows(expected[key])
         await self._expect(device, "list", expected)
 
-    async def step_timeline(self, device: str = "phone", conversation: str | None = None, **expected):
+    async def step_timeline(
+        self, device: str = "phone", conversation: str | None = None, **expected
+    ):
         for key in {"items", "ends_with", "includes"} & set(expected):
             expected[key] = [
                 {**item, "sender": self._id(item["sender"])} if "sender" in item else item

@@ -34,7 +34,9 @@ class NodeSteps:
         if not self._waiting or len(self._waiting) < self._plays:
             return
         waiting, self._waiting = self._waiting, []
-        (result,) = await asyncio.gather(self._site.disturb(*waiting[0][:2]), return_exceptions=True)
+        (result,) = await asyncio.gather(
+            self._site.disturb(*waiting[0][:2]), return_exceptions=True
+        )
         for *_, done in waiting:
             if result is None:
                 done.set_result(None)

@@ -101,7 +101,9 @@ class Site:
             headers["authorization"] = f"Bearer {token}"
         deadline = time.monotonic() + self._wait_seconds
         while True:
-            url = f"http{'s' if self._ca else ''}://{self.live_nodes()[-1].web}{calls()[method].path}"
+            url = (
+                f"http{'s' if self._ca else ''}://{self.live_nodes()[-1].web}{calls()[method].path}"
+            )
             try:
                 response = await self.http.post(url, json=request, headers=headers)
             except httpx.TransportError as error:

@@ -8,7 +8,9 @@ PAGE_SIZE = 500
 async def pages(site: Site, user: str, method: str, **request: object) -> list[dict]:
     found = [await site.call(user, method, page_size=PAGE_SIZE, **request)]
     while token := found[-1].get("next_page_token"):
-        found.append(await site.call(user, method, page_size=PAGE_SIZE, page_token=token, **request))
+        found.append(
+            await site.call(user, method, page_size=PAGE_SIZE, page_token=token, **request)
+        )
     return found
 
 
@@ -23,7 +25,10 @@ async def conversation_list(site: Site, user: str) -> dict:
             one["conversation_id"],
         )
     )
-    return {"rows": [row(one) for one in summaries], "unread_total": found[0].get("unread_total", 0)}
+    return {
+        "rows": [row(one) for one in summaries],
+        "unread_total": found[0].get("unread_total", 0),
+    }
 
 
 def row(summary: dict) -> dict:
