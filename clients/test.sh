@@ -5,6 +5,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
+# scripts/install-tools.sh puts Go there if the machine has none.
+PATH=$CARILLON_CACHE/go/bin:$PATH
 
 PARTS=(core typescript examples python kotlin swift backend conformance)
 

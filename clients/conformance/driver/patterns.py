@@ -54,7 +54,7 @@ def view_fits(expected: dict, view: dict | None) -> bool:
                 return all_fit(value, lines[-len(value) :])
             case "includes":
                 return all(any(fits(pattern, line) for line in lines) for pattern in value)
-            case "row_count" | "item_count":
+            case "row_count":
                 return len(lines) == value
             case "state":
                 return view[key] in expand(value)

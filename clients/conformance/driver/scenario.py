@@ -64,7 +64,7 @@ STEPS = {
     "connect_as": "device",
     "status": "state! reason device",
     "list": "rows starts_with row_count unread_total has_more device",
-    "timeline": "items ends_with includes item_count has_older has_newer typing conversation device",
+    "timeline": "items ends_with includes has_older has_newer typing conversation device",
     "stored": "texts! conversation",
     "delivered": "rows!",
     "inbox_expired": "user",

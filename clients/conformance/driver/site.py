@@ -49,7 +49,7 @@ class Rejected(Failure):
 
 
 class Site:
-    """`development` has three nodes and a media store; `secured` one node, tokens and rate limits."""
+    """`development` has three nodes and media; `secured` has one node, tokens and rate limits."""
 
     def __init__(self, kind: str, directory: pathlib.Path, wait_seconds: float) -> None:
         directory.mkdir()
