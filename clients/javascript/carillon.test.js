@@ -157,6 +157,30 @@ test("expired inbox entries are reported", async () => {
   chat.close();
 });
 
+test("a device that is too far behind skips its inbox", async () => {
+  const [chat, stream] = await begin({ cursor: 3, catchUpEntriesMax: 8 });
+  stream.welcome(3, 12);
+  stream.deliver(13);
+  const { value } = await chat[Symbol.asyncIterator]().next();
+  assert.deepEqual(value, { type: "inbox_expired", data: { after: 3, through: 12 } });
+  assert.deepEqual(await entries(chat, 1), [13]);
+  chat.close();
+});
+
+test("an aborted send is not repeated after a reconnect", async () => {
+  const [chat, stream] = await begin();
+  stream.welcome(0, 0);
+  const controller = new AbortController();
+  const sent = chat.send("team", text("one"), { signal: controller.signal });
+  stream.drop();
+  controller.abort();
+  await assert.rejects(sent, { reason: "CLOSED" });
+  await until(() => streams[1]?.said.length);
+  streams[1].welcome(0, 0);
+  assert.deepEqual(streams[1].sends, []);
+  chat.close();
+});
+
 test("unacknowledged sends are repeated in order under the same id after a reconnect", async () => {
   const [chat, stream] = await begin();
   const sent = ["1", "2", "3"].map(body => chat.send("group", text(body)));

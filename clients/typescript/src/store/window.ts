@@ -89,6 +89,8 @@ export async function readWindow(
     from = messages[0]!.seq;
   }
 
+  // All messages of the window were hidden or trimmed.
+  if (!isAtEnd && !messages.length && !older && !newer) ({ older, newer } = around(to, itemsMax));
   const dropsNewest = older > 0;
   const wanted = Math.max(older, isAtEnd ? pageItems - messages.length : 0);
   const before = await records.messages(id, span[0], from - 1, wanted + 1, true);

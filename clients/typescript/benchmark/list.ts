@@ -1,0 +1,69 @@
+// The conversation list of a user with 10,000 conversations: first login, start from disk, and catch-up.
+import { benchmark, median } from "./site.ts";
+
+const CONVERSATIONS = 10_000;
+const SENDS_IN_FLIGHT = 32;
+const STARTS = 7;
+/** A browser is busy with its own start for a moment. */
+const BROWSER_START_MS = 3_000;
+
+await benchmark(async (cluster, inBrowser) => {
+  const say = (sender: number, text: string) =>
+    cluster.as(`user-${sender}`)("SendMessage", {
+      conversation_id: "@alice",
+      client_message_id: text,
+      content: { text },
+    });
+  const delivered = async (count: number) => {
+    while ((await cluster.as("alice")("ListConversations", { page_size: 1 })).unread_total !== count);
+  };
+  let next = 0;
+  await Promise.all(
+    Array.from({ length: SENDS_IN_FLIGHT }, async () => {
+      while (next < CONVERSATIONS) await say(next++, "Hello");
+    }),
+  );
+  await delivered(CONVERSATIONS);
+
+  /** Opens the chat in a page, and returns the times until the first rows, and until `unreadTotal`. */
+  async function start({ endpoint, unreadTotal }: { endpoint: string; unreadTotal: number }) {
+    const began = performance.now();
+    const chat = await sdk.openChat({ endpoints: [endpoint], user: "alice" });
+    const list = chat.conversations();
+    await sdk.until(list, ({ rows }) => rows.length === 50);
+    const firstMs = Math.round(performance.now() - began);
+    await sdk.until(list, snapshot => snapshot.unreadTotal === unreadTotal);
+    const currentMs = Math.round(performance.now() - began);
+    const calls = performance
+      .getEntriesByType("resource")
+      .filter(({ name }) => name.endsWith("ListConversations")).length;
+    await chat.close();
+    return { firstMs, currentMs, calls };
+  }
+  const { endpoint } = cluster;
+
+  await inBrowser(async tab => {
+    await tab.waitForTimeout(BROWSER_START_MS);
+    const { firstMs, currentMs, calls } = await tab.evaluate(start, { endpoint, unreadTotal: CONVERSATIONS });
+    console.log(
+      `first login: first rows ${firstMs} ms, all ${CONVERSATIONS} rows ${currentMs} ms, ${calls} calls`,
+    );
+  });
+  await inBrowser(async tab => {
+    await tab.waitForTimeout(BROWSER_START_MS);
+    const fromDisk = [];
+    for (let round = 0; round < STARTS; round++) {
+      fromDisk.push(
+        (await tab.evaluate(start, { endpoint: "http://127.0.0.1:1", unreadTotal: CONVERSATIONS })).firstMs,
+      );
+      await tab.reload();
+    }
+    console.log(
+      `list from disk: ${fromDisk[0]} ms in a new browser, median ${median(fromDisk)} ms of ${STARTS} page loads`,
+    );
+    for (let sender = 0; sender < 20; sender++) await say(sender, "News");
+    await delivered(CONVERSATIONS + 20);
+    const { currentMs, calls } = await tab.evaluate(start, { endpoint, unreadTotal: CONVERSATIONS + 20 });
+    console.log(`list current after 20 missed messages: ${currentMs} ms, ${calls} call`);
+  });
+});

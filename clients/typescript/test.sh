@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# Builds, lints and tests the TypeScript SDK, and builds its runners. Needs `make build` and Chromium.
+# Arguments go to vitest (for example: test/model.test.ts).
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")"
+. ../../scripts/environment.sh
+PATH=$(../../scripts/node.sh):$PWD/node_modules/.bin:$PATH
+command -v "${CHROMIUM:-chromium}" >/dev/null || ../../scripts/install-tools.sh clients
+
+./build.sh
+node scripts/build-runners.mjs
+tsc
+prettier --check --log-level warn .
+vitest run "$@"

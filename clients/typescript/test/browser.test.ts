@@ -1,0 +1,120 @@
+// What only a browser has: IndexedDB, tabs, and pictures. In Chromium, against a real node.
+import type { Browser, BrowserContext, Page } from "playwright-core";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import type { Chat, Timeline } from "../src/index.ts";
+import { launch, servePage } from "./support/browser.ts";
+import { startCluster, type Cluster } from "./support/cluster.ts";
+import { EXERCISED, exerciseStore } from "./support/store-promises.ts";
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
+const POLL = { timeout: 60_000 };
+
+// The globals of a tab.
+declare const chat: Chat, timeline: Timeline;
+
+let cluster: Cluster, browser: Browser, site: Awaited<ReturnType<typeof servePage>>;
+
+beforeAll(() =>
+  Promise.all([
+    startCluster().then(one => (cluster = one)),
+    launch().then(one => (browser = one)),
+    servePage().then(one => (site = one)),
+  ]),
+);
+afterAll(() => Promise.all([browser?.close(), cluster?.stop(), site?.stop()]));
+
+/** Opens a tab with the user's chat and the timeline with bob. `streams` counts its open WebSockets. */
+async function openTab(context: BrowserContext, user: string) {
+  const tab = Object.assign(await site.openTab(context), { streams: 0 });
+  tab.on("websocket", socket => {
+    tab.streams++;
+    socket.on("close", () => tab.streams--);
+  });
+  await tab.evaluate(
+    async options => {
+      const chat = await sdk.openChat(options);
+      const timeline = chat.timeline("@bob");
+      Object.assign(globalThis, { chat, timeline });
+      await sdk.until(timeline, ({ loading }) => !loading);
+      await sdk.until(chat.status, ({ state }) => state === "online");
+    },
+    { endpoints: [cluster.endpoint], user },
+  );
+  return tab;
+}
+
+const shows = (tab: Page, expected: string) =>
+  tab.evaluate(async expected => {
+    await sdk.until(
+      timeline,
+      ({ items }) => items.map(item => (item.seq ? item.text : "unsent")).join() === expected,
+    );
+  }, expected);
+
+test("IndexedDB sorts keys, isolates transactions and rolls back", async () => {
+  const tab = await site.openTab(await browser.newContext());
+  expect(await tab.evaluate(`(${exerciseStore})(sdk.indexedDbStore("test"))`)).toEqual(EXERCISED);
+});
+
+test("tabs are one device with one stream, which another tab takes when the first one closes", async () => {
+  const context = await browser.newContext();
+  const bob = cluster.as("bob");
+  const conversation_id = "@alice";
+  const first = await openTab(context, "alice");
+  const second = await openTab(context, "alice");
+  expect(await second.evaluate(() => chat.device)).toBe(await first.evaluate(() => chat.device));
+
+  await second.evaluate(() => timeline.send("one"));
+  await shows(first, "one");
+  await bob("SendMessage", { conversation_id, client_message_id: "2", content: { text: "two" } });
+  await shows(second, "one,two");
+  expect([first.streams, second.streams]).toEqual([1, 0]);
+
+  // The stream watches what only the other tab shows.
+  await first.evaluate(() => timeline.close());
+  await bob("AddReaction", { conversation_id, seq: 1, reaction: "👍" });
+  await second.evaluate(() => sdk.until(timeline, ({ items }) => items[0]!.reactions.length));
+  await second.evaluate(() => sdk.until(chat.presence("bob"), Boolean));
+
+  await Promise.all([second.evaluate(() => timeline.send("three")), first.close()]);
+  await shows(second, "one,two,three");
+  await bob("AddReaction", { conversation_id, seq: 2, reaction: "👍" });
+  await second.evaluate(() => sdk.until(timeline, ({ items }) => items[1]!.reactions.length));
+  await expect.poll(() => second.streams, POLL).toBe(1);
+
+  // A suspended tab hands the stream over, too, and still shows what the other one stores.
+  const third = await openTab(context, "alice");
+  await second.evaluate(() => chat.suspend());
+  await bob("SendMessage", { conversation_id, client_message_id: "4", content: { text: "four" } });
+  for (const tab of [second, third]) await shows(tab, "one,two,three,four");
+  await expect.poll(() => [second.streams, third.streams], POLL).toEqual([0, 1]);
+  await expect.poll(async () => (await cluster.as("alice")("ListDevices", {})).devices?.length, POLL).toBe(1);
+  await context.close();
+});
+
+test("a picture shows before its upload, and is sent with its size and a thumbnail", async () => {
+  const tab = await openTab(await browser.newContext(), "carol");
+  const result = await tab.evaluate(async () => {
+    const canvas = new OffscreenCanvas(800, 600);
+    canvas.getContext("2d")!.fillRect(0, 0, 400, 300);
+    const picture = await canvas.convertToBlob();
+    const imageOf = async (state: string) =>
+      (await sdk.until(timeline, ({ items }) => items[0]?.delivery.state === state)).items[0]!.content!
+        .attachments![0]!.image!;
+    const widthAt = async (url?: string) => (await createImageBitmap(await (await fetch(url!)).blob())).width;
+    const widthOf = async (address?: string) => widthAt(await sdk.until(chat.mediaUrl(address!), Boolean));
+    await chat.suspend();
+    await timeline.sendImage(picture);
+    const unsent = await widthOf((await imageOf("preparing")).media!.url);
+    chat.resume();
+    const { media, width, height } = await imageOf("sent");
+    return {
+      unsent,
+      sent: await widthOf(media!.url),
+      width,
+      height,
+      thumbnail: await widthAt(`data:image/jpeg;base64,${media!.thumbnail}`),
+    };
+  });
+  expect(result).toEqual({ unsent: 800, sent: 800, width: 800, height: 600, thumbnail: 96 });
+});

@@ -1,0 +1,275 @@
+// What the scenarios of clients/conformance do not cover, against a real node.
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
+import { randomId } from "../src/connection.ts";
+import {
+  direct,
+  memoryStore,
+  openChat,
+  type Chat,
+  type ChatOptions,
+  type Store,
+  type TimelineSnapshot,
+} from "../src/index.ts";
+import { Records } from "../src/store/records.ts";
+import { startCluster, type Cluster } from "./support/cluster.ts";
+import { until } from "./support/until.ts";
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
+const POLL = { timeout: 60_000 };
+const DAY_MS = 86_400_000;
+
+let cluster: Cluster;
+const chats: Chat[] = [];
+const errors: Error[] = [];
+
+beforeAll(async () => void (cluster = await startCluster()));
+afterAll(() => cluster?.stop());
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await Promise.all(chats.splice(0).map(chat => chat.close()));
+  expect(errors.splice(0)).toEqual([]);
+});
+
+async function open(user: string, options: Partial<ChatOptions> = {}) {
+  const onError = (error: Error) => errors.push(error);
+  chats.push(
+    await openChat({ endpoints: [cluster.endpoint], user, store: memoryStore(), onError, ...options }),
+  );
+  return chats.at(-1)!;
+}
+
+/** Two new users, and their conversation. */
+function users() {
+  const [alice, bob] = [`alice-${randomId()}`, `bob-${randomId()}`];
+  const id = direct(alice, bob);
+  const say = (text: string, conversation_id = id) =>
+    cluster.as(bob)("SendMessage", { conversation_id, client_message_id: randomId(), content: { text } });
+  return { alice, bob, id, say };
+}
+
+const texts = ({ items }: TimelineSnapshot) => items.map(item => item.text).join();
+const isSent =
+  (count: number) =>
+  ({ items }: TimelineSnapshot) =>
+    items.length === count && items.every(item => item.seq);
+
+/** Reads or changes a store directly. */
+const tamper = <Result>(store: Store, work: (records: Records) => Promise<Result>) =>
+  store.transaction("write", transaction => Records.run(transaction, undefined!, work, true));
+
+describe("views", () => {
+  test("unchanged items and rows keep their identity", async () => {
+    const { alice, bob, id, say } = users();
+    await cluster.as(bob)("CreateConversation", { member_ids: [alice], request_id: "r" });
+    await say("one");
+    const chat = await open(alice);
+    const [timeline, list] = [chat.timeline(id), chat.conversations()];
+    const before = await until(timeline, isSent(1));
+    const { rows } = await until(list, ({ rows }) => rows.length === 2);
+    await say("two");
+    expect((await until(timeline, isSent(2))).items[0]).toBe(before.items[0]);
+    expect((await until(list, ({ rows }) => rows[0]!.preview === "two")).rows[1]).toBe(rows[1]);
+  });
+
+  test("a view that opens, closes and opens again is live", async () => {
+    const { alice, bob, id, say } = users();
+    await say("one");
+    const timeline = (await open(alice)).timeline(`@${bob}`);
+    timeline.subscribe(() => {})();
+    await until(timeline, isSent(1));
+    timeline.close();
+    await say("two");
+    await until(timeline, isSent(2));
+    await cluster.as(bob)("AddReaction", { conversation_id: id, seq: 1, reaction: "👍" });
+    await until(timeline, ({ items }) => items[0]!.reactions.length);
+  });
+
+  test("an item has its sender's name, and the replied message from outside of the window", async () => {
+    const { alice, bob, id, say } = users();
+    await cluster.as(bob)("UpdateProfile", { update: { name: "Bob" } });
+    for (const text of ["question", "two", "three"]) await say(text);
+    const timeline = (await open(alice, { limits: { windowItemsMax: 2 } })).timeline(id);
+    await timeline.send("answer", { replyTo: 1 });
+    const { items } = await until(timeline, ({ items }) => items[1]?.seq === 4 && items[1].repliedTo);
+    expect(items[1]!.repliedTo).toMatchObject({ text: "question", senderName: "Bob" });
+  });
+
+  test("presence, profiles and receipts follow the other user", async () => {
+    const { alice, bob, id } = users();
+    await cluster.as(bob)("UpdateProfile", { update: { name: "Bob" } });
+    const chat = await open(alice);
+    const [presence, timeline] = [chat.presence(bob), chat.timeline(id)];
+    await until(chat.profile(bob), profile => profile?.name === "Bob");
+    await until(presence, state => state && !state.online);
+    await timeline.send("one");
+    await until(timeline, isSent(1));
+    const other = await open(bob);
+    await until(presence, state => state?.online);
+    const theirs = other.timeline(id);
+    await until(theirs, snapshot => isSent(1)(snapshot) && snapshot.row);
+    await theirs.markRead();
+    // Live receipts have no guarantee, so this timeline opens after the position is stored.
+    await expect
+      .poll(async () => (await chat.call("ListReceipts", { conversation_id: id })).read_count, POLL)
+      .toBe(1);
+    await until(chat.timeline(id), ({ receipts }) => receipts[0]?.read_seq === 1);
+  });
+
+  test("a pin and an archiving show at once, also without a network", async () => {
+    const { alice, bob, id, say } = users();
+    await say("one");
+    await cluster.as(bob)("CreateConversation", { member_ids: [alice], request_id: "r" });
+    const chat = await open(alice);
+    const list = chat.conversations();
+    const [group] = (await until(list, ({ rows }) => rows[1]?.id === id)).rows;
+    await chat.suspend();
+    await chat.updateConversationState(id, { pinned: true });
+    await until(list, ({ rows }) => rows[0]!.id === id);
+    await chat.updateConversationState(group!.id, { archived: true });
+    await until(list, ({ rows }) => rows.length === 1);
+    chat.resume();
+    await until(
+      (await open(alice)).conversations({ archived: true }),
+      ({ rows }) => rows[0]?.id === group!.id,
+    );
+  });
+
+  test("search finds a message, and the timeline jumps to it", async () => {
+    const { alice, id, say } = users();
+    for (const text of ["one", "needle", "three", "four", "five"]) await say(text);
+    const chat = await open(alice, { limits: { windowItemsMax: 2 } });
+    await expect.poll(async () => (await chat.search("needle")).hits?.[0]?.message?.seq, POLL).toBe(2);
+    const timeline = chat.timeline(id);
+    await until(timeline, snapshot => texts(snapshot) === "four,five");
+    await timeline.jumpTo(2);
+    expect(texts(timeline.getSnapshot())).toBe("needle,three");
+    await timeline.send("six");
+    await until(timeline, snapshot => texts(snapshot) === "five,six");
+  });
+});
+
+describe("outbox", () => {
+  test("a rejected edit is undone and reported", async () => {
+    const { alice, id, say } = users();
+    await say("one");
+    const chat = await open(alice);
+    const timeline = chat.timeline(id);
+    await until(timeline, isSent(1));
+    await chat.suspend();
+    await timeline.edit(1, "mine now");
+    await until(timeline, snapshot => texts(snapshot) === "mine now");
+    chat.resume();
+    await until(timeline, snapshot => texts(snapshot) === "one");
+    await expect.poll(() => errors.splice(0), POLL).toMatchObject([{ reason: "NOT_SENDER" }]);
+  });
+
+  test("a message that was first tried long ago is stored once", async () => {
+    const { alice, id } = users();
+    const store = memoryStore();
+    const first = await open(alice, { store, endpoints: ["http://127.0.0.1:1"] });
+    const client_message_id = await first.timeline(id).send("stored");
+    await first.timeline(id).send("lost");
+    await first.close();
+    await cluster.as(alice)("SendMessage", {
+      conversation_id: id,
+      client_message_id,
+      content: { text: "stored" },
+    });
+    await tamper(store, async records => {
+      for (const entry of await records.outbox(id)) {
+        if (entry.kind === "send")
+          records.putOutboxEntry({ ...entry, firstAttemptMs: Date.now() - 30 * DAY_MS });
+      }
+    });
+    const chat = await open(alice, { store });
+    await expect
+      .poll(async () => (await chat.call("ListMessages", { conversation_id: id })).last_seq, POLL)
+      .toBe(2);
+    expect(texts(await until(chat.timeline(id), isSent(2)))).toBe("stored,lost");
+  });
+
+  test("the draft of a conversation without messages stays on the device", async () => {
+    const { alice, id } = users();
+    const store = memoryStore();
+    const timeline = (await open(alice, { store })).timeline(id);
+    await timeline.setDraft("hel");
+    const rejection = async () =>
+      (await tamper(store, async records => (await records.outbox(id))[0]?.rejection))[0];
+    await expect.poll(rejection, POLL).toBeDefined();
+    await until(timeline, ({ draft }) => draft?.text === "hel");
+  });
+
+  test("files are uploaded, and their URLs are signed in one call and cached", async () => {
+    const { alice, id } = users();
+    const chat = await open(alice);
+    const timeline = chat.timeline(id);
+    await timeline.sendFile(new File(["one"], "one.txt", { type: "text/plain" }));
+    await timeline.sendFile({ bytes: new TextEncoder().encode("two"), type: "text/plain" });
+    const addresses = (await until(timeline, isSent(2))).items.map(
+      item => item.content!.attachments![0]!.file!.media!.url!,
+    );
+    const fetched = vi.spyOn(globalThis, "fetch");
+    const urls = await Promise.all(addresses.map(address => until(chat.mediaUrl(address), Boolean)));
+    expect(chat.mediaUrl(addresses[0]!).getSnapshot()).toBe(urls[0]);
+    const signed = fetched.mock.calls.filter(([url]) => String(url).endsWith("GetMediaUrls"));
+    expect(new Set(signed.map(([, request]) => request!.body)).size).toBe(1);
+    expect(await Promise.all(urls.map(async url => (await fetch(url!)).text()))).toEqual(["one", "two"]);
+  });
+});
+
+describe("store", () => {
+  test("a store of another cluster is read again, and keeps its outbox", async () => {
+    const { alice, id, say } = users();
+    const store = memoryStore();
+    const first = await open(alice, { store, endpoints: ["http://127.0.0.1:1"] });
+    await first.timeline(id).send("mine");
+    await first.close();
+    await say("one");
+    await tamper(store, async records => {
+      records.device.cursor = 1_000;
+      records.putRow({ conversation_id: "elsewhere", state: { unread: 7 } }, undefined);
+    });
+    const chat = await open(alice, { store });
+    expect(texts(await until(chat.timeline(id), isSent(2)))).toBe("one,mine");
+    await until(
+      chat.conversations(),
+      ({ rows, unreadTotal }) => rows.length === 1 && rows[0]!.id === id && unreadTotal === 1,
+    );
+  });
+
+  test("a message that was hidden in a skipped part of the inbox disappears", async () => {
+    const { alice, id, say } = users();
+    const store = memoryStore();
+    for (const text of ["one", "two"]) await say(text);
+    const first = await open(alice, { store });
+    await until(first.timeline(id), snapshot => isSent(2)(snapshot) && snapshot.row?.unread === 2);
+    await first.close();
+    for (const seq of [1, 2]) await cluster.as(alice)("HideMessages", { conversation_id: id, seqs: [seq] });
+    await say("three");
+    const chat = await open(alice, { store, limits: { syncEntriesMax: 1 } });
+    await until(chat.timeline(id), snapshot => texts(snapshot) === "three");
+  });
+
+  test("a full store keeps the last 200 messages of a closed conversation, and reads older ones again", async () => {
+    const { alice, id, say } = users();
+    const store = memoryStore();
+    const chat = await open(alice, { store, limits: { storeMessagesMax: 10 } });
+    await until(chat.status, ({ state }) => state === "online");
+    for (let batch = 0; batch < 13; batch++) await Promise.all(Array.from({ length: 20 }, () => say("old")));
+    await until(chat.conversations(), ({ unreadTotal }) => unreadTotal === 260);
+    const stored = async () => (await tamper(store, records => records.messages(id, 0, 60)))[0];
+    // A message that arrives while the store is pruned causes no further pruning, but the next one does.
+    await expect.poll(() => say("new").then(stored), POLL).toEqual([]);
+    const timeline = chat.timeline(id, { around: 1 });
+    await until(timeline, ({ items }) => items[0]?.seq === 1);
+  });
+
+  test("a store of another user, an invalid id and a closed chat are rejected", async () => {
+    const store = memoryStore();
+    const chat = await open("carol", { store });
+    expect(() => chat.timeline("two words")).toThrow("invalid id");
+    await chat.close();
+    await expect(chat.timeline("@dave").send("late")).rejects.toMatchObject({ reason: "CLOSED" });
+    await expect(open("dave", { store })).rejects.toMatchObject({ reason: "STORE_OF_OTHER_USER" });
+  });
+});

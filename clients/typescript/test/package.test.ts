@@ -1,0 +1,74 @@
+// The built package as a user gets it: packed, and installed in an empty project.
+import { execFile } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { startCluster } from "./support/cluster.ts";
+import { gzippedBytes } from "./support/size.ts";
+
+vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });
+
+const CORE_BYTES_MAX = 25_000;
+const HOOKS_BYTES_MAX = 15_000;
+/** What the page's examples take from the application, and from packages that only phones have. */
+const DECLARATIONS = `
+declare const chat: import("@carillon/client").Chat;
+declare const timeline: import("@carillon/client").Timeline;
+declare function paint(what: unknown): void;
+declare module "expo-sqlite" {
+  export function openDatabaseAsync(name: string): Promise<import("@carillon/client/react-native").ExpoDatabase>;
+}
+declare module "react-native" {
+  export const AppState: { addEventListener(type: "change", listener: (state: string) => void): void };
+}`;
+
+const root = fileURLToPath(new URL("..", import.meta.url));
+const read = (path: string) => readFileSync(join(root, path), "utf8");
+const examples = [...read("../../docs/clients/typescript.md").matchAll(/^```ts\n(.*?)^```/gms)].map(
+  match => match[1]!,
+);
+let project: string;
+
+const run = (command: string, ...args: string[]) =>
+  new Promise<string>((resolve, reject) =>
+    execFile(command, args, { cwd: project }, (error, output) =>
+      error ? reject(new Error(error.message + output)) : resolve(output),
+    ),
+  );
+
+beforeAll(async () => {
+  project = mkdtempSync(join(tmpdir(), "carillon-package-"));
+  writeFileSync(join(project, "package.json"), "{}");
+  const archive = (await run("npm", "pack", "--silent", root)).trim();
+  await run("npm", "install", "--offline", "--no-audit", `./${archive}`);
+});
+afterAll(() => rmSync(project, { recursive: true }));
+
+test("the package has the version of the cluster", () => {
+  expect(read("../../Cargo.toml")).toContain(`\nversion = "${JSON.parse(read("package.json")).version}"`);
+});
+
+test("the bundles are within their limits", async () => {
+  const core = await gzippedBytes(["@carillon/client"], project);
+  const withHooks = await gzippedBytes(["@carillon/client", "@carillon/client/react"], project);
+  expect(core).toBeLessThanOrEqual(CORE_BYTES_MAX);
+  expect(withHooks - core).toBeLessThanOrEqual(HOOKS_BYTES_MAX);
+});
+
+test("the examples of the guide compile", async () => {
+  expect(examples.length).toBeGreaterThan(0);
+  examples.forEach((code, index) => writeFileSync(join(project, `example-${index}.mts`), code));
+  writeFileSync(join(project, "application.d.ts"), DECLARATIONS);
+  const compilerOptions = { strict: true, noEmit: true, module: "nodenext", target: "es2023", types: [] };
+  writeFileSync(join(project, "tsconfig.json"), JSON.stringify({ compilerOptions }));
+  await run(join(root, "node_modules/.bin/tsc"));
+});
+
+test("the first chat of the guide sends its message, and exits", async ({ onTestFinished }) => {
+  const cluster = await startCluster();
+  onTestFinished(async () => void (await cluster.stop()));
+  writeFileSync(join(project, "first.mts"), examples[0]!.replace("http://127.0.0.1:7801", cluster.endpoint));
+  expect(await run("node", "first.mts")).toMatch(/Hello! sent\n$/);
+});

@@ -1,0 +1,31 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import type { Chat } from "../../src/api.ts";
+import { Connection } from "../../src/connection.ts";
+
+export interface Cluster {
+  endpoint: string;
+  /** Makes calls as a user. */
+  as(user: string): Chat["call"];
+  stop(): Promise<unknown>;
+}
+
+/** Starts a real node. Needs `CARILLON_BIN_DIR`, which scripts/environment.sh sets. */
+export async function startCluster(): Promise<Cluster> {
+  const script = fileURLToPath(new URL("cluster.py", import.meta.url));
+  const child = spawn("python3", ["-B", script], { stdio: ["pipe", "pipe", "inherit"] });
+  const exited = once(child, "exit");
+  for await (const endpoint of createInterface({ input: child.stdout })) {
+    return {
+      endpoint,
+      as(user) {
+        const connection = new Connection({ endpoints: [endpoint], user, device: "test", stream: false });
+        return (method, request) => connection.call(method, request);
+      },
+      stop: () => (child.stdin.end(), exited),
+    };
+  }
+  throw new Error("the node did not start: run `make build`, and source scripts/environment.sh");
+}
