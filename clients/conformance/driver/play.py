@@ -14,8 +14,9 @@ from .proxy import Proxy
 from .scenario import DEVICES, NODE_STEPS, USERS, Scenario, Step, calls, expand
 from .site import TOKEN_SECONDS, Rejected, Site
 
-POLL_SECONDS = 0.25
-TYPING_SECONDS = 1.0
+POLL_SECONDS = 0.2
+POLL_SECONDS_MAX = 1.0
+REPEAT_SECONDS = 1.0
 # Commands of the runner protocol that need no more than their arguments.
 PLAIN_COMMANDS = {"suspend", "resume", "load_more"}
 TIMELINE_COMMANDS = set(
@@ -149,6 +150,17 @@ class Play:
         token = self._site.token(self._id(DEVICES[device]), token_seconds)
         await (await self._device(device)).command("set_token", token=token)
 
+    async def step_connect_with_short_token(self, token_seconds: int, device: str = "phone"):
+        # One token could expire during the SDK's backoff.
+        one = await self._device(device)
+
+        async def offer_token() -> bool:
+            await self.step_set_token(token_seconds, device)
+            views = one.checker.views
+            return await one.wait(lambda: views["status"]["state"] == "online", REPEAT_SECONDS)
+
+        await self._poll(offer_token, bool, "the status online")
+
     async def step_kill(self, **device: str) -> None:
         await (await self._device(**device)).kill()
 
@@ -203,7 +215,7 @@ class Play:
             await self._command("set_typing", device, conversation)
             views = watcher.checker.views
             return await watcher.wait(
-                lambda: patterns.view_fits(expected, views.get(id_)), TYPING_SECONDS
+                lambda: patterns.view_fits(expected, views.get(id_)), REPEAT_SECONDS
             )
 
         await self._poll(type_once, bool, f"{expected} on {by}")
@@ -281,10 +293,11 @@ class Play:
             raise Failure(f"{device}: expected {expected}\nlast view: {describe(views.get(view))}")
 
     async def _poll(self, read: Callable[[], Awaitable], holds: Callable, expected: str):
-        deadline = time.monotonic() + self._wait_seconds
+        deadline, pause = time.monotonic() + self._wait_seconds, POLL_SECONDS
         while not holds(found := await read()):
             require(time.monotonic() < deadline, f"expected {expected}\nfound: {found}")
-            await asyncio.sleep(POLL_SECONDS)
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, POLL_SECONDS_MAX)
         return found
 
     def _rows(self, rows: object) -> list[dict]:
@@ -330,14 +343,14 @@ class Play:
             "expired inbox entries",
         )
 
-    async def step_counted(self, metric: str, reason: str) -> None:
+    async def step_counted(self, metric: str, label: str) -> None:
         def has_grown(counts: dict) -> bool:
             return any(
-                key[1:] == (metric, reason) and count > self._counts.get(key, 0)
+                key[1:] == (metric, label) and count > self._counts.get(key, 0)
                 for key, count in counts.items()
             )
 
-        await self._poll(self._site.counts, has_grown, f"more {metric} with {reason}")
+        await self._poll(self._site.counts, has_grown, f"more {metric} with {label}")
 
     # The checks at the end.
 

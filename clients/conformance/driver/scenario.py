@@ -38,6 +38,7 @@ STEPS = {
     "kill": "device",
     "stop": "device",
     "set_token": "token_seconds! device",
+    "connect_with_short_token": "token_seconds! device",
     "suspend": "device",
     "resume": "device",
     "load_more": "device",
@@ -68,7 +69,7 @@ STEPS = {
     "stored": "texts! conversation",
     "delivered": "rows!",
     "inbox_expired": "user",
-    "counted": "metric! reason!",
+    "counted": "metric! label!",
     "random": "steps! seed!",
     **NODE_STEPS,
 }

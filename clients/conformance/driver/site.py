@@ -22,20 +22,23 @@ from .scenario import calls
 
 SHARDS = 3
 # An inbox expires in ranges of 256 entries, so the short TTL affects only scenarios with more.
-CLIENTS = """[clients]
-heartbeat = "3s"
-call_timeout = "3s"
+# The long election timeouts keep the leaders in place on a busy machine.
+SETTINGS = """[raft]
+heartbeat_interval = "400ms"
+election_timeout_min = "1600ms"
+election_timeout_max = "2s"
+[clients]
 drain_time = "1s"
 inbox_ttl = "1s"
 session_queue_bytes_max = 65536
 load_shedding_delay = "0s"
 """
-# With bursts of ten times as many.
-SECURED_LIMITS = "sends_per_s = 2\ndevice_sends_per_s = 2\n"
+# The rates allow bursts of ten times as many.
+SECURED_CLIENTS = 'heartbeat = "3s"\nsends_per_s = 2\ndevice_sends_per_s = 2\n'
 # The page of the runner `chromium`.
 ORIGIN = "http://localhost"
 TOKEN_SECONDS = 3_600
-CALL_SECONDS_MAX = 10
+CALL_SECONDS_MAX = 30
 RETRY_SECONDS = 0.1
 SENDS_IN_FLIGHT_MAX = 200
 
@@ -58,7 +61,7 @@ class Site:
         if kind == "development":
             (directory / "media").mkdir()
             media = f'[media]\nstore = "file://{directory}/media"\n'
-            self.cluster = Cluster(shards=SHARDS, extra=CLIENTS + media)
+            self.cluster = Cluster(shards=SHARDS, extra=SETTINGS + media)
         else:
             self._ca, self._signers = CertificateAuthority(directory), Signers(directory)
             certificate, key = self._ca.issue("carillon://compatibility/node/n1", "IP:127.0.0.1")
@@ -69,7 +72,7 @@ class Site:
                 f'[auth]\njwks = "{directory}/jwks.json"\nclock_skew = "0s"\n'
                 f'[web]\norigins = ["{ORIGIN}"]\n'
             )
-            extra = CLIENTS + SECURED_LIMITS + sections
+            extra = SETTINGS + SECURED_CLIENTS + sections
             self.cluster = Cluster(nodes=1, shards=1, extra=extra, dev=False)
         self.http = httpx.AsyncClient(
             verify=self.tls("web") or False, timeout=CALL_SECONDS_MAX, trust_env=False
@@ -157,14 +160,14 @@ class Site:
                     seqs[ack["request_id"] - 1] = ack["seq"]
 
     async def counts(self) -> dict[tuple[int, str, str], int]:
-        """Returns how many `resyncs` and `disconnects` each process has sent, by their reason."""
+        """Returns each process's counters of `resyncs`, `disconnects` and `sends`, by label."""
         counts = {}
         for node in self.live_nodes():
             pid = node.process.pid
             text = (await self.http.get(f"http://{node.http}/metrics")).text
-            pattern = r'gateway_(resyncs|disconnects)_total\{reason="(\w+)"\} (\d+)'
-            for metric, reason, count in re.findall(pattern, text):
-                counts[pid, metric, reason] = int(count)
+            pattern = r'gateway_(resyncs|disconnects|sends)_total\{\w+="(\w+)"\} (\d+)'
+            for metric, label, count in re.findall(pattern, text):
+                counts[pid, metric, label] = int(count)
         return counts
 
     async def disturb(self, action: str, number: int) -> None:

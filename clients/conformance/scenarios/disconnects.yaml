@@ -22,6 +22,7 @@ device_removed:
 
 heartbeat_timeout:
   about: A device reconnects after `HEARTBEAT_TIMEOUT`, and sends what did not get through.
+  cluster: secured
   steps:
     - start
     - open
@@ -31,12 +32,14 @@ heartbeat_timeout:
     - network: stall_requests
     - send: three
     - say: two
-    - counted: {metric: disconnects, reason: heartbeat_timeout}
+    - counted: {metric: disconnects, label: heartbeat_timeout}
+    - status: [offline, connecting]
     - network: online
     - timeline: [one, two, three]
 
 unresponsive_connection:
   about: A device notices a connection that delivers nothing, and replaces it.
+  cluster: secured
   steps:
     - start
     - open
@@ -51,13 +54,12 @@ token_expires:
   about: A device asks for a new token after a rejected hello and after `CREDENTIAL_INVALID`.
   cluster: secured
   steps:
-    # The short token's time starts when the app runs, so a slow start does not use it up.
     - start: {token_seconds: -600}
     - open
     - status: offline
-    - set_token: 12
     - send: one
-    - timeline: [one]
+    - connect_with_short_token: 6
+    - counted: {metric: disconnects, label: credential_invalid}
     - status: offline
     - send: two
     - set_token: 3600

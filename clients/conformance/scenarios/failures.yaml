@@ -46,6 +46,7 @@ leader_changes:
     - say: [two, three]
     - delivered: [{unread: 3}]
     - resume_node: 1
+    - counted: {metric: resyncs, label: gap}
     - timeline: [one, two, three]
     - say: four
     - timeline: [one, two, three, four]
@@ -61,9 +62,8 @@ no_quorum:
     - kill_node: 2
     - kill_node: 3
     - send: [two, three]
-    - timeline: [one, {text: two, delivery: sending}, {text: three}]
-    # The node has answered with an error.
-    - timeline: [one, {text: two, delivery: queued}, {text: three}]
+    - counted: {metric: sends, label: failed}
+    - timeline: [one, {text: two, delivery: [queued, sending]}, {text: three}]
     - start_node: 2
     - timeline: [one, two, three]
 

@@ -26,7 +26,8 @@ slow_consumer:
     - timeline: [one]
     - network: stall_responses
     - say: {text: m1..m45, padding_bytes: 60000}
-    - counted: {metric: resyncs, reason: slow_consumer}
+    - delivered: [{unread: 46}]
+    - counted: {metric: resyncs, label: slow_consumer}
     - network: online
     - say: last
     - timeline: [one, m1..m45, last]
