@@ -52,6 +52,10 @@ LAYERS = {
         ["formats and contract"],
         [["node/client", "node/load"], ["node/cli"], ["node/bench", "node/import-export"]],
     ),
+    "SDKs for apps": (
+        ["clients and commands"],
+        [["clients/core"], ["clients/ffi"]],
+    ),
     "Kubernetes": (
         ["clients and commands"],
         [["crds", "operator/plan"], ["operator", "operator/kubectl"]],

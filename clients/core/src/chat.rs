@@ -117,7 +117,8 @@ impl Chat {
     /// Like [`Chat::call`], with a method's name such as `CreateConversation`, and the request and
     /// the response in the JSON of the web port.
     pub async fn call_json(&self, method: &str, request: &str) -> Result<String> {
-        let invalid = |error| Error::invalid(format!("the request of {method} is invalid: {error}"));
+        let invalid =
+            |error| Error::invalid(format!("the request of {method} is invalid: {error}"));
         let request = serde_json::from_str(request).map_err(invalid)?;
         macro_rules! dispatch {
             (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {$(

@@ -25,7 +25,7 @@ impl Error {
     pub const OUTBOX_FULL: &str = "OUTBOX_FULL";
     /// The outbox has no item with this id.
     pub const ITEM_NOT_FOUND: &str = "ITEM_NOT_FOUND";
-    /// No node responded, or the chat is suspended.
+    /// No node responded.
     pub const UNAVAILABLE: &str = "UNAVAILABLE";
     /// The token callback failed.
     pub const TOKEN_UNAVAILABLE: &str = "TOKEN_UNAVAILABLE";

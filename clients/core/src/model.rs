@@ -95,7 +95,7 @@ pub enum Delivery {
         /// The size of the file.
         total_bytes: u64,
     },
-    /// It waits for a connection, or for an earlier message.
+    /// It waits for a connection, for an earlier message, or for a cluster that has failed to store it.
     Queued,
     /// It waits for the cluster's response.
     Sending,

@@ -90,7 +90,11 @@ impl Timeline {
     ///
     /// # Errors
     /// `FILE_FAILED` if the file cannot be copied.
-    pub async fn send_image(&self, file: NewFile, caption: impl Into<NewMessage>) -> Result<String> {
+    pub async fn send_image(
+        &self,
+        file: NewFile,
+        caption: impl Into<NewMessage>,
+    ) -> Result<String> {
         self.upload(file, FileKind::Image, caption.into()).await
     }
 
@@ -185,7 +189,12 @@ impl Timeline {
         moved.await?.await.unwrap_or(Ok(()))
     }
 
-    async fn upload(&self, file: NewFile, kind: FileKind, mut message: NewMessage) -> Result<String> {
+    async fn upload(
+        &self,
+        file: NewFile,
+        kind: FileKind,
+        mut message: NewMessage,
+    ) -> Result<String> {
         let (copy, attachment) = self.view.worker().copy_file(file, kind).await?;
         message.content.attachments.insert(0, attachment);
         let send = (self.view).run(|engine, id| engine.send(id, message, Some(copy)));

@@ -13,7 +13,7 @@ use crate::error::ClientError;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
 use crate::range::Range;
-use crate::stubs::chat;
+use crate::stubs::{ChatRequest, chat};
 
 /// The maximum wait time of one `sync` call in the protocol.
 const SYNC_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -36,6 +36,11 @@ impl Api {
     pub fn as_user(&self, user: &str) -> Result<Self, ClientError> {
         let caller = self.caller.with_identity(USER_METADATA_KEY, user)?;
         Ok(Self { caller })
+    }
+
+    /// Makes any unary call with its request, such as a [`v1::ListPinsRequest`].
+    pub async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response, ClientError> {
+        request.send(&self.caller).await
     }
 
     /// Sends a message with a new random id. Returns when a majority of the replicas has it on

@@ -23,7 +23,7 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 
 /// Makes calls with a given identity: a user or an operator.
 #[derive(Debug, Clone)]
-pub(crate) struct Caller {
+pub struct Caller {
     endpoints: Arc<Endpoints>,
     /// The metadata that identifies the caller in every call.
     identity: Option<(&'static str, MetadataValue<Ascii>)>,

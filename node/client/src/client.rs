@@ -182,33 +182,61 @@ impl ClientBuilder {
     /// # Errors
     /// [`ClientError::Unavailable`] or [`ClientError::Timeout`] if no endpoint accepted the stream
     /// in time, and errors by which the server rejects the client.
-    pub async fn connect(self) -> Result<Client, ClientError> {
+    pub async fn connect(mut self) -> Result<Client, ClientError> {
+        let start = self.prepare()?;
+        let first = FirstConnect {
+            endpoints: start.caller.endpoints(),
+            identity: &start.identity,
+            stored: start.stored,
+            open_timeout: self.open_timeout,
+            limit: self.connect_timeout,
+        };
+        let connection = first.run().await?;
+        let position = start.stored.unwrap_or(connection.welcome.inbox_cursor);
+        Ok(self.spawn(start, Some(connection), position))
+    }
+
+    /// Starts the session without a network, and connects in the background. Its first event is
+    /// [`crate::Event::Connected`], or [`crate::Event::Disconnected`] once all endpoints have
+    /// failed. Sends wait for the connection. If the cursor store is empty, the events start at the
+    /// beginning of the inbox. Must be called within a tokio runtime.
+    ///
+    /// # Errors
+    /// [`ClientError::Config`] and [`ClientError::CursorStore`].
+    pub fn start(mut self) -> Result<Client, ClientError> {
+        let start = self.prepare()?;
+        let position = start.stored.unwrap_or(0);
+        Ok(self.spawn(start, None, position))
+    }
+
+    fn prepare(&mut self) -> Result<Start, ClientError> {
         check("in_flight_max", self.in_flight_max, SENDS_IN_FLIGHT_MAX)?;
         check("event_queue", self.event_queue, EVENT_QUEUE_MAX)?;
         let device = self.device.clone().unwrap_or_else(random_hex);
         let caller = self.caller(&device)?;
-        let endpoints = caller.endpoints().clone();
-        let api = Api::new(caller);
         let identity = Arc::new(Identity {
             user: self.user.clone(),
             device,
             platform: self.platform.clone(),
             client: format!("{} {LIBRARY}", self.app).trim_start().to_owned(),
         });
-        let (cursor, stored) =
-            Cursor::load(self.cursor).map_err(|error| ClientError::CursorStore {
-                what: "load",
-                message: error.to_string(),
-            })?;
-        let first = FirstConnect {
-            endpoints: &endpoints,
-            identity: &identity,
+        let store = std::mem::replace(&mut self.cursor, Box::new(MemoryCursor::default()));
+        let (cursor, stored) = Cursor::load(store).map_err(|error| ClientError::CursorStore {
+            what: "load",
+            message: error.to_string(),
+        })?;
+        Ok(Start {
+            caller,
+            identity,
+            cursor,
             stored,
-            open_timeout: self.open_timeout,
-            limit: self.connect_timeout,
-        };
-        let connection = first.run().await?;
-        let position = stored.unwrap_or(connection.welcome.inbox_cursor);
+        })
+    }
+
+    fn spawn(self, start: Start, connection: Option<Connection>, position: u64) -> Client {
+        let (identity, cursor) = (start.identity, start.cursor);
+        let endpoints = start.caller.endpoints().clone();
+        let api = Api::new(start.caller);
         cursor.begin_at(position);
         let cursor = Arc::new(cursor);
         let (commands, command_queue) = mpsc::channel(SENDS_IN_FLIGHT_MAX);
@@ -226,7 +254,7 @@ impl ClientBuilder {
             send_timeout: self.send_timeout,
         };
         tokio::spawn(Session::new(parts, connection, position).run());
-        Ok(Client(Arc::new(Shared {
+        Client(Arc::new(Shared {
             api,
             identity,
             commands,
@@ -234,7 +262,7 @@ impl ClientBuilder {
             send_timeout: self.send_timeout,
             ended,
             events: Mutex::new(Some(Events::new(event_queue, cursor))),
-        })))
+        }))
     }
 
     fn caller(&self, device: &str) -> Result<Caller, ClientError> {
@@ -273,6 +301,15 @@ fn check(what: &str, value: usize, max: usize) -> Result<(), ClientError> {
             "{what} is {value}, but must be 1 to {max}"
         )))
     }
+}
+
+/// The parts of a session that exist before its first connection.
+struct Start {
+    caller: Caller,
+    identity: Arc<Identity>,
+    cursor: Cursor,
+    /// The cursor from the store.
+    stored: Option<u64>,
 }
 
 /// The first connection of a client. Its failure is returned to the caller of `connect`.
@@ -418,20 +455,44 @@ impl Client {
     ) -> Result<SentMessage, ClientError> {
         let first_attempt_ms = millis_since_epoch(first_attempt);
         let (conversation, id) = (conversation.into(), id.into());
-        self.queue(conversation, id, content, first_attempt_ms)
+        self.queue(conversation, id, content, None, first_attempt_ms)
+            .await?
+            .await
+    }
+
+    /// Like [`Client::send_again`], with all fields of the request. `first_attempt_ms` is by this
+    /// device's clock; 0 means now.
+    pub async fn send_request(
+        &self,
+        request: v1::SendMessageRequest,
+    ) -> Result<SentMessage, ClientError> {
+        let first_attempt_ms = match request.first_attempt_ms {
+            0 => now_ms(),
+            given => given,
+        };
+        let (conversation, id) = (
+            request.conversation_id.into(),
+            request.client_message_id.into(),
+        );
+        let content = request.content.unwrap_or_default();
+        self.queue(conversation, id, content, request.expiry, first_attempt_ms)
             .await?
             .await
     }
 
     /// Queues a message and returns before it is acknowledged. Messages are sent in the order of
     /// these calls. Waits only if the maximum number of sends is in flight.
+    ///
+    /// If the server defers a message, for example at a rate limit, it may store later ones that are
+    /// in flight already. All others wait until the deferred message is answered. For a strict
+    /// order, await each send, or set [`ClientBuilder::in_flight_max`] to 1.
     pub async fn start_send(
         &self,
         conversation: impl Into<ConversationId>,
         id: impl Into<ClientMessageId>,
         content: v1::Content,
     ) -> Result<PendingSend, ClientError> {
-        self.queue(conversation.into(), id.into(), content, now_ms())
+        self.queue(conversation.into(), id.into(), content, None, now_ms())
             .await
     }
 
@@ -440,6 +501,7 @@ impl Client {
         conversation: ConversationId,
         client_message_id: ClientMessageId,
         content: v1::Content,
+        expiry: Option<v1::Expiry>,
         first_attempt_ms: i64,
     ) -> Result<PendingSend, ClientError> {
         let deadline = Instant::now() + self.0.send_timeout;
@@ -455,6 +517,7 @@ impl Client {
             conversation,
             client_message_id,
             content,
+            expiry,
             first_attempt_ms,
             deadline,
             reply,
@@ -560,6 +623,11 @@ impl Client {
             // An error means that the session has already ended.
             let _ = closed.await;
         }
+    }
+
+    /// Whether the session has ended. All its sends then fail with the reason for the end.
+    pub fn has_ended(&self) -> bool {
+        self.0.ended.get().is_some()
     }
 
     /// Returns the unary calls, as the same user and over the same connections.

@@ -26,6 +26,8 @@ pub struct Credentials {
 enum Trust {
     #[default]
     Unencrypted,
+    /// Unencrypted, also with a token.
+    Loopback,
     System,
     Ca(String),
 }
@@ -44,6 +46,18 @@ impl Credentials {
     pub fn system_cas(mut self) -> Self {
         self.trust = Trust::System;
         self
+    }
+
+    /// Allows a token without encryption. All endpoints must then be loopback addresses.
+    #[must_use]
+    pub fn loopback(mut self) -> Self {
+        self.trust = Trust::Loopback;
+        self
+    }
+
+    /// Whether all endpoints must be loopback addresses.
+    pub(crate) fn needs_loopback(&self) -> bool {
+        matches!(self.trust, Trust::Loopback)
     }
 
     /// Sets the client's certificate with its chain, and its key (PEM), for operators.
@@ -75,14 +89,15 @@ impl Credentials {
     /// encrypted.
     pub(crate) fn tls(&self) -> Result<Option<ClientTlsConfig>, ClientError> {
         let config = match &self.trust {
-            Trust::Unencrypted if self.own.is_some() || self.token.is_some() => {
+            Trust::Loopback if self.own.is_none() => return Ok(None),
+            Trust::Unencrypted if self.own.is_none() && self.token.is_none() => return Ok(None),
+            Trust::Unencrypted | Trust::Loopback => {
                 return Err(ClientError::Config(
                     "a token or certificate requires an encrypted connection: set the trusted CAs \
                      (ca or system_cas)"
                         .to_owned(),
                 ));
             }
-            Trust::Unencrypted => return Ok(None),
             Trust::System => ClientTlsConfig::new().with_native_roots(),
             Trust::Ca(pem) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem)),
         };
@@ -112,6 +127,7 @@ impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let trust = match self.trust {
             Trust::Unencrypted => "unencrypted",
+            Trust::Loopback => "loopback",
             Trust::System => "system CAs",
             Trust::Ca(_) => "a CA",
         };

@@ -3,6 +3,7 @@
 //! [`Endpoints`] has one channel for each endpoint, which connects when it is first used.
 //! Invariant: `preferred < entries.len()`.
 
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -62,7 +63,7 @@ impl Endpoints {
         let tls = credentials.tls()?;
         let entries = endpoints
             .iter()
-            .map(|name| entry(name, tls.as_ref()))
+            .map(|name| entry(name, tls.as_ref(), credentials.needs_loopback()))
             .collect::<Result<Vec<_>, _>>()?;
         let preferred = AtomicUsize::new(first % entries.len());
         Ok(Self {
@@ -104,7 +105,11 @@ impl Endpoints {
     }
 }
 
-fn entry(name: &str, tls: Option<&ClientTlsConfig>) -> Result<Entry, ClientError> {
+fn entry(
+    name: &str,
+    tls: Option<&ClientTlsConfig>,
+    needs_loopback: bool,
+) -> Result<Entry, ClientError> {
     let scheme = if tls.is_some() { "https" } else { "http" };
     let uri = match name.split_once("://") {
         None => format!("{scheme}://{name}"),
@@ -144,6 +149,11 @@ fn entry(name: &str, tls: Option<&ClientTlsConfig>) -> Result<Entry, ClientError
             "endpoint {name}: gRPC has no base path; use host:port"
         )));
     }
+    if needs_loopback && !uri.host().is_some_and(is_loopback) {
+        return Err(ClientError::Config(format!(
+            "endpoint {name}: without TLS a token goes only to a loopback address; use https"
+        )));
+    }
     let channel = endpoint
         .connect_timeout(TCP_CONNECT_TIMEOUT)
         .tcp_nodelay(true)
@@ -158,12 +168,26 @@ fn entry(name: &str, tls: Option<&ClientTlsConfig>) -> Result<Entry, ClientError
     })
 }
 
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn names(list: &[&str]) -> Vec<String> {
         list.iter().map(|name| (*name).to_owned()).collect()
+    }
+
+    #[tokio::test]
+    async fn unencrypted_token_goes_only_to_loopback_addresses() {
+        let credentials = Credentials::default().loopback().token("secret");
+        let local = names(&["127.0.0.1:1", "http://localhost:2", "[::1]:3"]);
+        Endpoints::new(&local, 0, credentials.clone()).expect("accepted");
+        let mixed = names(&["127.0.0.1:1", "http://10.0.0.1:2"]);
+        Endpoints::new(&mixed, 0, credentials).expect_err("rejected");
     }
 
     #[tokio::test]

@@ -1,4 +1,5 @@
-//! The Rust SDK of Carillon. It connects a user's device to a cluster.
+//! The Rust SDK of Carillon. It connects a user's device to a cluster, and stores nothing. Apps that
+//! need a store, an outbox and live views use `carillon-sdk`, which builds on it.
 //!
 //! * [`Client`]: a session. A send is acknowledged when a majority of the replicas has it on disk,
 //!   and it survives reconnects with the same id. Inbox entries arrive as [`Event`]s, once each, in
@@ -43,7 +44,7 @@
 //! * A send that returned `Ok` is stored. After [`ClientError::Timeout`] it may or may not be
 //!   stored. Send it again with the same [`ClientMessageId`] to find out; it is never stored twice.
 //! * The messages of a conversation are stored in the order of the `send` calls. See
-//!   [`Client::start_send`] for many sends in flight.
+//!   [`Client::start_send`] for the order of many sends in flight.
 //! * Every inbox entry after the cursor is delivered once, in order. If the process dies after
 //!   receiving a message and before requesting the next event, the message is delivered again.
 //! * Messages of large groups are in no inbox. Every message after the first
@@ -88,6 +89,7 @@ pub use events::{Event, Events};
 pub use ids::{ClientMessageId, ConversationId, attaching, custom, mentioning, reply, text};
 pub use pending::SentMessage;
 pub use range::Range;
+pub use stubs::ChatRequest;
 
 /// The generated types of the protocol.
 pub use carillon_proto::{admin as admin_proto, v1 as proto};

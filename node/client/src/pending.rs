@@ -8,6 +8,8 @@
 //! - `entries.len() - unsent.len()` frames are in flight on the current stream.
 //! - The frames of a conversation are sent in the order in which they were added, even if some are
 //!   sent again.
+//! - No frame is sent while an earlier message of its conversation is deferred and unanswered. The
+//!   server may defer that message again, and store the later one first.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
@@ -43,6 +45,7 @@ pub(crate) struct OutgoingMessage {
     pub(crate) conversation: ConversationId,
     pub(crate) client_message_id: ClientMessageId,
     pub(crate) content: v1::Content,
+    pub(crate) expiry: Option<v1::Expiry>,
     /// When the application first sent it, by this device's clock, in milliseconds since the Unix
     /// epoch.
     pub(crate) first_attempt_ms: i64,
@@ -64,6 +67,8 @@ pub(crate) struct PendingSends {
     /// The sends by request id, which is the order in which they were added.
     entries: BTreeMap<u64, Entry>,
     unsent: BTreeSet<u64>,
+    /// The sends that the server has deferred at least once.
+    deferred: BTreeSet<u64>,
     next_request_id: u64,
     /// The time limit of a send, for the error.
     send_timeout: Duration,
@@ -74,6 +79,7 @@ impl PendingSends {
         Self {
             entries: BTreeMap::new(),
             unsent: BTreeSet::new(),
+            deferred: BTreeSet::new(),
             next_request_id: 1,
             send_timeout,
         }
@@ -113,18 +119,20 @@ impl PendingSends {
         let capacity = in_flight_max.saturating_sub(self.in_flight());
         let mut waiting: HashSet<&str> = HashSet::new();
         let mut chosen = Vec::new();
-        for request_id in &self.unsent {
+        // Without deferred messages, those in flight need no look.
+        let first = self.deferred.first().into_iter().chain(self.unsent.first());
+        let first = first.min().copied().unwrap_or_default();
+        for (request_id, entry) in self.entries.range(first..) {
             if chosen.len() >= capacity {
                 break;
             }
-            let entry = &self.entries[request_id];
             let conversation = entry.message.conversation.as_str();
-            // A delayed message delays the later ones of its conversation.
-            let delayed = entry.not_before.is_some_and(|at| at > now);
-            if delayed || waiting.contains(conversation) {
-                waiting.insert(conversation);
-            } else {
+            let is_due = entry.not_before.is_none_or(|at| at <= now);
+            if is_due && self.unsent.contains(request_id) && !waiting.contains(conversation) {
                 chosen.push(*request_id);
+            }
+            if self.deferred.contains(request_id) {
+                waiting.insert(conversation);
             }
         }
         chosen
@@ -182,6 +190,7 @@ impl PendingSends {
                     "send deferred by the server; will retry"
                 );
                 entry.not_before = Some(now + entry.backoff.next_wait().max(requested_wait));
+                self.deferred.insert(request_id);
                 self.unsent.insert(request_id);
             }
         } else if let Some(entry) = self.remove(request_id) {
@@ -202,6 +211,7 @@ impl PendingSends {
             }
             let (request_id, entry) = first.remove_entry();
             self.unsent.remove(&request_id);
+            self.deferred.remove(&request_id);
             answer(
                 entry.message.reply,
                 entry.message.permit,
@@ -216,6 +226,7 @@ impl PendingSends {
     /// Fails all sends, because the session has ended.
     pub(crate) fn fail_all(&mut self, error: &ClientError) {
         self.unsent.clear();
+        self.deferred.clear();
         for (_, entry) in std::mem::take(&mut self.entries) {
             answer(
                 entry.message.reply,
@@ -228,16 +239,21 @@ impl PendingSends {
     /// Returns when the next action is due without an incoming frame.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
         let expiry = self.entries.values().next().map(|e| e.message.deadline);
-        let retry = self
-            .unsent
-            .iter()
-            .filter_map(|request_id| self.entries[request_id].not_before)
+        // Only the first deferred message of a conversation waits for a time. The others wait for
+        // its response, and their past times would make the timer fire again and again.
+        let mut conversations = HashSet::new();
+        let deferred = self.deferred.iter().map(|id| (id, &self.entries[id]));
+        let retry = deferred
+            .filter(|(_, entry)| conversations.insert(entry.message.conversation.as_str()))
+            .filter(|(request_id, _)| self.unsent.contains(request_id))
+            .filter_map(|(_, entry)| entry.not_before)
             .min();
         expiry.into_iter().chain(retry).min()
     }
 
     fn remove(&mut self, request_id: u64) -> Option<Entry> {
         self.unsent.remove(&request_id);
+        self.deferred.remove(&request_id);
         self.entries.remove(&request_id)
     }
 }
@@ -247,7 +263,7 @@ fn send_request(message: &OutgoingMessage, clock_offset_ms: i64) -> v1::SendMess
         conversation_id: message.conversation.as_str().to_owned(),
         client_message_id: message.client_message_id.as_str().to_owned(),
         content: Some(message.content.clone()),
-        expiry: None,
+        expiry: message.expiry,
         first_attempt_ms: message.first_attempt_ms.saturating_add(clock_offset_ms),
     }
 }
@@ -292,6 +308,7 @@ mod tests {
                 conversation: conversation.into(),
                 client_message_id: ClientMessageId::random(),
                 content: text("hi"),
+                expiry: None,
                 first_attempt_ms: 1_000,
                 deadline: self.now + TIMEOUT,
                 reply,
@@ -359,7 +376,24 @@ mod tests {
         rig.defer(1);
         assert_eq!(rig.frames(256), [2]);
         rig.now = rig.pending.next_wake().expect("a retry is due");
-        assert_eq!(rig.frames(256), [1, 3]);
+        assert_eq!(rig.frames(256), [1]);
+        rig.acknowledge(1);
+        assert_eq!(rig.frames(256), [3]);
+    }
+
+    #[test]
+    fn deferred_messages_are_sent_again_one_at_a_time() {
+        let mut rig = Rig::new();
+        let _answers: Vec<_> = ["a", "a", "a"].map(|c| rig.add(c)).into();
+        assert_eq!(rig.frames(256), [1, 2, 3]);
+        (1..=3).for_each(|request_id| rig.defer(request_id));
+        rig.now += Duration::from_secs(1);
+        for request_id in 1..=3 {
+            assert_eq!(rig.frames(256), [request_id]);
+            assert!(rig.frames(256).is_empty());
+            assert!(rig.pending.next_wake().is_some_and(|at| at > rig.now));
+            rig.acknowledge(request_id);
+        }
     }
 
     #[test]

@@ -108,6 +108,8 @@ pub(crate) struct Session {
     link: Link,
     /// The endpoint to try next.
     next_index: usize,
+    /// Whether the application has no event about the connection yet.
+    is_starting: bool,
     /// The number of consecutive failed endpoints since the last pause.
     failed_in_round: usize,
     backoff: Backoff,
@@ -136,11 +138,13 @@ enum End {
 }
 
 impl Session {
-    /// Creates a session with an open stream, starting after `position` in the inbox.
-    pub(crate) fn new(parts: Parts, connection: Connection, position: u64) -> Self {
+    /// Creates a session that starts after `position` in the inbox. Without an open stream, it
+    /// opens one at once.
+    pub(crate) fn new(parts: Parts, connection: Option<Connection>, position: u64) -> Self {
         let mut session = Self {
             link: Link::Waiting(Instant::now()),
-            next_index: connection.index,
+            next_index: parts.endpoints.preferred(),
+            is_starting: true,
             failed_in_round: 0,
             backoff: Backoff::default(),
             pending: PendingSends::new(parts.send_timeout),
@@ -159,7 +163,9 @@ impl Session {
             ack_due: None,
             parts,
         };
-        session.opened(Box::new(connection));
+        if let Some(connection) = connection {
+            session.opened(Box::new(connection));
+        }
         session
     }
 
@@ -463,6 +469,7 @@ impl Session {
         );
         self.parts.endpoints.prefer(connection.index);
         self.next_index = connection.index;
+        self.is_starting = false;
         self.failed_in_round = 0;
         self.push_event(Event::Connected {
             endpoint: connection.endpoint.clone(),
@@ -492,6 +499,12 @@ impl Session {
             Duration::ZERO
         } else {
             self.failed_in_round = 0;
+            if std::mem::take(&mut self.is_starting) {
+                self.push_event(Event::Disconnected {
+                    error,
+                    reconnecting: true,
+                });
+            }
             self.backoff.next_wait()
         };
         self.link = Link::Waiting(Instant::now() + wait);

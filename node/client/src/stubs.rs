@@ -38,6 +38,28 @@ pub(crate) mod chat {
     carillon_proto::chat_methods!(stubs);
 }
 
+/// The request of a unary call of `carillon.v1.Chat`, for [`crate::Api::call`].
+pub trait ChatRequest: Clone + Send + Sync + 'static {
+    /// The response of the call.
+    type Response: Send + 'static;
+
+    #[doc(hidden)]
+    fn send(self, caller: &Caller) -> BoxFuture<'_, Result<Self::Response, ClientError>>;
+}
+
+macro_rules! chat_requests {
+    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {$(
+        impl ChatRequest for $request {
+            type Response = $response;
+
+            fn send(self, caller: &Caller) -> BoxFuture<'_, Result<$response, ClientError>> {
+                chat::$name(caller, self)
+            }
+        }
+    )*};
+}
+carillon_proto::chat_methods!(chat_requests);
+
 pub(crate) mod backend {
     use super::{ANSWER_BYTES_MAX, BackendClient as Stub, BoxFuture, Caller, ClientError};
     carillon_proto::backend_methods!(stubs);

@@ -104,6 +104,30 @@ async fn message_is_acknowledged_and_delivered() {
 }
 
 #[tokio::test]
+async fn session_starts_without_network_and_sends_later() {
+    let cluster = FakeCluster::start(2).await;
+    (0..2).for_each(|node| cluster.set_down(node, true));
+    let alice = builder(&cluster, "alice").start().expect("started");
+    let mut events = alice.events().expect("taken once");
+    let sent = alice.start_send(CONVERSATION, "m0", text("hello")).await;
+    let first = next(&mut events).await;
+    assert!(
+        matches!(
+            first,
+            Event::Disconnected {
+                reconnecting: true,
+                ..
+            }
+        ),
+        "{first:?}"
+    );
+    cluster.set_down(1, false);
+    assert!(matches!(next(&mut events).await, Event::Connected { .. }));
+    assert_eq!(sent.expect("queued").await.expect("stored").seq, 1);
+    assert_eq!(messages(&mut events, 1).await, ["m0"]);
+}
+
+#[tokio::test]
 async fn endpoints_are_tried_in_turn() {
     let cluster = FakeCluster::start(2).await;
     cluster.set_down(0, true);

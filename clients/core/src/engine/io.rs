@@ -1,0 +1,84 @@
+//! What the engine asks of the network, and what it gets back.
+
+use carillon_client::Event;
+use carillon_proto::v1;
+
+use crate::error::{Error, Result};
+use crate::store::Action;
+
+/// Identifies a request, or a session.
+pub(crate) type CallId = u64;
+
+/// A task for the network or the file system. It runs after the transaction that caused it.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Starts a session, which reconnects until it ends.
+    Connect {
+        session: CallId,
+        inbox_cursor: u64,
+    },
+    /// Ends the session.
+    Disconnect,
+    /// Asks the callback for a token before the next use.
+    RenewToken,
+    Request(CallId, Request),
+    /// Stops waiting for a response. The request may still take effect.
+    Cancel(CallId),
+    Typing {
+        conversation: String,
+        is_typing: bool,
+    },
+    /// Moves the copy of a file into the file cache if it has an address, else deletes it.
+    ReleaseFile {
+        name: String,
+        url: Option<String>,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum Request {
+    Conversations(v1::ListConversationsRequest),
+    Messages(v1::ListMessagesRequest),
+    Profiles(v1::GetProfilesRequest),
+    Receipts(v1::ListReceiptsRequest),
+    Watch(v1::Watch),
+    Upload {
+        name: String,
+        media: v1::Media,
+    },
+    Outbox {
+        conversation: String,
+        action: Action,
+    },
+}
+
+#[derive(Debug)]
+pub(crate) enum Response {
+    Conversations(v1::ListConversationsResponse),
+    Messages(v1::ListMessagesResponse),
+    Profiles(Vec<v1::Profile>),
+    Receipts(Vec<v1::Receipt>),
+    Watch(v1::WatchAck),
+    Uploaded {
+        url: String,
+    },
+    Sent(v1::SendMessageResponse),
+    /// A message has this revision now.
+    Changed {
+        revision: u64,
+    },
+    /// The read position or the draft is stored.
+    Stored,
+}
+
+#[derive(Debug)]
+pub(crate) enum Input {
+    Event(CallId, Box<Event>),
+    /// The session has ended, or could not start.
+    Ended(CallId, Error),
+    Response(CallId, Result<Box<Response>>),
+    Progress {
+        call: CallId,
+        uploaded_bytes: u64,
+    },
+}

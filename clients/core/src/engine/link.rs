@@ -1,0 +1,216 @@
+//! The connection: when a session starts and ends, and what its events mean.
+
+use carillon_client::Event;
+
+use super::io::{CallId, Effect};
+
+use super::time::Retry;
+use super::{Engine, Purpose};
+use crate::error::{Error, Result};
+use crate::model::Status;
+use crate::store::Account;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Link {
+    /// No session: the chat is suspended, waits for a retry, or reads the first page of the list.
+    Idle,
+    /// The session tries to connect.
+    Started(CallId),
+    Connected(CallId),
+    /// The cluster forbids reconnecting.
+    Closed(Error),
+}
+
+impl Link {
+    pub(super) fn has_session(&self, id: CallId) -> bool {
+        matches!(self, Self::Started(session) | Self::Connected(session) if *session == id)
+    }
+}
+
+impl Engine {
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.is_suspended
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        matches!(self.link, Link::Connected(_))
+    }
+
+    /// Fails if the chat will never connect again.
+    pub(super) fn check_not_closed(&self) -> Result<()> {
+        match &self.link {
+            Link::Closed(error) => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn suspend(&mut self) -> Result<()> {
+        self.is_suspended = true;
+        if self.check_not_closed().is_ok() {
+            self.stop_session(Link::Idle);
+            self.status = Status::Suspended;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn resume(&mut self) -> Result<()> {
+        self.check_not_closed()?;
+        if std::mem::take(&mut self.is_suspended) {
+            self.status = Status::Connecting;
+        }
+        if !self.is_connected() {
+            self.stop_session(Link::Idle);
+            self.link_retry = Retry::default();
+        }
+        Ok(())
+    }
+
+    pub(super) fn advance_link(&mut self) {
+        if self.is_suspended || self.link != Link::Idle || !self.link_retry.is_due(&self.clock) {
+            return;
+        }
+        let Some(inbox_cursor) = self.account.inbox_cursor else {
+            return self.advance_login();
+        };
+        let session = self.next_call();
+        self.link = Link::Started(session);
+        self.effects.push(Effect::Connect {
+            session,
+            inbox_cursor,
+        });
+    }
+
+    /// Ends the session and all requests.
+    pub(super) fn stop_session(&mut self, link: Link) {
+        self.cancel(|_| true);
+        self.effects.push(Effect::Disconnect);
+        self.link = link;
+        self.connection_lost();
+    }
+
+    /// Handles the end of a session, or a failure before its start.
+    pub(super) fn link_failed(&mut self, error: Error) -> Result<()> {
+        if error.reason == "CURSOR_BEYOND_HEAD" {
+            return self.start_over();
+        }
+        if error.needs_token() {
+            self.effects.push(Effect::RenewToken);
+        } else if !error.is_transient {
+            self.stop_session(Link::Closed(error.clone()));
+            self.status = Status::Closed { error: Some(error) };
+            return Ok(());
+        }
+        self.stop_session(Link::Idle);
+        self.link_retry.fail(&self.clock, &mut self.random);
+        self.status = Status::Offline { error };
+        Ok(())
+    }
+
+    /// Logs in again, because the store is of another cluster, or is ahead of a restored one.
+    pub(super) fn start_over(&mut self) -> Result<()> {
+        tracing::warn!("the store does not match the cluster; reading everything again");
+        self.stop_session(Link::Idle);
+        self.link_retry.fail(&self.clock, &mut self.random);
+        self.status = Status::Connecting;
+        self.drop_entries_with_positions()?;
+        self.store.clear()?;
+        self.account = Account {
+            device: std::mem::take(&mut self.account.device),
+            ..Account::default()
+        };
+        self.list_sync = Default::default();
+        self.conversations
+            .values_mut()
+            .for_each(|open| open.start_over());
+        self.touch_all();
+        Ok(())
+    }
+
+    /// Moves the cursor over entries that the device will not read.
+    pub(super) fn skip_inbox(&mut self, through: u64) {
+        self.account.inbox_cursor = self.account.inbox_cursor.max(Some(through));
+        self.account.inbox_skips += 1;
+        self.list_sync.require(through);
+        self.cancel(|purpose| matches!(purpose, Purpose::Page(..)));
+        self.conversations
+            .values_mut()
+            .for_each(|open| open.check_again());
+    }
+
+    fn connection_lost(&mut self) {
+        for open in self.conversations.values_mut() {
+            open.typing.clear();
+            open.is_dirty = true;
+        }
+    }
+
+    pub(super) fn event(&mut self, event: Event) -> Result<()> {
+        let (Link::Started(session) | Link::Connected(session)) = self.link else {
+            return Ok(());
+        };
+        match event {
+            Event::Connected { .. } => {
+                self.link = Link::Connected(session);
+                self.link_retry = Retry::default();
+                self.status = Status::Online;
+                self.list_sync.connected();
+                self.people.connected();
+                self.outbox
+                    .values_mut()
+                    .for_each(|pending| pending.retry = Retry::default());
+                self.conversations
+                    .values_mut()
+                    .for_each(|open| open.check_again());
+            }
+            Event::Disconnected { error, .. } => {
+                self.link = Link::Started(session);
+                self.status = Status::Offline {
+                    error: error.into(),
+                };
+                // The session repeats sends, and uploads do not depend on it. All other requests
+                // start again on the next connection, instead of waiting for their timeouts.
+                let messages = self.message_positions();
+                self.cancel(
+                    |purpose| !matches!(purpose, Purpose::Outbox(at) if messages.contains(at)),
+                );
+                self.connection_lost();
+            }
+            Event::Message(entry) | Event::ConversationState(entry) | Event::Contact(entry) => {
+                self.apply_entry_to_row(&entry)?;
+                self.account.inbox_cursor = self.account.inbox_cursor.max(Some(entry.inbox_seq));
+                if let Some(message) = entry.message {
+                    self.apply_entry(message, true)?;
+                }
+            }
+            Event::InboxExpired { through, .. } => self.skip_inbox(through),
+            Event::TimelineHead(head) => {
+                self.apply_head_to_row(&head.conversation_id, head.last_seq)?;
+                self.entry_exists(&head.conversation_id, head.last_seq);
+            }
+            Event::TimelineMessage(message) => {
+                self.apply_timeline_message_to_row(&message)?;
+                // A large group costs no space until the user opens it.
+                let id = &message.conversation_id;
+                let is_wanted = self.conversations.contains_key(id)
+                    || self
+                        .store
+                        .span_at(id, message.seq.saturating_sub(1))?
+                        .is_some()
+                    || self.store.span_at(id, message.seq)?.is_some();
+                self.apply_entry(message, is_wanted)?;
+            }
+            Event::MessagesUpdated(update) => self.apply_update(update)?,
+            Event::RoomLeft {
+                conversation_id,
+                error,
+            } => {
+                self.report(&conversation_id, Some(error.into()));
+            }
+            Event::Presence(presence) => self.people.update_presence(presence),
+            Event::Ephemeral(event) => self.apply_ephemeral_event(event),
+            // The next message of a room shows a gap by its position.
+            _ => {}
+        }
+        Ok(())
+    }
+}

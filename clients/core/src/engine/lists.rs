@@ -1,0 +1,125 @@
+//! The views of the conversation list.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::render::{self, Expiry};
+use super::{Engine, PAGE_SIZE, ViewId};
+use crate::error::{Error, Result};
+use crate::model::{ConversationRow, ListState};
+use crate::updates::{Publisher, Reader};
+
+pub(super) struct ListView {
+    publisher: Publisher<ConversationRow, ListState>,
+    archived: bool,
+    size: usize,
+    /// The rows of the window that have not changed since they were read.
+    unchanged: HashMap<String, Arc<ConversationRow>>,
+    /// The uptime at which the first preview expires.
+    expires_at_ms: Option<u64>,
+    pub(super) is_dirty: bool,
+}
+
+impl ListView {
+    pub(super) fn touch(&mut self, id: &str) {
+        self.unchanged.remove(id);
+        self.is_dirty = true;
+    }
+
+    pub(super) fn touch_all(&mut self) {
+        self.unchanged.clear();
+        self.is_dirty = true;
+    }
+}
+
+impl Engine {
+    pub(crate) fn open_list(
+        &mut self,
+        view: ViewId,
+        archived: bool,
+    ) -> Reader<ConversationRow, ListState> {
+        let (publisher, reader) = Publisher::new();
+        let list = ListView {
+            publisher,
+            archived,
+            size: PAGE_SIZE,
+            unchanged: HashMap::new(),
+            expires_at_ms: None,
+            is_dirty: true,
+        };
+        self.lists.insert(view, list);
+        reader
+    }
+
+    pub(crate) fn load_more(&mut self, view: ViewId) -> Result<()> {
+        let list = self
+            .lists
+            .get_mut(&view)
+            .ok_or_else(|| Error::closed("list"))?;
+        list.size += PAGE_SIZE;
+        list.is_dirty = true;
+        Ok(())
+    }
+
+    pub(super) fn expire_rows(&mut self) {
+        for list in self.lists.values_mut() {
+            if list
+                .expires_at_ms
+                .is_some_and(|at| self.clock.has_reached(at))
+            {
+                list.touch_all();
+            }
+        }
+    }
+
+    pub(super) fn refresh_lists(&mut self) -> Result<()> {
+        let mut lists = std::mem::take(&mut self.lists);
+        let mut dirty = lists.values_mut().filter(|list| list.is_dirty);
+        let result = dirty.try_for_each(|list| self.refresh_list(list));
+        self.lists = lists;
+        result
+    }
+
+    fn refresh_list(&self, list: &mut ListView) -> Result<()> {
+        let mut ids = self.store.row_ids(list.archived, list.size + 1)?;
+        let has_more =
+            ids.len() > list.size || ids.len() == list.size && !self.account.is_list_complete;
+        ids.truncate(list.size);
+        let mut unchanged = std::mem::take(&mut list.unchanged);
+        let mut expiry = Expiry::new(&self.clock);
+        let mut rows = Vec::with_capacity(ids.len());
+        for id in ids {
+            let row = match unchanged.remove(&id) {
+                Some(row) => row,
+                None => {
+                    let Some(stored) = self.store.row(&id)? else {
+                        continue;
+                    };
+                    let mut summary = self.with_outbox(stored).into_summary();
+                    summary
+                        .last_message
+                        .iter_mut()
+                        .for_each(|last| expiry.apply(last));
+                    Arc::new(render::row(summary))
+                }
+            };
+            row.summary
+                .last_message
+                .iter()
+                .for_each(|last| expiry.note(last));
+            list.unchanged.insert(id, row.clone());
+            rows.push(row);
+        }
+        list.expires_at_ms = expiry.next_ms();
+        list.is_dirty = false;
+        let unread_total = self.store.unread_total()?;
+        list.publisher.publish(
+            rows,
+            ListState {
+                unread_total,
+                has_more,
+            },
+        );
+        Ok(())
+    }
+}

@@ -1,0 +1,207 @@
+//! How messages get into the store, and leave it.
+
+use carillon_proto::v1;
+use carillon_proto::v1::deletion::Reason;
+use carillon_proto::v1::system_message::Change;
+
+use super::{Engine, Purpose};
+use crate::error::Result;
+use crate::store::{Order, Span, Stored};
+
+/// Written messages after which the engine checks the size of the database.
+const PRUNING_INTERVAL_MESSAGES: u32 = 1_000;
+/// Conversations that one turn prunes.
+const PRUNED_PER_TURN: usize = 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Pruning {
+    /// The messages to write before the next check. The first check is at the start.
+    messages_left: u32,
+    /// The last conversation that the running pass has pruned.
+    after: Option<String>,
+}
+
+/// Where a copy of a message comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// A page of messages, which has only those that the user can see.
+    Page,
+    /// A new entry of the timeline.
+    Entry,
+    /// A report of a change, which may be about a hidden message.
+    Change,
+}
+
+impl Engine {
+    /// Applies a new entry of a timeline, and stores it if it is wanted.
+    pub(super) fn apply_entry(&mut self, entry: v1::Message, is_wanted: bool) -> Result<()> {
+        let (id, seq) = (entry.conversation_id.clone(), entry.seq);
+        self.entry_exists(&id, seq);
+        if let Some(open) = self.conversations.get_mut(&id) {
+            open.typing.remove(&entry.sender_id);
+        }
+        if let Some(Change::Trimmed(trimmed)) = entry.system().and_then(|all| all.change.as_ref()) {
+            let first_seq = self.store.timeline(&id)?.first_seq;
+            self.set_first_seq(&id, first_seq.max(trimmed.through_seq + 1))?;
+        }
+        if let Some(changed) = entry.changed_message()
+            && (is_wanted || matches!(self.store.message(&id, changed.seq)?, Stored::Message(_)))
+        {
+            self.put(&id, changed.clone(), Source::Change)?;
+        }
+        let is_in_outbox = self.position_of(&id, &entry.client_message_id).is_some();
+        if (is_wanted || is_in_outbox) && seq >= self.store.timeline(&id)?.first_seq {
+            self.put(&id, entry, Source::Entry)?;
+            self.store.add_span(&id, Span::new(seq, seq))?;
+        }
+        Ok(())
+    }
+
+    /// Applies the changes of a watched conversation.
+    pub(super) fn apply_update(&mut self, update: v1::MessagesUpdated) -> Result<()> {
+        let id = update.conversation_id;
+        let Some(open) = self.conversations.get_mut(&id) else {
+            return Ok(());
+        };
+        open.revision_head = open.revision_head.max(update.revision);
+        for message in update.messages {
+            self.put(&id, message, Source::Change)?;
+        }
+        let mut record = self.store.timeline(&id)?;
+        if (update.after_revision..update.revision).contains(&record.revision) {
+            record.revision = update.revision;
+            self.store.save_timeline(&id, record)?;
+        }
+        Ok(())
+    }
+
+    /// Stores a copy of a message, unless the stored one is newer.
+    ///
+    /// A change of a message outside all spans is stored, too. The entry or page that brings the
+    /// message may be in flight with an older copy, and no later revision would repair that.
+    pub(super) fn put(&mut self, id: &str, mut message: v1::Message, source: Source) -> Result<()> {
+        id.clone_into(&mut message.conversation_id);
+        let item_id = self.item_id_of(&message).map(str::to_owned);
+        if let Some(position) = item_id.as_ref().and_then(|item| self.position_of(id, item)) {
+            self.remove_entry(position)?;
+        }
+        self.touch(id);
+        let reason = message.deletion().map(v1::Deletion::reason);
+        if matches!(reason, Some(Reason::Hidden | Reason::Retention)) {
+            self.cancel_page(id);
+            return self.store.hide_message(id, message.seq);
+        }
+        if message.unlisted || message.body.is_none() {
+            return Ok(());
+        }
+        match self.store.message(id, message.seq)? {
+            Stored::Message(mut stored) => {
+                if stored.revision() > message.revision() {
+                    std::mem::swap(&mut *stored, &mut message);
+                }
+                keep_own_reactions(&mut message, &stored);
+            }
+            Stored::Hidden if source != Source::Page => return Ok(()),
+            Stored::Absent
+                if source == Source::Change && self.store.span_at(id, message.seq)?.is_some() =>
+            {
+                return Ok(());
+            }
+            Stored::Hidden | Stored::Absent => {}
+        }
+        self.pruning.messages_left = self.pruning.messages_left.saturating_sub(1);
+        self.store.save_message(&message, item_id.as_deref())
+    }
+
+    /// Cancels a page in flight, which may still have a message that is hidden now.
+    fn cancel_page(&mut self, id: &str) {
+        if self.cancel(|purpose| matches!(purpose, Purpose::Page(other, _) if other == id))
+            && let Some(open) = self.conversations.get_mut(id)
+        {
+            open.check_again();
+        }
+    }
+
+    pub(super) fn hide_through(&mut self, id: &str, seq: u64) -> Result<()> {
+        let mut record = self.store.timeline(id)?;
+        if seq > record.hidden_through_seq {
+            record.hidden_through_seq = seq;
+            self.store.save_timeline(id, record)?;
+            self.set_first_seq(id, record.first_seq)?;
+        }
+        Ok(())
+    }
+
+    /// Records the first entry that the user can see, and drops the older ones.
+    pub(super) fn set_first_seq(&mut self, id: &str, first_seq: u64) -> Result<()> {
+        let mut record = self.store.timeline(id)?;
+        let first_seq = first_seq.max(record.hidden_through_seq + 1);
+        // If it moves back, the span below ends at an entry that was never read.
+        self.store
+            .delete_through(id, first_seq.max(record.first_seq) - 1)?;
+        record.first_seq = first_seq;
+        self.store.save_timeline(id, record)?;
+        self.touch(id);
+        // This span gives a window a place in a conversation without messages.
+        self.store
+            .add_span(id, Span::new(first_seq - 1, first_seq - 1))
+    }
+
+    /// Drops old messages while the database is too large, a few conversations in each turn.
+    pub(super) fn advance_pruning(&mut self) -> Result<()> {
+        if self.pruning.messages_left == 0 && self.pruning.after.is_none() {
+            self.pruning.messages_left = PRUNING_INTERVAL_MESSAGES;
+            self.pruning.after = Some(String::new());
+        }
+        for _ in 0..PRUNED_PER_TURN {
+            let Some(after) = self.pruning.after.take() else {
+                return Ok(());
+            };
+            if self.store.used_bytes()? > self.limits.database_bytes_max
+                && let Some(id) = self.store.conversation_after(&after)?
+            {
+                self.prune(&id)?;
+                self.pruning.after = Some(id);
+            }
+        }
+        self.clock.wake_at(self.clock.after(1));
+        Ok(())
+    }
+
+    fn prune(&mut self, id: &str) -> Result<()> {
+        let (all, kept) = (
+            Span::new(0, Span::SEQ_MAX),
+            self.limits.kept_messages_min as usize,
+        );
+        let newest = self.store.seqs(id, all, Order::NewestFirst, kept + 1)?;
+        let Some(&through) = newest.get(kept) else {
+            return Ok(());
+        };
+        let shown_from = self
+            .conversations
+            .get(id)
+            .and_then(|open| open.oldest_needed_seq());
+        match shown_from.map_or(Some(through), |from| from.checked_sub(1)) {
+            Some(limit) => {
+                self.touch(id);
+                self.store.delete_through(id, through.min(limit))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Fills in `own` where a frame has left it out.
+fn keep_own_reactions(newer: &mut v1::Message, older: &v1::Message) {
+    let reactions = newer
+        .annotations
+        .iter_mut()
+        .flat_map(|all| &mut all.reactions);
+    for reaction in reactions.filter(|reaction| reaction.own.is_none()) {
+        let known = older
+            .reactions()
+            .iter()
+            .find(|known| known.reaction == reaction.reaction);
+        reaction.own = known.and_then(|known| known.own);
+    }
+}

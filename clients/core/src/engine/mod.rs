@@ -1,0 +1,300 @@
+//! The state of a chat, and all decisions. The engine has a store, but no network and no clock.
+//!
+//! It works in turns: [`Engine::begin`], any inputs and commands, [`Engine::finish`]. A turn is one
+//! transaction, so an inbox entry and the cursor are stored together. Views change, and effects
+//! run, only after the commit.
+
+mod change;
+mod fetch;
+mod io;
+mod link;
+mod lists;
+mod messages;
+mod outbox;
+mod people;
+mod render;
+mod rows;
+mod sending;
+#[cfg(test)]
+mod tests;
+mod time;
+mod timelines;
+mod window;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tokio::sync::watch;
+
+use self::fetch::PageCall;
+pub(crate) use self::io::{CallId, Effect, Input, Request, Response};
+use self::link::Link;
+use self::lists::ListView;
+use self::messages::Pruning;
+use self::outbox::Pending;
+use self::people::People;
+use self::rows::{ListSync, Listing};
+pub(crate) use self::time::Now;
+use self::time::{Clock, Retry};
+use self::timelines::OpenConversation;
+pub(crate) use self::window::Scroll;
+use crate::error::{Error, Result};
+use crate::files;
+use crate::model::Status;
+use crate::options::{Limits, Options};
+use crate::store::{Account, Store};
+
+/// Rows or items by which a window grows.
+const PAGE_SIZE: usize = 50;
+/// Minimum time between two changes of the views that no command has caused.
+const REFRESH_INTERVAL_MS: u64 = 16;
+
+/// Identifies an open view.
+pub(crate) type ViewId = u64;
+
+/// Why a request was made.
+#[derive(Debug)]
+enum Purpose {
+    List(Listing),
+    Page(String, PageCall),
+    Receipts(String),
+    Profiles(Vec<String>),
+    Watch,
+    /// For the entry at this position.
+    Outbox(u64),
+}
+
+pub(crate) struct Engine {
+    user: String,
+    limits: Limits,
+    outbox_directory: PathBuf,
+    store: Store,
+    account: Account,
+    saved_account: Account,
+    clock: Clock,
+    random: StdRng,
+    effects: Vec<Effect>,
+    /// The requests whose responses count.
+    calls: BTreeMap<CallId, Purpose>,
+    last_call: CallId,
+    link: Link,
+    link_retry: Retry,
+    /// Whether the store is released between turns.
+    is_suspended: bool,
+    status: Status,
+    /// Dropped after the status `Closed`.
+    status_sender: Option<watch::Sender<Status>>,
+    list_sync: ListSync,
+    lists: HashMap<ViewId, ListView>,
+    conversations: BTreeMap<String, OpenConversation>,
+    /// A copy of the store's outbox, by position.
+    outbox: BTreeMap<u64, Pending>,
+    people: People,
+    pruning: Pruning,
+    refresh_at_ms: u64,
+}
+
+impl Engine {
+    /// Opens the store. `seed` determines the ids of messages and the jitter.
+    pub(crate) fn open(
+        options: &Options,
+        seed: [u8; 32],
+    ) -> Result<(Self, watch::Receiver<Status>)> {
+        let (status_sender, status) = watch::channel(Status::Connecting);
+        let mut engine = Self {
+            user: options.user.clone(),
+            limits: options.limits,
+            outbox_directory: files::outbox_directory(&options.directory),
+            store: Store::new(&options.directory, &options.user),
+            account: Account::default(),
+            saved_account: Account::default(),
+            clock: Clock::default(),
+            random: StdRng::from_seed(seed),
+            effects: Vec::new(),
+            calls: BTreeMap::new(),
+            last_call: 0,
+            link: Link::Idle,
+            link_retry: Retry::default(),
+            is_suspended: false,
+            status: Status::Connecting,
+            status_sender: Some(status_sender),
+            list_sync: ListSync::default(),
+            lists: HashMap::new(),
+            conversations: BTreeMap::new(),
+            outbox: BTreeMap::new(),
+            people: People::default(),
+            pruning: Pruning::default(),
+            refresh_at_ms: 0,
+        };
+        engine.load()?;
+        Ok((engine, status))
+    }
+
+    /// Opens the store, which another process may have changed since its release.
+    fn load(&mut self) -> Result<()> {
+        self.store.open()?;
+        self.account = self.store.account()?;
+        self.saved_account = self.account.clone();
+        let entries = self.store.outbox()?.into_iter();
+        self.outbox = entries
+            .map(|(at, entry)| (at, Pending::new(entry)))
+            .collect();
+        self.touch_all();
+        Ok(())
+    }
+
+    pub(crate) fn device(&self) -> &str {
+        &self.account.device
+    }
+
+    /// Starts a turn. One with commands is durable, and changes the views at once.
+    pub(crate) fn begin(&mut self, now: Now, has_commands: bool) -> Result<()> {
+        self.clock = Clock::default();
+        self.clock.now = now;
+        if !self.store.is_open() {
+            self.load()?;
+        }
+        if has_commands {
+            self.refresh_at_ms = 0;
+        }
+        self.store.begin(has_commands)
+    }
+
+    pub(crate) fn handle(&mut self, input: Input) -> Result<()> {
+        match input {
+            Input::Event(session, event) if self.link.has_session(session) => self.event(*event),
+            Input::Ended(session, error) if self.link.has_session(session) => {
+                self.link_failed(error)
+            }
+            Input::Event(..) | Input::Ended(..) => Ok(()),
+            Input::Progress {
+                call,
+                uploaded_bytes,
+            } => {
+                if let Some(Purpose::Outbox(position)) = self.calls.get(&call) {
+                    self.upload_progressed(*position, uploaded_bytes);
+                }
+                Ok(())
+            }
+            Input::Response(call, result) => {
+                let result = result.map(|response| *response);
+                match self.calls.remove(&call) {
+                    None => Ok(()),
+                    Some(Purpose::List(listing)) => self.listed(listing, result),
+                    Some(Purpose::Page(id, call)) => self.fetched(&id, call, result),
+                    Some(Purpose::Outbox(position)) => self.answered(position, result),
+                    Some(Purpose::Profiles(users)) => self.profiles_fetched(users, result),
+                    Some(Purpose::Receipts(id)) => {
+                        self.receipts_fetched(&id, result);
+                        Ok(())
+                    }
+                    Some(Purpose::Watch) => {
+                        self.watch_answered(result);
+                        Ok(())
+                    }
+                }
+            }
+        }
+    }
+
+    /// Starts what is due, commits, and updates the views. Returns the effects of the turn.
+    pub(crate) fn finish(&mut self) -> Result<Vec<Effect>> {
+        self.advance_link();
+        self.advance_list();
+        self.advance_outbox()?;
+        self.advance_pruning()?;
+        if self.account != self.saved_account {
+            self.store.save_account(&self.account)?;
+            self.saved_account = self.account.clone();
+        }
+        self.store.commit()?;
+        self.refresh_views()?;
+        self.advance_fetches()?;
+        self.advance_people();
+        self.publish_status();
+        if self.is_suspended() {
+            self.store.release();
+        }
+        Ok(std::mem::take(&mut self.effects))
+    }
+
+    /// Returns the uptime at which the next turn is due without an input.
+    pub(crate) fn wake_at_ms(&self) -> Option<u64> {
+        self.clock.wake_at_ms.get().filter(|_| !self.is_suspended())
+    }
+
+    /// Closes a view. Needs no turn.
+    pub(crate) fn close_view(&mut self, view: ViewId) {
+        self.lists.remove(&view);
+        self.people.close_view(view);
+        self.close_timeline(view);
+    }
+
+    /// Releases the store, and ends all views.
+    pub(crate) fn close(mut self, error: Option<Error>) {
+        self.store.release();
+        self.status = Status::Closed { error };
+        self.publish_status();
+    }
+
+    fn refresh_views(&mut self) -> Result<()> {
+        self.expire_rows();
+        self.expire_timelines();
+        let is_needed = self.lists.values().any(|list| list.is_dirty)
+            || self.conversations.values().any(|open| open.is_dirty);
+        if is_needed && self.clock.has_reached(self.refresh_at_ms) {
+            self.refresh_at_ms = self.clock.after(REFRESH_INTERVAL_MS);
+            self.refresh_lists()?;
+            self.refresh_timelines()?;
+        }
+        Ok(())
+    }
+
+    fn publish_status(&mut self) {
+        if let Some(sender) = &self.status_sender
+            && *sender.borrow() != self.status
+        {
+            sender.send_replace(self.status.clone());
+        }
+        if matches!(self.status, Status::Closed { .. }) {
+            self.status_sender = None;
+        }
+    }
+
+    /// Makes all views read the store again.
+    fn touch_all(&mut self) {
+        self.lists.values_mut().for_each(ListView::touch_all);
+        self.touch_timelines();
+    }
+
+    fn next_call(&mut self) -> CallId {
+        self.last_call += 1;
+        self.last_call
+    }
+
+    fn request(&mut self, purpose: Purpose, request: Request) {
+        let call = self.next_call();
+        self.calls.insert(call, purpose);
+        self.effects.push(Effect::Request(call, request));
+    }
+
+    fn is_waiting_for(&self, matches: impl Fn(&Purpose) -> bool) -> bool {
+        self.calls.values().any(matches)
+    }
+
+    /// Cancels requests. Returns whether there were any.
+    fn cancel(&mut self, matches: impl Fn(&Purpose) -> bool) -> bool {
+        let count = self.calls.len();
+        let cancelled = self.calls.extract_if(.., |_, purpose| matches(purpose));
+        self.effects
+            .extend(cancelled.map(|(call, _)| Effect::Cancel(call)));
+        self.calls.len() < count
+    }
+}
+
+/// The error for a response that does not fit its request.
+fn unexpected() -> Error {
+    Error::new(Error::UNAVAILABLE, "the response does not fit the request")
+}

@@ -1,0 +1,415 @@
+//! The outbox as the user sees it: the commands that write, and what views show of the entries.
+
+use carillon_proto::v1;
+use carillon_proto::v1::attachment::Kind;
+use prost::Message as _;
+use rand::Rng;
+
+use super::io::Effect;
+use super::time::Retry;
+use super::timelines::check_seq;
+use super::window::Scroll;
+use super::{Engine, Purpose, ViewId, change};
+use crate::error::{Error, Result};
+use crate::files::OutboxFile;
+use crate::model::{Delivery, NewMessage};
+use crate::store::{Action, OutboxEntry, Outgoing, Stored, StoredRow};
+
+/// Limits of the protocol. A much larger content would end the stream.
+const CONTENT_BYTES_MAX: usize = 65_536;
+const DRAFT_BYTES_MAX: usize = 4_096;
+/// The ids of this device's messages start with this many characters of the device's id.
+const ID_PREFIX_LENGTH: usize = 16;
+
+/// An outbox entry with the state of its attempts, which is not stored.
+#[derive(Debug)]
+pub(super) struct Pending {
+    pub(super) entry: OutboxEntry,
+    pub(super) retry: Retry,
+    pub(super) uploaded_bytes: u64,
+    /// How often the cluster has lost the file.
+    pub(super) lost_uploads: u32,
+    /// After `RETRY_TOO_OLD`: the position through which the conversation lacks the message.
+    pub(super) searched_seq: Option<u64>,
+    /// Whether the cluster has reported the user's state during the attempt.
+    pub(super) is_state_replaced: bool,
+}
+
+impl Pending {
+    pub(super) fn new(entry: OutboxEntry) -> Self {
+        Self {
+            entry,
+            retry: Retry::default(),
+            uploaded_bytes: 0,
+            lost_uploads: 0,
+            searched_seq: None,
+            is_state_replaced: false,
+        }
+    }
+
+    pub(super) fn outgoing(&self) -> Option<&Outgoing> {
+        match &self.entry.action {
+            Action::Send(outgoing) => Some(outgoing),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the description of the file that the SDK uploads for a message.
+pub(super) fn media_of(outgoing: &Outgoing) -> Option<&v1::Media> {
+    outgoing.file.as_ref()?;
+    match outgoing
+        .request
+        .content
+        .as_ref()?
+        .attachments
+        .first()?
+        .kind
+        .as_ref()?
+    {
+        Kind::Image(image) => image.media.as_ref(),
+        Kind::File(file) => file.media.as_ref(),
+        _ => None,
+    }
+}
+
+/// Returns the file of a message, if it is not uploaded.
+pub(super) fn upload_of(outgoing: &Outgoing) -> Option<&v1::Media> {
+    media_of(outgoing).filter(|media| media.url.is_empty())
+}
+
+fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<()> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    let message = format!("the {what} has {bytes} bytes, but the limit is {bytes_max}; shorten it");
+    Err(Error::new("TOO_LARGE", message))
+}
+
+fn check_content(content: &v1::Content) -> Result<()> {
+    if content.text.is_empty() && content.attachments.is_empty() {
+        return Err(Error::new(
+            "INVALID_CONTENT",
+            "the message is empty; give a text or an attachment",
+        ));
+    }
+    check_size("message", content.encoded_len(), CONTENT_BYTES_MAX)
+}
+
+impl Engine {
+    pub(crate) fn send(
+        &mut self,
+        view: ViewId,
+        message: NewMessage,
+        file: Option<OutboxFile>,
+    ) -> Result<String> {
+        let (id, _) = self.timeline(view)?;
+        check_content(&message.content)?;
+        // The ids sort in the order of writing. The random part keeps them unique if a backup of the
+        // store is restored.
+        let (position, random) = (self.store.last_position()? + 1, self.random.random::<u64>());
+        let item_id = format!("{}-{position:012x}-{random:016x}", self.id_prefix());
+        let outgoing = Outgoing {
+            request: v1::SendMessageRequest {
+                conversation_id: id.clone(),
+                client_message_id: item_id.clone(),
+                content: Some(message.content),
+                expiry: message.expiry,
+                first_attempt_ms: 0,
+            },
+            after_seq: 0,
+            file: file.as_ref().map(|file| file.name().to_owned()),
+            rejection: None,
+        };
+        self.add_entry(&id, Action::Send(Box::new(outgoing)))?;
+        file.into_iter().for_each(OutboxFile::keep);
+        let (_, timeline) = self.timeline(view)?;
+        if !timeline.window.is_at_end() {
+            timeline.window.scroll(Scroll::Newest);
+        }
+        // The message ends the typing for the other users.
+        self.conversations
+            .entry(id)
+            .and_modify(|open| open.typing_due_ms = None);
+        Ok(item_id)
+    }
+
+    pub(crate) fn edit_text(&mut self, view: ViewId, seq: u64, text: String) -> Result<()> {
+        let (id, _) = self.timeline(view)?;
+        check_seq(seq)?;
+        let mut message = match self.store.message(&id, seq)? {
+            Stored::Message(message) => *message,
+            Stored::Absent | Stored::Hidden => v1::Message::default(),
+        };
+        for (_, pending) in self.entries_of(&id) {
+            change::apply_to_message(&pending.entry, &self.user, &mut message);
+        }
+        let Some(old) = message.content() else {
+            let message =
+                format!("{id} has no stored content at {seq}; edit a message of the window");
+            return Err(Error::new("MESSAGE_NOT_FOUND", message));
+        };
+        let content = v1::Content {
+            text,
+            styles: Vec::new(),
+            ..old.clone()
+        };
+        self.change(view, Action::Edit { seq, content })
+    }
+
+    pub(crate) fn mark_read(&mut self, view: ViewId) -> Result<()> {
+        let (id, timeline) = self.timeline(view)?;
+        let newest = Self::newest_item_seq(timeline);
+        let state = self.own_state(&id)?;
+        let is_room = self.conversations[&id].is_room;
+        match newest.filter(|seq| !is_room && (*seq > state.read_seq || state.marked_unread)) {
+            Some(seq) => self.change(
+                view,
+                Action::MarkRead {
+                    seq: seq.max(state.read_seq),
+                },
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds any action but a send.
+    pub(crate) fn change(&mut self, view: ViewId, action: Action) -> Result<()> {
+        let (id, _) = self.timeline(view)?;
+        change::target(&action).map_or(Ok(()), check_seq)?;
+        match &action {
+            Action::Edit { content, .. } => check_content(content)?,
+            Action::Draft { text } => check_size("draft", text.len(), DRAFT_BYTES_MAX)?,
+            _ => {}
+        }
+        // A newer read position or draft replaces one that waits.
+        let kind = std::mem::discriminant(&action);
+        let replaced = self.entries_of(&id).find(|(position, pending)| {
+            let is_same_kind = std::mem::discriminant(&pending.entry.action) == kind;
+            change::is_state(&action) && is_same_kind && !self.is_in_flight(*position)
+        });
+        let replaced = replaced.map(|(position, _)| position);
+        self.add_entry(&id, action)?;
+        self.report(&id, None);
+        replaced.map_or(Ok(()), |position| self.remove_entry(position))
+    }
+
+    pub(crate) fn retry(&mut self, view: ViewId, item_id: &str) -> Result<()> {
+        self.check_not_closed()?;
+        let position = self.unsent_item(view, item_id)?;
+        self.outbox.entry(position).and_modify(|pending| {
+            (pending.retry, pending.lost_uploads) = Default::default();
+        });
+        self.update_outgoing(position, |outgoing| {
+            if outgoing
+                .rejection
+                .take()
+                .is_some_and(|error| error.reason == "RETRY_TOO_OLD")
+            {
+                outgoing.request.first_attempt_ms = 0;
+            }
+        })
+    }
+
+    pub(crate) fn discard(&mut self, view: ViewId, item_id: &str) -> Result<()> {
+        let position = self.unsent_item(view, item_id)?;
+        let is_upload = self.outbox[&position]
+            .outgoing()
+            .and_then(upload_of)
+            .is_some();
+        if self.is_in_flight(position) && !is_upload {
+            let message = "the message is being sent; delete it once it is sent";
+            return Err(Error::new("ALREADY_SENDING", message));
+        }
+        self.remove_entry(position)
+    }
+
+    fn unsent_item(&mut self, view: ViewId, item_id: &str) -> Result<u64> {
+        let (id, _) = self.timeline(view)?;
+        self.position_of(&id, item_id).ok_or_else(|| {
+            let message = format!("{id} has no unsent item {item_id}; it is sent or discarded");
+            Error::new(Error::ITEM_NOT_FOUND, message)
+        })
+    }
+
+    fn add_entry(&mut self, id: &str, action: Action) -> Result<()> {
+        self.check_not_closed()?;
+        let limit = self.limits.outbox_entries_max;
+        // A conversation has at most two read positions and two drafts, so these are not counted.
+        let counted = self
+            .outbox
+            .values()
+            .filter(|other| !change::is_state(&other.entry.action));
+        if !change::is_state(&action) && counted.count() >= limit as usize {
+            let message = format!("the outbox has {limit} entries; connect, or discard some");
+            return Err(Error::new(Error::OUTBOX_FULL, message));
+        }
+        let entry = OutboxEntry {
+            conversation: id.to_owned(),
+            written_at_ms: self.clock.now.unix_ms,
+            action,
+        };
+        let position = self.store.save_entry(None, &entry)?;
+        self.outbox.insert(position, Pending::new(entry.clone()));
+        self.entry_changed(&entry)
+    }
+
+    /// Removes an entry, and cancels its attempt.
+    pub(super) fn remove_entry(&mut self, position: u64) -> Result<()> {
+        let Some(pending) = self.outbox.remove(&position) else {
+            return Ok(());
+        };
+        self.store.delete_entry(position)?;
+        self.cancel(|purpose| matches!(purpose, Purpose::Outbox(other) if *other == position));
+        if let Some(outgoing) = pending.outgoing()
+            && let Some(name) = outgoing.file.clone()
+        {
+            let url = media_of(outgoing)
+                .map(|media| media.url.clone())
+                .filter(|url| !url.is_empty());
+            self.effects.push(Effect::ReleaseFile { name, url });
+        }
+        self.entry_changed(&pending.entry)
+    }
+
+    pub(super) fn update_outgoing(
+        &mut self,
+        position: u64,
+        update: impl FnOnce(&mut Outgoing),
+    ) -> Result<()> {
+        if let Some(Pending { entry, .. }) = self.outbox.get_mut(&position)
+            && let Action::Send(outgoing) = &mut entry.action
+        {
+            update(outgoing);
+            self.store.save_entry(Some(position), entry)?;
+            let id = entry.conversation.clone();
+            self.touch(&id);
+        }
+        Ok(())
+    }
+
+    fn entry_changed(&mut self, entry: &OutboxEntry) -> Result<()> {
+        self.touch(&entry.conversation);
+        if change::is_state(&entry.action)
+            && let Some(row) = self.store.row(&entry.conversation)?
+        {
+            self.save_row(row)?;
+        }
+        Ok(())
+    }
+
+    /// Removes the entries that name a message, because its position may mean another one now.
+    pub(super) fn drop_entries_with_positions(&mut self) -> Result<()> {
+        for position in self.outbox.keys().copied().collect::<Vec<_>>() {
+            match self.outbox[&position].entry.action {
+                Action::Send(_) => {
+                    self.update_outgoing(position, |outgoing| outgoing.after_seq = 0)?
+                }
+                Action::Draft { .. } => {}
+                _ => self.remove_entry(position)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the names of the files that the outbox needs.
+    pub(crate) fn outbox_files(&self) -> Vec<String> {
+        self.outbox
+            .values()
+            .filter_map(|pending| pending.outgoing()?.file.clone())
+            .collect()
+    }
+
+    pub(super) fn entries_of<'a>(
+        &'a self,
+        id: &'a str,
+    ) -> impl Iterator<Item = (u64, &'a Pending)> {
+        let entries = self
+            .outbox
+            .iter()
+            .map(|(position, pending)| (*position, pending));
+        entries.filter(move |(_, pending)| pending.entry.conversation == id)
+    }
+
+    pub(super) fn position_of(&self, id: &str, item_id: &str) -> Option<u64> {
+        let is_item = |outgoing: &Outgoing| outgoing.request.client_message_id == item_id;
+        let found = self
+            .entries_of(id)
+            .find(|(_, pending)| pending.outgoing().is_some_and(is_item));
+        found.map(|(position, _)| position)
+    }
+
+    pub(super) fn is_in_flight(&self, position: u64) -> bool {
+        self.is_waiting_for(
+            |purpose| matches!(purpose, Purpose::Outbox(other) if *other == position),
+        )
+    }
+
+    fn id_prefix(&self) -> &str {
+        &self.account.device[..ID_PREFIX_LENGTH]
+    }
+
+    /// Returns the item id of a message that this device has written. The ids of other messages may
+    /// repeat, so their items are named by position.
+    pub(super) fn item_id_of<'a>(&self, message: &'a v1::Message) -> Option<&'a str> {
+        let id = message.client_message_id.as_str();
+        (message.sender_id == self.user && id.starts_with(self.id_prefix())).then_some(id)
+    }
+
+    pub(super) fn message_of(&self, outgoing: &Outgoing, seq: u64, sent_at_ms: i64) -> v1::Message {
+        let request = outgoing.request.clone();
+        v1::Message {
+            conversation_id: request.conversation_id,
+            seq,
+            sender_id: self.user.clone(),
+            client_message_id: request.client_message_id,
+            sent_at_ms,
+            body: request.content.map(v1::message::Body::Content),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn delivery_of(
+        &self,
+        position: u64,
+        pending: &Pending,
+        outgoing: &Outgoing,
+    ) -> Delivery {
+        match (&outgoing.rejection, upload_of(outgoing)) {
+            (Some(error), _) => Delivery::Rejected {
+                error: error.clone(),
+            },
+            (None, Some(media)) => Delivery::Preparing {
+                uploaded_bytes: pending.uploaded_bytes,
+                total_bytes: media.size_bytes,
+            },
+            (None, None) if pending.retry.has_failed() => Delivery::Queued,
+            (None, None) if self.is_connected() && self.is_in_flight(position) => Delivery::Sending,
+            (None, None) => Delivery::Queued,
+        }
+    }
+
+    /// Applies the user's unsent read position and draft to a row.
+    pub(super) fn with_outbox(&self, mut row: StoredRow) -> StoredRow {
+        let id = row.summary.conversation_id.clone();
+        for (_, pending) in self.entries_of(&id) {
+            change::apply_to_row(&pending.entry, &mut row);
+        }
+        row
+    }
+
+    /// Returns the user's state of a conversation, also if it has no row yet.
+    pub(super) fn own_state(&self, id: &str) -> Result<v1::ConversationState> {
+        let row = self.store.row(id)?.unwrap_or_else(|| {
+            let conversation_id = id.to_owned();
+            StoredRow::new(
+                v1::ConversationSummary {
+                    conversation_id,
+                    ..Default::default()
+                },
+                0,
+            )
+        });
+        Ok(self.with_outbox(row).state)
+    }
+}

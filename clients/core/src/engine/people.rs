@@ -1,0 +1,344 @@
+//! What the views show about other users: profiles, presence, typing and receipts. Also the watch
+//! that brings them.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use carillon_client::ConversationId;
+use carillon_proto::v1;
+use carillon_proto::v1::ephemeral_event::Kind;
+
+use super::io::{Effect, Request, Response};
+use super::time::Retry;
+use super::timelines::check_id;
+use super::{Engine, Purpose, ViewId, render};
+use crate::error::{Error, Result};
+use crate::model::User;
+use crate::updates::{Publisher, Reader};
+
+/// Limits of the protocol.
+const WATCHED_CONVERSATIONS_MAX: usize = 10;
+const WATCHED_USERS_MAX: usize = 200;
+const PROFILES_PER_CALL_MAX: usize = 100;
+/// Members of a conversation whose receipts a timeline has.
+const RECEIPTS_MAX: usize = 100;
+/// Age from which a shown profile is fetched again.
+const PROFILE_AGE_MAX_MS: u64 = 3_600_000;
+/// Time between two typing events of the user.
+const TYPING_INTERVAL_MS: u64 = 3_000;
+/// Time for which a typing event of another user shows.
+const TYPING_SHOWN_MS: u64 = 6_000;
+
+struct PresenceView {
+    publisher: Publisher<v1::Presence, ()>,
+    users: Vec<String>,
+}
+
+#[derive(Default)]
+pub(super) struct People {
+    views: BTreeMap<ViewId, PresenceView>,
+    presences: HashMap<String, Arc<v1::Presence>>,
+    /// The last watch that was sent on this connection.
+    watch: Option<v1::Watch>,
+    /// The conversations that the cluster did not find for it.
+    not_found: Vec<String>,
+    watch_retry: Retry,
+    wanted_profiles: BTreeSet<String>,
+    profile_retry: Retry,
+}
+
+impl People {
+    pub(super) fn connected(&mut self) {
+        self.watch = None;
+        (self.watch_retry, self.profile_retry) = Default::default();
+    }
+
+    pub(super) fn conversation_exists(&mut self, id: &str) {
+        if self.not_found.iter().any(|other| other == id) {
+            self.watch = None;
+        }
+    }
+
+    pub(super) fn want_profiles(&mut self, users: impl Iterator<Item = String>) {
+        self.wanted_profiles.extend(users);
+    }
+
+    pub(super) fn close_view(&mut self, view: ViewId) {
+        self.views.remove(&view);
+        let users = self.users();
+        self.presences.retain(|user, _| users.contains(user));
+    }
+
+    pub(super) fn update_presence(&mut self, presence: v1::Presence) {
+        if self
+            .views
+            .values()
+            .any(|view| view.users.contains(&presence.user_id))
+        {
+            self.presences
+                .insert(presence.user_id.clone(), Arc::new(presence));
+            self.publish();
+        }
+    }
+
+    fn users(&self) -> BTreeSet<String> {
+        self.views
+            .values()
+            .flat_map(|view| view.users.clone())
+            .collect()
+    }
+
+    fn publish(&self) {
+        for view in self.views.values() {
+            let known = view
+                .users
+                .iter()
+                .filter_map(|user| self.presences.get(user).cloned());
+            view.publisher.publish(known.collect(), ());
+        }
+    }
+}
+
+impl Engine {
+    pub(crate) fn open_presence(
+        &mut self,
+        view: ViewId,
+        mut users: Vec<String>,
+    ) -> Result<Reader<v1::Presence, ()>> {
+        users.iter().try_for_each(|user| check_id(user))?;
+        let mut all = BTreeSet::new();
+        users.retain(|user| all.insert(user.clone()));
+        all.extend(self.people.users());
+        if all.len() > WATCHED_USERS_MAX {
+            let message =
+                format!("a chat watches at most {WATCHED_USERS_MAX} users; close other views");
+            return Err(Error::new("TOO_LARGE", message));
+        }
+        let (publisher, reader) = Publisher::new();
+        self.people
+            .views
+            .insert(view, PresenceView { publisher, users });
+        self.people.publish();
+        Ok(reader)
+    }
+
+    pub(crate) fn set_typing(&mut self, view: ViewId, is_typing: bool) -> Result<()> {
+        let (conversation, _) = self.timeline(view)?;
+        let is_connected = self.is_connected();
+        let Some(open) = self
+            .conversations
+            .get_mut(&conversation)
+            .filter(|_| is_connected)
+        else {
+            return Ok(());
+        };
+        let is_news = match open.typing_due_ms {
+            Some(due_ms) => !is_typing || due_ms <= self.clock.now.uptime_ms,
+            None => is_typing,
+        };
+        if is_news {
+            open.typing_due_ms = is_typing.then(|| self.clock.after(TYPING_INTERVAL_MS));
+            self.effects.push(Effect::Typing {
+                conversation,
+                is_typing,
+            });
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply_ephemeral_event(&mut self, event: v1::EphemeralEvent) {
+        let Some(open) = self.conversations.get_mut(&event.conversation_id) else {
+            return;
+        };
+        let user_id = event.sender_id;
+        let (read_seq, delivered_seq) = match event.kind {
+            _ if user_id == self.user => return,
+            Some(Kind::Typing(typing)) => {
+                match typing.stopped {
+                    true => open.typing.remove(&user_id),
+                    false => open
+                        .typing
+                        .insert(user_id, self.clock.after(TYPING_SHOWN_MS)),
+                };
+                open.is_dirty = true;
+                return;
+            }
+            Some(Kind::ReadSeq(seq)) => (seq, 0),
+            Some(Kind::DeliveredSeq(seq)) => (0, seq),
+            Some(Kind::Custom(_)) | None => return,
+        };
+        self.add_receipt(
+            &event.conversation_id,
+            v1::Receipt {
+                user_id,
+                read_seq,
+                delivered_seq,
+            },
+        );
+    }
+
+    fn add_receipt(&mut self, id: &str, receipt: v1::Receipt) {
+        let Some(open) = self.conversations.get_mut(id) else {
+            return;
+        };
+        let has_space = open.receipts.len() < RECEIPTS_MAX;
+        match open.receipts.get_mut(&receipt.user_id) {
+            Some(known) => {
+                known.read_seq = known.read_seq.max(receipt.read_seq);
+                known.delivered_seq = known.delivered_seq.max(receipt.delivered_seq);
+            }
+            None if has_space => drop(open.receipts.insert(receipt.user_id.clone(), receipt)),
+            None => {}
+        }
+        open.is_dirty = true;
+    }
+
+    /// Returns a user from the store, and whether the profile must be fetched.
+    pub(super) fn stored_user(&self, id: &str) -> Result<(User, bool)> {
+        Ok(match self.store.profile(id)? {
+            Some((profile, fetched_at_ms)) => {
+                let age_ms = self.clock.now.unix_ms.abs_diff(fetched_at_ms);
+                (render::user(&profile), age_ms > PROFILE_AGE_MAX_MS)
+            }
+            None => (render::user(&empty_profile(id.to_owned())), !id.is_empty()),
+        })
+    }
+
+    pub(super) fn save_profile(&mut self, profile: v1::Profile) -> Result<()> {
+        self.store.save_profile(&profile, self.clock.now.unix_ms)?;
+        self.people.wanted_profiles.remove(&profile.user_id);
+        self.touch_timelines();
+        let direct = ConversationId::direct(&self.user, &profile.user_id);
+        if let Some(mut row) = self.store.row(direct.as_str())?
+            && let Some(other) = &mut row.summary.other_user
+            && other.changed_at_ms < profile.changed_at_ms
+        {
+            *other = profile;
+            self.save_row(row)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn advance_people(&mut self) {
+        if !self.is_connected() {
+            return;
+        }
+        self.advance_watch();
+        if !self.people.wanted_profiles.is_empty()
+            && !self.is_waiting_for(|purpose| matches!(purpose, Purpose::Profiles(_)))
+            && self.people.profile_retry.is_due(&self.clock)
+        {
+            let wanted = self
+                .people
+                .wanted_profiles
+                .iter()
+                .take(PROFILES_PER_CALL_MAX);
+            let user_ids: Vec<_> = wanted.cloned().collect();
+            let purpose = Purpose::Profiles(user_ids.clone());
+            self.request(
+                purpose,
+                Request::Profiles(v1::GetProfilesRequest { user_ids }),
+            );
+        }
+    }
+
+    /// Whether the changes of a conversation arrive live.
+    pub(super) fn is_watched(&self, id: &str) -> bool {
+        let watched = self
+            .people
+            .watch
+            .iter()
+            .flat_map(|watch| &watch.conversation_ids);
+        watched.into_iter().any(|other| other == id)
+    }
+
+    fn advance_watch(&mut self) {
+        let mut open: Vec<_> = self.conversations.iter().collect();
+        open.sort_by_key(|(_, open)| Reverse(open.views.keys().next_back()));
+        let newest = open.into_iter().take(WATCHED_CONVERSATIONS_MAX);
+        let watch = v1::Watch {
+            conversation_ids: newest.map(|(id, _)| id.clone()).collect(),
+            user_ids: self.people.users().into_iter().collect(),
+        };
+        if self.people.watch.as_ref() != Some(&watch)
+            && !self.is_waiting_for(|purpose| matches!(purpose, Purpose::Watch))
+            && self.people.watch_retry.is_due(&self.clock)
+        {
+            self.people.watch = Some(watch.clone());
+            self.request(Purpose::Watch, Request::Watch(watch));
+        }
+    }
+
+    pub(super) fn watch_answered(&mut self, result: Result<Response>) {
+        let ack = match result {
+            Ok(Response::Watch(ack)) => ack,
+            Err(error) if !error.is_transient => {
+                return tracing::warn!(%error, "the cluster rejected the watch");
+            }
+            _ => {
+                self.people.watch = None;
+                return self.people.watch_retry.fail(&self.clock, &mut self.random);
+            }
+        };
+        self.people.watch_retry = Retry::default();
+        self.people.not_found = ack.not_found_ids;
+        for conversation in ack.conversations {
+            let id = conversation.conversation_id.clone();
+            self.entry_exists(&id, conversation.last_seq);
+            let Some(open) = self.conversations.get_mut(&id) else {
+                continue;
+            };
+            open.is_room = conversation.kind() == v1::ConversationKind::Room;
+            // Later receipts come live. Those of a large group are too expensive to read unasked.
+            if !std::mem::replace(&mut open.has_receipts, true)
+                && !conversation.large
+                && !open.is_room
+            {
+                let request = v1::ListReceiptsRequest {
+                    conversation_id: id.clone(),
+                    page_size: RECEIPTS_MAX as u32,
+                    ..Default::default()
+                };
+                self.request(Purpose::Receipts(id), Request::Receipts(request));
+            }
+        }
+    }
+
+    /// After a failure the timeline has only the live receipts, until the next connection.
+    pub(super) fn receipts_fetched(&mut self, id: &str, result: Result<Response>) {
+        if let Ok(Response::Receipts(receipts)) = result {
+            receipts
+                .into_iter()
+                .for_each(|receipt| self.add_receipt(id, receipt));
+        }
+    }
+
+    pub(super) fn profiles_fetched(
+        &mut self,
+        users: Vec<String>,
+        result: Result<Response>,
+    ) -> Result<()> {
+        let profiles = match result {
+            Ok(Response::Profiles(profiles)) if profiles.len() == users.len() => profiles,
+            _ => {
+                self.people
+                    .profile_retry
+                    .fail(&self.clock, &mut self.random);
+                return Ok(());
+            }
+        };
+        self.people.profile_retry = Retry::default();
+        profiles.into_iter().try_for_each(|mut profile| {
+            profile.attributes.clear();
+            self.save_profile(profile)
+        })
+    }
+}
+
+fn empty_profile(user_id: String) -> v1::Profile {
+    v1::Profile {
+        user_id,
+        ..Default::default()
+    }
+}

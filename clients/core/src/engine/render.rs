@@ -1,0 +1,124 @@
+//! Turns the contract's values into rows and items.
+
+use carillon_proto::v1;
+use carillon_proto::v1::message::Body;
+
+use super::time::Clock;
+use crate::model::{ConversationRow, Delivery, ItemKind, Reaction, TimelineItem, User};
+
+/// Shows messages as deleted once they expire, also without a network.
+pub(super) struct Expiry<'a> {
+    clock: &'a Clock,
+    next_unix_ms: Option<i64>,
+}
+
+impl<'a> Expiry<'a> {
+    pub(super) fn new(clock: &'a Clock) -> Self {
+        Self {
+            clock,
+            next_unix_ms: None,
+        }
+    }
+
+    /// Removes the content of a message that has expired.
+    pub(super) fn apply(&mut self, message: &mut v1::Message) {
+        if message.content().is_some()
+            && (1..=self.clock.now.unix_ms).contains(&message.expires_at_ms)
+        {
+            message.annotations = None;
+            message.body = Some(Body::Deletion(v1::Deletion {
+                reason: v1::deletion::Reason::Expired.into(),
+                actor_id: String::new(),
+                deleted_at_ms: message.expires_at_ms,
+            }));
+        }
+        self.note(message);
+    }
+
+    /// Notes when a message expires.
+    pub(super) fn note(&mut self, message: &v1::Message) {
+        let at = message.expires_at_ms;
+        if message.content().is_some() && at > 0 {
+            self.next_unix_ms = Some(self.next_unix_ms.map_or(at, |next| next.min(at)));
+        }
+    }
+
+    /// Returns the uptime at which the first noted message expires, and asks for a turn then.
+    pub(super) fn next_ms(&self) -> Option<u64> {
+        let wait_ms = self.next_unix_ms?.saturating_sub(self.clock.now.unix_ms);
+        let at_ms = self.clock.after(wait_ms.max(0).cast_unsigned());
+        self.clock.wake_at(at_ms);
+        Some(at_ms)
+    }
+}
+
+pub(super) fn user(profile: &v1::Profile) -> User {
+    User {
+        id: profile.user_id.clone(),
+        name: first_of([&profile.name, &profile.user_id]),
+        avatar_url: profile.avatar_url.clone(),
+    }
+}
+
+pub(super) fn row(summary: v1::ConversationSummary) -> ConversationRow {
+    let other = summary.other_user.as_ref().map(user).unwrap_or_default();
+    let state = summary.state.clone().unwrap_or_default();
+    let content = summary.last_message.as_ref().and_then(v1::Message::content);
+    let preview = content.map(|content| match content.attachments.first() {
+        Some(attachment) => first_of([&content.text, &attachment.fallback]),
+        None => content.text.clone(),
+    });
+    ConversationRow {
+        id: summary.conversation_id.clone(),
+        title: first_of([&summary.name, &other.name, &summary.conversation_id]),
+        avatar_url: first_of([&summary.avatar_url, &other.avatar_url]),
+        preview: preview.unwrap_or_default(),
+        unread: state.unread,
+        mentions: state.mentions,
+        pinned: state.pinned,
+        draft: state.draft.unwrap_or_default().text,
+        active_at_ms: summary.active_at_ms,
+        summary,
+    }
+}
+
+pub(super) fn item(
+    id: String,
+    message: v1::Message,
+    sender: User,
+    user: &str,
+    delivery: Delivery,
+) -> TimelineItem {
+    let reactions = message.reactions().iter().map(|reaction| Reaction {
+        reaction: reaction.reaction.clone(),
+        count: reaction.count,
+        own: reaction.own(),
+    });
+    let content = message.content();
+    TimelineItem {
+        id,
+        seq: (delivery == Delivery::Sent).then_some(message.seq),
+        is_own: sender.id == user,
+        sender,
+        sent_at_ms: message.sent_at_ms,
+        kind: match message.body {
+            Some(Body::Content(_)) => ItemKind::Content,
+            Some(Body::System(_)) => ItemKind::System,
+            Some(Body::Deletion(_)) | None => ItemKind::Deleted,
+        },
+        text: content
+            .map(|content| content.text.clone())
+            .unwrap_or_default(),
+        edited: content.is_some() && message.edited_at_ms != 0,
+        reactions: reactions.collect(),
+        delivery,
+        local_path: None,
+        message,
+    }
+}
+
+/// Returns the first text that is not empty.
+fn first_of<const N: usize>(texts: [&String; N]) -> String {
+    let found = texts.into_iter().find(|text| !text.is_empty());
+    found.cloned().unwrap_or_default()
+}

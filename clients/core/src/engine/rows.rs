@@ -1,0 +1,392 @@
+//! Keeps the rows of the conversation list equal to the cluster's.
+//!
+//! A new message or state changes its row at once. For all other news the engine asks for the
+//! changed rows, because only the cluster knows the counts and previews after them.
+
+use carillon_proto::v1;
+use carillon_proto::v1::list_conversations_request::Which;
+use carillon_proto::v1::system_message::Change;
+
+use super::io::{Request, Response};
+use super::link::Link;
+use super::time::Retry;
+use super::{Engine, PAGE_SIZE, Purpose, unexpected};
+use crate::error::{Error, Result};
+use crate::model::Status;
+use crate::store::StoredRow;
+
+/// The largest page of the protocol. Each page costs the cluster a scan of all conversations.
+const LIST_PAGE_SIZE: u32 = 500;
+/// Minimum time between two calls for changes.
+const CHANGES_INTERVAL_MS: u64 = 200;
+/// Time without a response at the first login after which the chat counts as offline.
+const LOGIN_PATIENCE_MS: u64 = 3_000;
+
+/// A kind of call to `ListConversations`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Listing {
+    /// The first screen, once after each start: changed profiles are no changes of rows.
+    FirstPage,
+    /// All rows, once after the first login.
+    All,
+    Changes,
+}
+
+/// The progress of a listing with several pages.
+#[derive(Debug, Default)]
+struct Pages {
+    retry: Retry,
+    /// The token of the next page; empty before the first.
+    page_token: String,
+    /// The token and the inbox head of the first page.
+    change_token: String,
+    inbox_head: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ListSync {
+    changes: Pages,
+    all: Pages,
+    has_first_page: bool,
+    login_deadline_ms: u64,
+    /// Whether rows may have changed since the last call for changes began.
+    is_stale: bool,
+    /// The last inbox entry whose effect on the rows is not known.
+    required_inbox_seq: u64,
+    /// The inbox head of the last complete listing of changes.
+    listed_inbox_seq: u64,
+}
+
+impl ListSync {
+    pub(super) fn connected(&mut self) {
+        self.is_stale = true;
+        self.changes = Pages::default();
+        self.all.retry = Retry::default();
+    }
+
+    pub(super) fn require(&mut self, inbox_seq: u64) {
+        self.required_inbox_seq = self.required_inbox_seq.max(inbox_seq);
+    }
+
+    pub(super) fn mark_stale(&mut self) {
+        self.is_stale = true;
+    }
+
+    fn pages(&mut self, listing: Listing) -> &mut Pages {
+        match listing {
+            Listing::Changes => &mut self.changes,
+            Listing::FirstPage | Listing::All => &mut self.all,
+        }
+    }
+}
+
+impl Engine {
+    fn is_listing(&self, listing: Listing) -> bool {
+        self.is_waiting_for(|purpose| matches!(purpose, Purpose::List(other) if *other == listing))
+    }
+
+    /// Reads the first page of a new device. Its inbox head becomes the cursor.
+    pub(super) fn advance_login(&mut self) {
+        if !self.is_listing(Listing::FirstPage) {
+            self.list_sync.login_deadline_ms = self.clock.after(LOGIN_PATIENCE_MS);
+            self.list(Listing::FirstPage);
+        }
+        // The call retries for longer, and reports no failure meanwhile.
+        if self.status == Status::Connecting
+            && self.clock.has_reached(self.list_sync.login_deadline_ms)
+        {
+            let error = Error::new(Error::UNAVAILABLE, "no node responds; will retry");
+            self.status = Status::Offline { error };
+            self.touch_timelines();
+        }
+    }
+
+    pub(super) fn advance_list(&mut self) {
+        if !self.is_connected() {
+            return;
+        }
+        let sync = &self.list_sync;
+        let has_changes = sync.is_stale
+            || sync.required_inbox_seq > sync.listed_inbox_seq
+            || !sync.changes.page_token.is_empty();
+        if has_changes
+            && !self.is_listing(Listing::Changes)
+            && sync.changes.retry.is_due(&self.clock)
+        {
+            self.list(Listing::Changes);
+        }
+        let listing = match (self.list_sync.has_first_page, self.account.is_list_complete) {
+            (false, _) => Listing::FirstPage,
+            (true, false) => Listing::All,
+            (true, true) => return,
+        };
+        if !self.is_listing(listing) && self.list_sync.all.retry.is_due(&self.clock) {
+            self.list(listing);
+        }
+    }
+
+    fn list(&mut self, listing: Listing) {
+        let page_token = self.list_sync.pages(listing).page_token.clone();
+        let (page_size, which) = match listing {
+            Listing::FirstPage => (PAGE_SIZE as u32, None),
+            Listing::All => (
+                LIST_PAGE_SIZE,
+                Some(Which::Filter(v1::ConversationFilter::All.into())),
+            ),
+            Listing::Changes => {
+                self.list_sync.is_stale &= !page_token.is_empty();
+                (
+                    LIST_PAGE_SIZE,
+                    Some(Which::ChangedAfter(self.account.change_token.clone())),
+                )
+            }
+        };
+        let request = v1::ListConversationsRequest {
+            page_size,
+            page_token,
+            which,
+        };
+        self.request(Purpose::List(listing), Request::Conversations(request));
+    }
+
+    pub(super) fn listed(&mut self, listing: Listing, result: Result<Response>) -> Result<()> {
+        let page = match result {
+            Ok(Response::Conversations(page)) => page,
+            other => return self.listing_failed(listing, other.err().unwrap_or_else(unexpected)),
+        };
+        let pages = self.list_sync.pages(listing);
+        if pages.page_token.is_empty() {
+            (pages.change_token, pages.inbox_head) = (page.change_token, page.inbox_head);
+        }
+        let (change_token, inbox_head) = (pages.change_token.clone(), pages.inbox_head);
+        let is_done = page.next_page_token.is_empty() || listing == Listing::FirstPage;
+        pages.page_token = if is_done {
+            String::new()
+        } else {
+            page.next_page_token
+        };
+        pages.retry = Retry::default();
+        for summary in page.conversations {
+            let is_applied = self.replace_row(StoredRow::new(summary, inbox_head))?;
+            // The row has changed after this page, so the next changes have it again.
+            self.list_sync.is_stale |= !is_applied;
+        }
+        let Some(cursor) = self.account.inbox_cursor else {
+            self.account.inbox_cursor = Some(inbox_head);
+            self.account.change_token = change_token;
+            self.list_sync.has_first_page = true;
+            return Ok(());
+        };
+        match listing {
+            Listing::FirstPage => self.list_sync.has_first_page = true,
+            Listing::All if is_done => {
+                self.account.is_list_complete = true;
+                self.list_sync.is_stale = true;
+                self.lists
+                    .values_mut()
+                    .for_each(|list| list.is_dirty = true);
+            }
+            Listing::Changes if is_done => {
+                self.account.change_token = change_token;
+                self.list_sync.listed_inbox_seq = inbox_head;
+                self.list_sync.changes.retry =
+                    Retry::not_before(self.clock.after(CHANGES_INTERVAL_MS));
+            }
+            Listing::All | Listing::Changes => {}
+        }
+        if inbox_head.saturating_sub(cursor) > self.limits.sync_entries_max.into() {
+            self.skip_inbox(inbox_head);
+            self.stop_session(Link::Idle);
+        }
+        Ok(())
+    }
+
+    fn listing_failed(&mut self, listing: Listing, error: Error) -> Result<()> {
+        if self.account.inbox_cursor.is_none() {
+            return self.link_failed(error);
+        }
+        tracing::debug!(%error, ?listing, "cannot list conversations; will retry");
+        self.list_sync.is_stale |= listing == Listing::Changes;
+        let pages = self.list_sync.pages(listing);
+        match error.reason.as_str() {
+            "INVALID_PAGE_TOKEN" if !pages.page_token.is_empty() => pages.page_token.clear(),
+            "INVALID_PAGE_TOKEN" | "CURSOR_BEYOND_HEAD" => return self.start_over(),
+            _ => {}
+        }
+        pages.retry.fail(&self.clock, &mut self.random);
+        Ok(())
+    }
+
+    /// Stores a row from the cluster. Returns false if the stored one is newer.
+    fn replace_row(&mut self, row: StoredRow) -> Result<bool> {
+        let id = &row.summary.conversation_id;
+        if let Some(stored) = self.store.row(id)? {
+            let is_large = stored.state.large && row.state.large && !row.state.hidden;
+            if row.inbox_seq < stored.inbox_seq
+                || is_large && row.state.last_seq < stored.state.last_seq
+            {
+                return Ok(false);
+            }
+        }
+        self.state_replaced(id);
+        self.save_row(row)?;
+        Ok(true)
+    }
+
+    /// Stores a row, and tells the views and the conversation's messages.
+    pub(super) fn save_row(&mut self, row: StoredRow) -> Result<()> {
+        let id = row.summary.conversation_id.clone();
+        if row.state.hidden_through_seq > 0 {
+            self.hide_through(&id, row.state.hidden_through_seq)?;
+        }
+        if !row.state.hidden {
+            self.entry_exists(&id, row.state.last_seq);
+        }
+        let unread = self.with_outbox(row.clone()).state.unread;
+        self.store.save_row(row, unread)?;
+        self.lists.values_mut().for_each(|list| list.touch(&id));
+        self.touch(&id);
+        Ok(())
+    }
+
+    pub(super) fn apply_entry_to_row(&mut self, entry: &v1::InboxEntry) -> Result<()> {
+        let id = match (&entry.message, &entry.state) {
+            (Some(message), _) => &message.conversation_id,
+            (None, Some(state)) => &state.conversation_id,
+            (None, None) => return Ok(()),
+        };
+        let Some(mut row) = self.store.row(id)? else {
+            self.list_sync.require(entry.inbox_seq);
+            return Ok(());
+        };
+        if entry.inbox_seq <= row.inbox_seq {
+            return Ok(());
+        }
+        let is_exact = match (&entry.message, &entry.state) {
+            (Some(message), _) if is_plain(&row) && has_known_effect(message) => {
+                let is_new = message.seq > row.state.last_seq;
+                // An entry from `Sync` has 0 instead of the counts.
+                if is_new && entry.unread > 0 {
+                    (row.state.unread, row.state.mentions) = (entry.unread, entry.mentions);
+                }
+                self.add_to_row(&mut row, message)?;
+                entry.unread > 0 || !self.counts_as_unread(message)
+            }
+            (None, Some(state)) => {
+                self.state_replaced(id);
+                let old = std::mem::replace(&mut row.state, (**state).clone());
+                if state.large {
+                    (row.state.unread, row.state.mentions) = (old.unread, old.mentions);
+                    row.state.last_seq = old.last_seq.max(state.last_seq);
+                }
+                !state.large
+                    && (old.hidden, old.hidden_through_seq)
+                        == (state.hidden, state.hidden_through_seq)
+            }
+            _ => false,
+        };
+        if !is_exact {
+            self.list_sync.require(entry.inbox_seq);
+        }
+        row.inbox_seq = entry.inbox_seq;
+        self.save_row(row)
+    }
+
+    pub(super) fn apply_head_to_row(&mut self, id: &str, last_seq: u64) -> Result<()> {
+        self.list_sync.is_stale |= match self.store.row(id)? {
+            Some(row) => row.state.last_seq < last_seq,
+            // A page in flight may bring the row as it was before this entry.
+            None => self.is_listing(Listing::Changes),
+        };
+        Ok(())
+    }
+
+    pub(super) fn apply_timeline_message_to_row(&mut self, message: &v1::Message) -> Result<()> {
+        let id = &message.conversation_id;
+        let is_about_members = message.unlisted
+            && matches!(
+                change_of(message),
+                Some(Change::MembersAdded(_) | Change::MembersRemoved(_))
+            );
+        let row = self.store.row(id)?.filter(|row| {
+            let is_next =
+                row.state.large && !row.state.hidden && message.seq == row.state.last_seq + 1;
+            is_next && (is_about_members || has_known_effect(message))
+        });
+        let Some(mut row) = row else {
+            return self.apply_head_to_row(id, message.seq);
+        };
+        let is_room = row.summary.kind() == v1::ConversationKind::Room;
+        if !is_room && self.counts_as_unread(message) && message.seq > row.state.read_seq {
+            row.state.unread += 1;
+            let mentions = |content: &v1::Content| {
+                content.mentions_all || content.mentioned_user_ids.contains(&self.user)
+            };
+            row.state.mentions += u32::from(message.content().is_some_and(mentions));
+        }
+        self.add_to_row(&mut row, message)?;
+        self.save_row(row)
+    }
+
+    fn counts_as_unread(&self, message: &v1::Message) -> bool {
+        message.content().is_some() && message.sender_id != self.user
+    }
+
+    /// Updates the position, the time and the preview of a row.
+    fn add_to_row(&self, row: &mut StoredRow, entry: &v1::Message) -> Result<()> {
+        row.state.last_seq = row.state.last_seq.max(entry.seq);
+        let summary = &mut row.summary;
+        let preview_seq = summary.last_message.as_ref().map_or(0, |last| last.seq);
+        let preview = match entry.changed_message() {
+            Some(changed) if changed.seq == preview_seq => changed,
+            None if entry.content().is_some() && entry.seq > preview_seq => entry,
+            _ => return Ok(()),
+        };
+        summary.active_at_ms = summary.active_at_ms.max(preview.sent_at_ms);
+        summary.last_message = Some(v1::Message {
+            annotations: None,
+            ..preview.clone()
+        });
+        let known = [&summary.last_sender, &summary.other_user]
+            .into_iter()
+            .flatten();
+        let known = known
+            .into_iter()
+            .find(|user| user.user_id == preview.sender_id)
+            .cloned();
+        let stored = self
+            .store
+            .profile(&preview.sender_id)?
+            .map(|(profile, _)| profile);
+        summary.last_sender = known.or(stored).or_else(|| {
+            let user_id = preview.sender_id.clone();
+            Some(v1::Profile {
+                user_id,
+                ..Default::default()
+            })
+        });
+        if row.state.mentions > 0 && row.state.next_mention_seq == 0 {
+            row.state.next_mention_seq = entry.seq;
+        }
+        Ok(())
+    }
+}
+
+/// Whether a new message changes only the counts, the time and the preview of a row.
+fn is_plain(row: &StoredRow) -> bool {
+    !(row.state.large || row.state.hidden || row.state.archived)
+}
+
+/// Whether the device can tell what an entry does to its row.
+fn has_known_effect(entry: &v1::Message) -> bool {
+    let keeps_size = entry.system().is_none_or(|system| system.size == 0);
+    match change_of(entry) {
+        Some(Change::MessageEdited(edit)) => keeps_size && edit.message.is_some(),
+        Some(Change::RoleChanged(_) | Change::Muted(_) | Change::JoinRequested(_)) => keeps_size,
+        _ => entry.content().is_some(),
+    }
+}
+
+fn change_of(entry: &v1::Message) -> Option<&Change> {
+    entry.system()?.change.as_ref()
+}

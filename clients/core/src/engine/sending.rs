@@ -1,0 +1,309 @@
+//! Sends the entries of the outbox.
+//!
+//! Each conversation has two queues: its messages, and its other entries. So an upload delays no
+//! reaction. A queue has one attempt in flight, because the cluster may defer one request and accept
+//! the next. An entry leaves the outbox in the transaction that stores its result.
+
+use std::collections::HashSet;
+
+use carillon_client::ConversationId;
+use carillon_proto::v1;
+use carillon_proto::v1::attachment::Kind;
+use carillon_proto::v1::list_messages_request::Start;
+
+use super::io::{Request, Response};
+use super::messages::Source;
+use super::outbox::upload_of;
+use super::time::Retry;
+use super::{Engine, Purpose, change};
+use crate::error::{Error, Result};
+use crate::store::{Action, Outgoing, Span, Stored};
+
+/// Attempts in flight, in all conversations together.
+const ATTEMPTS_MAX: usize = 16;
+/// Those of them that are uploads.
+const UPLOADS_MAX: usize = 3;
+/// How often a file is uploaded again after `MEDIA_NOT_FOUND`.
+const LOST_UPLOADS_MAX: u32 = 2;
+/// The page size of the search for a message after `RETRY_TOO_OLD`.
+const SEARCH_PAGE_SIZE: u32 = 500;
+
+impl Engine {
+    pub(super) fn advance_outbox(&mut self) -> Result<()> {
+        if !self.is_connected() {
+            return Ok(());
+        }
+        let is_upload = |position: &u64| {
+            self.outbox[position]
+                .outgoing()
+                .and_then(upload_of)
+                .is_some()
+        };
+        let in_flight = self.calls.values().filter_map(|purpose| match purpose {
+            Purpose::Outbox(position) => Some(*position),
+            _ => None,
+        });
+        let in_flight: Vec<_> = in_flight.collect();
+        let queue_of = |position: &u64| {
+            let pending = &self.outbox[position];
+            (
+                pending.entry.conversation.as_str(),
+                pending.outgoing().is_some(),
+            )
+        };
+        let mut busy: HashSet<_> = in_flight.iter().map(queue_of).collect();
+        let mut uploads = in_flight
+            .iter()
+            .filter(|position| is_upload(position))
+            .count();
+        let mut due = Vec::new();
+        for (position, pending) in &self.outbox {
+            if in_flight.len() + due.len() >= ATTEMPTS_MAX {
+                break;
+            }
+            let id = ConversationId::from(&pending.entry.conversation);
+            let is_rejected = pending
+                .outgoing()
+                .is_some_and(|outgoing| outgoing.rejection.is_some());
+            // The cluster keeps a state only for a conversation in the user's list.
+            let waits_for_row = change::is_state(&pending.entry.action)
+                && !id.is_broadcast()
+                && self.store.row(id.as_str())?.is_none();
+            if is_rejected || waits_for_row || !busy.insert(queue_of(position)) {
+                continue;
+            }
+            if pending.retry.is_due(&self.clock) && (!is_upload(position) || uploads < UPLOADS_MAX)
+            {
+                uploads += usize::from(is_upload(position));
+                due.push(*position);
+            }
+        }
+        due.into_iter()
+            .try_for_each(|position| self.attempt(position))
+    }
+
+    fn attempt(&mut self, position: u64) -> Result<()> {
+        let pending = &self.outbox[&position];
+        let conversation = pending.entry.conversation.clone();
+        let outgoing = pending.outgoing();
+        let upload =
+            outgoing.and_then(|outgoing| outgoing.file.clone().zip(upload_of(outgoing).cloned()));
+        let request = if let Some((name, media)) = upload {
+            Request::Upload { name, media }
+        } else if let Some(seq) = pending.searched_seq {
+            Request::Messages(v1::ListMessagesRequest {
+                conversation_id: conversation.clone(),
+                start: Some(Start::AfterSeq(seq)),
+                page_size: SEARCH_PAGE_SIZE,
+                ..Default::default()
+            })
+        } else {
+            if outgoing.is_some_and(|outgoing| outgoing.request.first_attempt_ms == 0) {
+                let now_ms = self.clock.now.unix_ms;
+                let stored_seq = self
+                    .store
+                    .newest_span(&conversation)?
+                    .map_or(0, |span| span.to);
+                let after_seq = self.own_state(&conversation)?.last_seq.max(stored_seq);
+                self.update_outgoing(position, |outgoing| {
+                    (outgoing.request.first_attempt_ms, outgoing.after_seq) = (now_ms, after_seq);
+                })?;
+            }
+            let action = self.outbox[&position].entry.action.clone();
+            Request::Outbox {
+                conversation: conversation.clone(),
+                action,
+            }
+        };
+        self.outbox
+            .entry(position)
+            .and_modify(|pending| pending.is_state_replaced = false);
+        self.touch(&conversation);
+        self.request(Purpose::Outbox(position), request);
+        Ok(())
+    }
+
+    pub(super) fn message_positions(&self) -> HashSet<u64> {
+        let messages = self
+            .outbox
+            .iter()
+            .filter(|(_, pending)| pending.outgoing().is_some());
+        messages.map(|(position, _)| *position).collect()
+    }
+
+    /// Records that the cluster has reported the user's state of a conversation.
+    pub(super) fn state_replaced(&mut self, id: &str) {
+        for pending in self
+            .outbox
+            .values_mut()
+            .filter(|pending| pending.entry.conversation == id)
+        {
+            pending.is_state_replaced = true;
+        }
+    }
+
+    pub(super) fn upload_progressed(&mut self, position: u64, uploaded_bytes: u64) {
+        if let Some(pending) = self.outbox.get_mut(&position) {
+            pending.uploaded_bytes = uploaded_bytes;
+            let id = pending.entry.conversation.clone();
+            self.touch(&id);
+        }
+    }
+
+    pub(super) fn answered(&mut self, position: u64, result: Result<Response>) -> Result<()> {
+        self.upload_progressed(position, 0);
+        let Some(pending) = self.outbox.get_mut(&position) else {
+            return Ok(());
+        };
+        let (entry, is_state_replaced) = (pending.entry.clone(), pending.is_state_replaced);
+        let id = entry.conversation.as_str();
+        let response = match result {
+            Ok(response) => response,
+            Err(error) => return self.attempt_failed(position, error),
+        };
+        pending.retry = Retry::default();
+        match (response, &entry.action) {
+            (Response::Uploaded { url }, _) => {
+                self.update_outgoing(position, |outgoing| set_url(outgoing, url))
+            }
+            (Response::Messages(page), Action::Send(outgoing)) => {
+                self.searched(position, outgoing, page)
+            }
+            (Response::Sent(sent), Action::Send(outgoing)) => {
+                self.remove_entry(position)?;
+                self.entry_exists(id, sent.seq);
+                if self.store.span_at(id, sent.seq)?.is_some()
+                    || sent.seq < self.store.timeline(id)?.first_seq
+                {
+                    return Ok(());
+                }
+                self.put(
+                    id,
+                    self.message_of(outgoing, sent.seq, sent.sent_at_ms),
+                    Source::Entry,
+                )?;
+                // A message from an earlier attempt may have changed since, so it is read again.
+                match sent.duplicate {
+                    true => Ok(()),
+                    false => self.store.add_span(id, Span::new(sent.seq, sent.seq)),
+                }
+            }
+            (Response::Changed { revision }, action) => {
+                // The copy keeps its revision, so that the cluster's copy replaces it.
+                if let Stored::Message(mut message) = self
+                    .store
+                    .message(id, change::target(action).unwrap_or(0))?
+                {
+                    if message.revision() < revision {
+                        change::apply_to_message(&entry, &self.user, &mut message);
+                    } else if message.revision() == revision {
+                        change::set_own(action, &mut message);
+                    }
+                    self.store.save_message(&message, None)?;
+                }
+                if !self.is_watched(id) {
+                    self.conversations
+                        .entry(id.to_owned())
+                        .and_modify(|open| open.is_checked = false);
+                }
+                self.remove_entry(position)
+            }
+            _ => {
+                // A reported state may be newer than this entry. If not, another report follows.
+                let is_current =
+                    !is_state_replaced || matches!(entry.action, Action::MarkRead { .. });
+                match self.store.row(id)? {
+                    Some(mut row) if is_current => {
+                        change::apply_to_row(&entry, &mut row);
+                        self.save_row(row)?;
+                    }
+                    Some(_) => {}
+                    None => self.list_sync.mark_stale(),
+                }
+                self.remove_entry(position)
+            }
+        }
+    }
+
+    fn attempt_failed(&mut self, position: u64, error: Error) -> Result<()> {
+        let Some(pending) = self.outbox.get_mut(&position) else {
+            return Ok(());
+        };
+        if error.is_transient || error.needs_token() {
+            tracing::debug!(%error, "outbox entry failed; will retry");
+            pending.retry.fail(&self.clock, &mut self.random);
+            return Ok(());
+        }
+        let Some(outgoing) = pending.outgoing() else {
+            let id = pending.entry.conversation.clone();
+            self.report(&id, Some(error));
+            return self.remove_entry(position);
+        };
+        let (after_seq, has_file) = (outgoing.after_seq, outgoing.file.is_some());
+        match error.reason.as_str() {
+            "RETRY_TOO_OLD" => {
+                pending.searched_seq = Some(after_seq);
+                Ok(())
+            }
+            "MEDIA_NOT_FOUND" if has_file && pending.lost_uploads < LOST_UPLOADS_MAX => {
+                pending.lost_uploads += 1;
+                self.update_outgoing(position, |outgoing| set_url(outgoing, String::new()))
+            }
+            _ => self.reject(position, error),
+        }
+    }
+
+    fn reject(&mut self, position: u64, error: Error) -> Result<()> {
+        self.outbox
+            .entry(position)
+            .and_modify(|pending| pending.searched_seq = None);
+        self.update_outgoing(position, |outgoing| outgoing.rejection = Some(error))
+    }
+
+    /// Looks in a page for a message that the cluster may no longer recognise. Sends it again only
+    /// if the conversation cannot have it.
+    fn searched(
+        &mut self,
+        position: u64,
+        outgoing: &Outgoing,
+        page: v1::ListMessagesResponse,
+    ) -> Result<()> {
+        let (id, item_id) = (
+            &outgoing.request.conversation_id,
+            &outgoing.request.client_message_id,
+        );
+        let mut messages = page.messages.into_iter();
+        if let Some(found) = messages.find(|message| self.item_id_of(message) == Some(item_id)) {
+            self.entry_exists(id, found.seq);
+            return self.put(id, found, Source::Entry);
+        }
+        let next = (!page.next_page_token.is_empty()).then_some(page.covered_to);
+        self.outbox
+            .entry(position)
+            .and_modify(|pending| pending.searched_seq = next);
+        if next.is_some() {
+            Ok(())
+        } else if page.first_seq > outgoing.after_seq + 1 {
+            let message = "the conversation no longer shows whether the message was sent; retry or discard it";
+            self.reject(position, Error::new("RETRY_TOO_OLD", message))
+        } else {
+            self.update_outgoing(position, |outgoing| outgoing.request.first_attempt_ms = 0)
+        }
+    }
+}
+
+fn set_url(outgoing: &mut Outgoing, url: String) {
+    let first = outgoing
+        .request
+        .content
+        .as_mut()
+        .and_then(|content| content.attachments.first_mut());
+    let media = match first.and_then(|attachment| attachment.kind.as_mut()) {
+        Some(Kind::Image(image)) => image.media.as_mut(),
+        Some(Kind::File(file)) => file.media.as_mut(),
+        _ => None,
+    };
+    if let Some(media) = media {
+        media.url = url;
+    }
+}

@@ -1,0 +1,243 @@
+//! A model of a cluster with one conversation of alice and bob, as `docs/protocol.md` describes it.
+
+use std::collections::BTreeSet;
+
+use carillon_proto::v1;
+use carillon_proto::v1::list_conversations_request::Which;
+use carillon_proto::v1::list_messages_request::Start;
+use carillon_proto::v1::message::Body;
+use carillon_proto::v1::system_message::Change;
+
+use crate::engine::{Request, Response};
+use crate::error::{Error, Result};
+use crate::store::Action;
+
+pub(super) const TEAM: &str = "team";
+/// The time for which the model recognises a retry.
+pub(super) const RETRY_AGE_MAX_MS: i64 = 7 * 24 * 3_600_000;
+
+#[derive(Default)]
+pub(super) struct Cluster {
+    pub(super) is_large: bool,
+    pub(super) now_ms: i64,
+    pub(super) entries: Vec<v1::Message>,
+    pub(super) inbox: Vec<v1::InboxEntry>,
+    /// The changed message of each revision, as it was then.
+    pub(super) revisions: Vec<v1::Message>,
+    pub(super) hidden: BTreeSet<u64>,
+    pub(super) read_seq: u64,
+    /// Changes are known only from this revision on.
+    pub(super) oldest_revision: u64,
+}
+
+impl Cluster {
+    pub(super) fn last_seq(&self) -> u64 {
+        self.entries.len() as u64
+    }
+
+    /// Returns the messages that alice sees.
+    pub(super) fn visible(&self) -> impl DoubleEndedIterator<Item = &v1::Message> {
+        (self.entries.iter()).filter(|entry| !entry.unlisted && !self.hidden.contains(&entry.seq))
+    }
+
+    pub(super) fn state(&self) -> v1::ConversationState {
+        let unread = self
+            .visible()
+            .filter(|one| one.sender_id == "bob" && one.seq > self.read_seq);
+        v1::ConversationState {
+            conversation_id: TEAM.to_owned(),
+            read_seq: self.read_seq,
+            unread: unread.count() as u32,
+            last_seq: self.last_seq(),
+            large: self.is_large,
+            ..Default::default()
+        }
+    }
+
+    fn deliver(&mut self, message: Option<v1::Message>) {
+        self.inbox.push(v1::InboxEntry {
+            inbox_seq: self.inbox.len() as u64 + 1,
+            state: message.is_none().then(|| Box::new(self.state())),
+            unread: self.state().unread,
+            message,
+            ..Default::default()
+        });
+    }
+
+    pub(super) fn append(&mut self, sender: &str, id: &str, body: Body) -> u64 {
+        let entry = v1::Message {
+            conversation_id: TEAM.to_owned(),
+            seq: self.last_seq() + 1,
+            sender_id: sender.to_owned(),
+            client_message_id: id.to_owned(),
+            sent_at_ms: self.now_ms,
+            unlisted: matches!(body, Body::System(_)),
+            body: Some(body),
+            ..Default::default()
+        };
+        self.entries.push(entry.clone());
+        if !self.is_large {
+            self.deliver(Some(entry));
+        }
+        self.last_seq()
+    }
+
+    fn revise(&mut self, seq: u64, change: impl FnOnce(&mut v1::Message)) -> v1::Message {
+        let message = &mut self.entries[seq as usize - 1];
+        change(message);
+        message.annotations.get_or_insert_default().revision = self.revisions.len() as u64 + 1;
+        self.revisions.push(message.clone());
+        message.clone()
+    }
+
+    pub(super) fn edit(&mut self, seq: u64, content: v1::Content) {
+        let message = self.revise(seq, |message| message.body = Some(Body::Content(content)));
+        let edit = v1::MessageEdited {
+            seq,
+            message: Some(message.into()),
+            ..Default::default()
+        };
+        let system = v1::SystemMessage {
+            change: Some(Change::MessageEdited(edit.into())),
+            size: 0,
+        };
+        self.append("bob", "", Body::System(system));
+    }
+
+    /// Adds a reaction of bob.
+    pub(super) fn react(&mut self, seq: u64) {
+        self.revise(seq, |message| {
+            let reactions = &mut message.annotations.get_or_insert_default().reactions;
+            let reaction = reactions.len().to_string();
+            reactions.push(v1::Reaction {
+                reaction,
+                count: 1,
+                own: Some(false),
+            });
+        });
+    }
+
+    pub(super) fn hide(&mut self, seq: u64) {
+        self.hidden.insert(seq);
+        self.deliver(Some(hidden(seq)));
+    }
+
+    pub(super) fn answer(&mut self, request: Request) -> Result<Response> {
+        Ok(match request {
+            Request::Conversations(request) => Response::Conversations(self.list(&request)),
+            Request::Messages(request) => Response::Messages(self.page(&request)),
+            Request::Profiles(request) => {
+                let profile = |user_id| v1::Profile {
+                    user_id,
+                    ..Default::default()
+                };
+                Response::Profiles(request.user_ids.into_iter().map(profile).collect())
+            }
+            Request::Watch(_) => Response::Watch(v1::WatchAck::default()),
+            Request::Outbox {
+                action: Action::Send(outgoing),
+                ..
+            } => Response::Sent(self.send(outgoing.request)?),
+            Request::Outbox {
+                action: Action::MarkRead { seq },
+                ..
+            } => {
+                self.read_seq = self.read_seq.max(seq);
+                self.deliver(None);
+                Response::Stored
+            }
+            other => unreachable!("the model has no {other:?}"),
+        })
+    }
+
+    fn send(&mut self, request: v1::SendMessageRequest) -> Result<v1::SendMessageResponse> {
+        let (id, content) = (
+            request.client_message_id,
+            request.content.unwrap_or_default(),
+        );
+        if self.now_ms - request.first_attempt_ms > RETRY_AGE_MAX_MS {
+            return Err(Error::new("RETRY_TOO_OLD", "too old"));
+        }
+        if content.text.starts_with("forbidden") {
+            return Err(Error::new("REJECTED_BY_REVIEW", "forbidden"));
+        }
+        let is_retry = |entry: &&v1::Message| {
+            entry.client_message_id == id && self.now_ms - entry.sent_at_ms <= RETRY_AGE_MAX_MS
+        };
+        let first = self.entries.iter().find(is_retry).map(|entry| entry.seq);
+        let seq = first.unwrap_or_else(|| self.append("alice", &id, Body::Content(content)));
+        Ok(v1::SendMessageResponse {
+            seq,
+            sent_at_ms: self.now_ms,
+            duplicate: first.is_some(),
+        })
+    }
+
+    fn list(&self, request: &v1::ListConversationsRequest) -> v1::ListConversationsResponse {
+        let change_token = format!("{}/{}", self.inbox.len(), self.last_seq());
+        let is_unchanged = request.which == Some(Which::ChangedAfter(change_token.clone()));
+        let summary = v1::ConversationSummary {
+            conversation_id: TEAM.to_owned(),
+            last_message: self.visible().next_back().cloned(),
+            state: Some(self.state()),
+            ..Default::default()
+        };
+        v1::ListConversationsResponse {
+            conversations: (!is_unchanged).then_some(summary).into_iter().collect(),
+            change_token,
+            inbox_head: self.inbox.len() as u64,
+            ..Default::default()
+        }
+    }
+
+    fn page(&self, request: &v1::ListMessagesRequest) -> v1::ListMessagesResponse {
+        let mut page = v1::ListMessagesResponse {
+            first_seq: 1,
+            last_seq: self.last_seq(),
+            revision: self.revisions.len() as u64,
+            ..Default::default()
+        };
+        // Short pages, as if they were cut by their bytes.
+        let size = 8;
+        let has_more;
+        if let Some(Start::ChangedAfterRevision(revision)) = request.start {
+            page.reset = revision < self.oldest_revision;
+            let is_changed =
+                |one: &&v1::Message| one.revision() > revision && one.seq >= request.min_seq;
+            page.messages = self.visible().filter(is_changed).cloned().collect();
+            return page;
+        } else if let Some(Start::AfterSeq(seq)) = request.start {
+            let mut later = self.visible().filter(|one| one.seq > seq);
+            page.messages = later.by_ref().take(size).cloned().collect();
+            has_more = later.next().is_some();
+        } else {
+            let to = match request.start {
+                Some(Start::BeforeSeq(seq)) => seq - 1,
+                Some(Start::AroundSeq(seq)) => seq + size as u64 / 2,
+                _ => u64::MAX,
+            };
+            let mut earlier = self.visible().rev().filter(|one| one.seq <= to);
+            page.messages = earlier.by_ref().take(size).cloned().collect();
+            has_more = earlier.next().is_some();
+        }
+        let seqs = page.messages.iter().map(|message| message.seq);
+        (page.covered_from, page.covered_to) =
+            (seqs.clone().min().unwrap_or(0), seqs.max().unwrap_or(0));
+        page.next_page_token = if has_more { "more" } else { "" }.to_owned();
+        page
+    }
+}
+
+/// Returns a hidden message as the inbox has it.
+pub(super) fn hidden(seq: u64) -> v1::Message {
+    let reason = v1::deletion::Reason::Hidden.into();
+    v1::Message {
+        conversation_id: TEAM.to_owned(),
+        seq,
+        body: Some(Body::Deletion(v1::Deletion {
+            reason,
+            ..Default::default()
+        })),
+        ..Default::default()
+    }
+}

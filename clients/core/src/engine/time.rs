@@ -1,0 +1,73 @@
+//! The engine's view of time.
+
+use std::cell::Cell;
+
+use rand::Rng;
+
+/// Maximum wait after the first failure.
+const RETRY_FIRST_MS: u64 = 100;
+/// Maximum wait between two attempts.
+const RETRY_MAX_MS: u64 = 5_000;
+
+/// The time of a turn.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Now {
+    /// Milliseconds since the chat was opened, for timers.
+    pub(crate) uptime_ms: u64,
+    /// Milliseconds since the Unix epoch.
+    pub(crate) unix_ms: i64,
+}
+
+/// The time of a turn, and the earliest time for which the turn has waited. Each turn tests all
+/// timers again, so none needs to be cancelled.
+#[derive(Debug, Default)]
+pub(super) struct Clock {
+    pub(super) now: Now,
+    pub(super) wake_at_ms: Cell<Option<u64>>,
+}
+
+impl Clock {
+    /// Whether an uptime is reached. If not, there will be a turn then.
+    pub(super) fn has_reached(&self, at_ms: u64) -> bool {
+        if at_ms > self.now.uptime_ms {
+            self.wake_at(at_ms);
+        }
+        at_ms <= self.now.uptime_ms
+    }
+
+    pub(super) fn wake_at(&self, at_ms: u64) {
+        let earliest = self.wake_at_ms.get().map_or(at_ms, |at| at.min(at_ms));
+        self.wake_at_ms.set(Some(earliest));
+    }
+
+    pub(super) fn after(&self, wait_ms: u64) -> u64 {
+        self.now.uptime_ms.saturating_add(wait_ms)
+    }
+}
+
+/// When to try again: exponential backoff with jitter.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Retry {
+    failures: u32,
+    at_ms: u64,
+}
+
+impl Retry {
+    pub(super) fn not_before(at_ms: u64) -> Self {
+        Self { failures: 0, at_ms }
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.failures > 0
+    }
+
+    pub(super) fn is_due(&self, clock: &Clock) -> bool {
+        clock.has_reached(self.at_ms)
+    }
+
+    pub(super) fn fail(&mut self, clock: &Clock, random: &mut impl Rng) {
+        let whole_ms = (RETRY_FIRST_MS << self.failures.min(16)).min(RETRY_MAX_MS);
+        self.failures = self.failures.saturating_add(1);
+        self.at_ms = clock.after(random.random_range(whole_ms / 2..=whole_ms));
+    }
+}

@@ -1,0 +1,374 @@
+//! The open conversations and their timelines.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use carillon_proto::v1;
+use tokio::sync::oneshot;
+
+use super::render::{self, Expiry};
+use super::time::Retry;
+use super::window::{History, Page, Scroll, Window};
+use super::{Engine, PAGE_SIZE, Purpose, ViewId, change};
+use crate::error::{Error, Result};
+use crate::model::{Delivery, Status, TimelineItem, TimelineState, User};
+use crate::store::{Action, Span};
+use crate::updates::{Publisher, Reader};
+
+/// The longest id of the protocol: that of a direct conversation.
+const ID_BYTES_MAX: usize = "direct:,".len() + 2 * 128;
+
+pub(super) struct TimelineView {
+    publisher: Publisher<TimelineItem, TimelineState>,
+    pub(super) window: Window,
+    /// The page that the window waits for.
+    pub(super) needed: Option<Page>,
+    /// The calls that wait until the window has moved.
+    pub(super) waiting: Vec<oneshot::Sender<Result<()>>>,
+}
+
+/// A conversation with at least one timeline.
+#[derive(Default)]
+pub(super) struct OpenConversation {
+    pub(super) views: BTreeMap<ViewId, TimelineView>,
+    /// The last entry and the last revision that are known to exist.
+    pub(super) last_seq: u64,
+    pub(super) revision_head: u64,
+    /// Whether the stored messages were compared with the cluster's on this connection.
+    pub(super) is_checked: bool,
+    /// Whether the windows had all their messages once.
+    was_current: bool,
+    /// Whether the cluster rejects reads, for example because the user is no member.
+    pub(super) is_blocked: bool,
+    pub(super) retry: Retry,
+    pub(super) is_room: bool,
+    /// The users who type, each with the uptime at which that ends.
+    pub(super) typing: BTreeMap<String, u64>,
+    /// The uptime from which the user's next key sends an event.
+    pub(super) typing_due_ms: Option<u64>,
+    pub(super) receipts: BTreeMap<String, v1::Receipt>,
+    pub(super) has_receipts: bool,
+    error: Option<Error>,
+    /// The uptime at which the first shown message expires.
+    expires_at_ms: Option<u64>,
+    pub(super) is_dirty: bool,
+    /// Whether `needed` of the views is older than the last page.
+    pub(super) needs_settling: bool,
+}
+
+impl OpenConversation {
+    /// Forgets what only held for the last connection.
+    pub(super) fn check_again(&mut self) {
+        (self.is_checked, self.has_receipts, self.is_blocked) = (false, false, false);
+        self.retry = Retry::default();
+        self.is_dirty = true;
+    }
+
+    pub(super) fn start_over(&mut self) {
+        let views = std::mem::take(&mut self.views);
+        *self = Self {
+            views,
+            ..Self::default()
+        };
+        self.views
+            .values_mut()
+            .for_each(|view| view.window.scroll(Scroll::Newest));
+    }
+
+    /// Returns the position from which pruning must keep the messages.
+    pub(super) fn oldest_needed_seq(&self) -> Option<u64> {
+        let views = self.views.values();
+        // A page that has just arrived may be anywhere.
+        let is_moving = self.needs_settling || views.clone().any(|view| view.needed.is_some());
+        let ranges = views.filter_map(|view| view.window.range);
+        is_moving
+            .then_some(0)
+            .or(ranges.map(|range| range.from.min(range.to)).min())
+    }
+}
+
+/// Rejects an id for which the cluster would reject all watches. The cluster checks the rest.
+pub(super) fn check_id(id: &str) -> Result<()> {
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
+    if (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    let message = format!("the id {id:?} is invalid; use printable ASCII without spaces and '/'");
+    Err(Error::new("INVALID_ID", message))
+}
+
+pub(super) fn check_seq(seq: u64) -> Result<()> {
+    match seq {
+        1..=Span::SEQ_MAX => Ok(()),
+        _ => Err(Error::invalid(format!(
+            "the position {seq} is invalid; give the seq of a message"
+        ))),
+    }
+}
+
+impl Engine {
+    pub(crate) fn open_timeline(
+        &mut self,
+        view: ViewId,
+        id: String,
+        around: Option<u64>,
+    ) -> Result<Reader<TimelineItem, TimelineState>> {
+        check_id(&id)?;
+        around.map_or(Ok(()), check_seq)?;
+        let row = self.store.row(&id)?.filter(|row| !row.state.hidden);
+        let stored_seq = self.store.newest_span(&id)?.map_or(0, |span| span.to);
+        let open = self.conversations.entry(id).or_default();
+        open.last_seq = open
+            .last_seq
+            .max(stored_seq)
+            .max(row.map_or(0, |row| row.state.last_seq));
+        open.is_dirty = true;
+        let (publisher, reader) = Publisher::new();
+        let window = Window::new(self.limits.window_items_max as usize, around);
+        let (needed, waiting) = (None, Vec::new());
+        open.views.insert(
+            view,
+            TimelineView {
+                publisher,
+                window,
+                needed,
+                waiting,
+            },
+        );
+        Ok(reader)
+    }
+
+    pub(super) fn close_timeline(&mut self, view: ViewId) {
+        let Ok((id, _)) = self.timeline(view) else {
+            return;
+        };
+        self.conversations.retain(|_, open| {
+            open.views.remove(&view);
+            !open.views.is_empty()
+        });
+        if !self.conversations.contains_key(&id) {
+            self.cancel(|purpose| matches!(purpose, Purpose::Page(other, _) if *other == id));
+        }
+    }
+
+    /// Returns a timeline and the id of its conversation.
+    pub(super) fn timeline(&mut self, view: ViewId) -> Result<(String, &mut TimelineView)> {
+        let mut all = self.conversations.iter_mut();
+        let found = all.find_map(|(id, open)| Some((open.views.get_mut(&view)?, id)));
+        let (timeline, id) = found.ok_or_else(|| Error::closed("timeline"))?;
+        Ok((id.clone(), timeline))
+    }
+
+    /// Moves a window. The result comes when it has moved, or cannot move now.
+    pub(crate) fn scroll(
+        &mut self,
+        view: ViewId,
+        scroll: Scroll,
+    ) -> Result<oneshot::Receiver<Result<()>>> {
+        if let Scroll::Around(seq) = scroll {
+            check_seq(seq)?;
+        }
+        let (id, timeline) = self.timeline(view)?;
+        let (moved, result) = oneshot::channel();
+        timeline.window.scroll(scroll);
+        timeline.waiting.retain(|waiting| !waiting.is_closed());
+        timeline.waiting.push(moved);
+        self.touch(&id);
+        Ok(result)
+    }
+
+    pub(super) fn touch(&mut self, id: &str) {
+        if let Some(open) = self.conversations.get_mut(id) {
+            open.is_dirty = true;
+        }
+    }
+
+    pub(super) fn touch_timelines(&mut self) {
+        self.conversations
+            .values_mut()
+            .for_each(|open| open.is_dirty = true);
+    }
+
+    /// Sets the error that the timelines of a conversation show.
+    pub(super) fn report(&mut self, id: &str, error: Option<Error>) {
+        if let Some(open) = self.conversations.get_mut(id) {
+            (open.error, open.is_dirty) = (error, true);
+        }
+    }
+
+    /// Records that a conversation has an entry.
+    pub(super) fn entry_exists(&mut self, id: &str, seq: u64) {
+        let Some(open) = self
+            .conversations
+            .get_mut(id)
+            .filter(|open| seq > open.last_seq)
+        else {
+            return;
+        };
+        (open.last_seq, open.is_dirty) = (seq, true);
+        // The user may be a member now.
+        if open.is_blocked {
+            open.check_again();
+            open.error = None;
+        }
+        self.people.conversation_exists(id);
+    }
+
+    pub(super) fn expire_timelines(&mut self) {
+        for open in self.conversations.values_mut() {
+            let typing = open.typing.len();
+            open.typing
+                .retain(|_, until_ms| !self.clock.has_reached(*until_ms));
+            let has_expired = open
+                .expires_at_ms
+                .is_some_and(|at| self.clock.has_reached(at));
+            open.is_dirty |= has_expired || open.typing.len() < typing;
+        }
+    }
+
+    pub(super) fn refresh_timelines(&mut self) -> Result<()> {
+        let mut all = std::mem::take(&mut self.conversations);
+        let mut users = HashMap::new();
+        let mut dirty = all.iter_mut().filter(|(_, open)| open.is_dirty);
+        let result =
+            dirty.try_for_each(|(id, open)| self.refresh_conversation(id, open, &mut users));
+        self.conversations = all;
+        let outdated = users
+            .into_iter()
+            .filter(|(_, (_, is_outdated))| *is_outdated);
+        self.people.want_profiles(outdated.map(|(id, _)| id));
+        result
+    }
+
+    fn refresh_conversation(
+        &self,
+        id: &str,
+        open: &mut OpenConversation,
+        users: &mut Users,
+    ) -> Result<()> {
+        let gap_max = if open.was_current {
+            self.limits.window_items_max.into()
+        } else {
+            PAGE_SIZE as u64
+        };
+        let history = History {
+            store: &self.store,
+            id,
+            first_seq: self.store.timeline(id)?.first_seq,
+            last_seq: open.last_seq,
+            gap_max,
+        };
+        let own_state = self.own_state(id)?;
+        let typing = open.typing.keys().map(|user| self.user_of(user, users));
+        let state = TimelineState {
+            typing: typing.collect::<Result<_>>()?,
+            draft: own_state.draft.unwrap_or_default().text,
+            read_seq: own_state.read_seq,
+            receipts: open.receipts.values().cloned().collect(),
+            error: open.error.clone(),
+            ..TimelineState::default()
+        };
+        let can_load =
+            !open.is_blocked && matches!(self.status, Status::Connecting | Status::Online);
+        let mut expiry = Expiry::new(&self.clock);
+        for view in open.views.values_mut() {
+            view.needed = view.window.settle(&history)?;
+            let items = self.items(id, &view.window, &mut expiry, users)?;
+            let state = TimelineState {
+                has_older: view.window.has_older,
+                has_newer: !view.window.follows,
+                is_loading: can_load && view.needed.is_some(),
+                ..state.clone()
+            };
+            view.publisher.publish(items, state);
+            if view.needed.is_none() || open.is_blocked || !self.is_connected() {
+                // The caller may have stopped waiting.
+                view.waiting
+                    .drain(..)
+                    .for_each(|waiting| drop(waiting.send(Ok(()))));
+            }
+        }
+        open.was_current |=
+            open.is_checked && open.views.values().all(|view| view.needed.is_none());
+        open.expires_at_ms = expiry.next_ms();
+        (open.is_dirty, open.needs_settling) = (false, false);
+        Ok(())
+    }
+
+    fn items(
+        &self,
+        id: &str,
+        window: &Window,
+        expiry: &mut Expiry<'_>,
+        users: &mut Users,
+    ) -> Result<Vec<Arc<TimelineItem>>> {
+        let range = window.range.unwrap_or(Span::new(1, 0));
+        let mut stored = self.store.messages(id, range)?;
+        if window.follows {
+            // A sent message beyond a gap stays among the unsent ones until the gap is filled.
+            let limit = self.limits.outbox_entries_max as usize;
+            stored.extend(self.store.own_messages_after(id, range.to, limit)?);
+        }
+        let outbox: Vec<_> = self.entries_of(id).collect();
+        let mut items = Vec::with_capacity(stored.len());
+        let mut item_ids = HashSet::new();
+        for (item_id, mut message) in stored {
+            for (_, pending) in &outbox {
+                change::apply_to_message(&pending.entry, &self.user, &mut message);
+            }
+            expiry.apply(&mut message);
+            // A retry after `RETRY_TOO_OLD` can store a second message with the same id.
+            let item_id = item_id.filter(|item_id| item_ids.insert(item_id.clone()));
+            let item_id = item_id.unwrap_or_else(|| format!("#{}", message.seq));
+            let delivery = if range.contains(message.seq) {
+                Delivery::Sent
+            } else {
+                Delivery::Sending
+            };
+            let sender = self.user_of(&message.sender_id, users)?;
+            items.push(Arc::new(render::item(
+                item_id, message, sender, &self.user, delivery,
+            )));
+        }
+        for (position, pending) in outbox.into_iter().filter(|_| window.follows) {
+            let Action::Send(outgoing) = &pending.entry.action else {
+                continue;
+            };
+            let message = self.message_of(outgoing, 0, pending.entry.written_at_ms);
+            let (item_id, sender) = (
+                message.client_message_id.clone(),
+                self.user_of(&self.user, users)?,
+            );
+            let delivery = self.delivery_of(position, pending, outgoing);
+            let mut item = render::item(item_id, message, sender, &self.user, delivery);
+            item.local_path = outgoing
+                .file
+                .as_ref()
+                .map(|name| self.outbox_directory.join(name));
+            items.push(Arc::new(item));
+        }
+        let sent = items.partition_point(|item| item.seq.is_some());
+        items[sent..].sort_by(|one, other| one.id.cmp(&other.id));
+        Ok(items)
+    }
+
+    fn user_of(&self, id: &str, users: &mut Users) -> Result<User> {
+        if !users.contains_key(id) {
+            users.insert(id.to_owned(), self.stored_user(id)?);
+        }
+        Ok(users[id].0.clone())
+    }
+
+    /// Returns the newest message of a window, if the window has one.
+    pub(super) fn newest_item_seq(view: &TimelineView) -> Option<u64> {
+        view.publisher
+            .current()
+            .values
+            .iter()
+            .rev()
+            .find_map(|item| item.seq)
+    }
+}
+
+/// The users that one refresh has read, each with whether the profile must be fetched.
+type Users = HashMap<String, (User, bool)>;

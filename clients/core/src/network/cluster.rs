@@ -1,0 +1,132 @@
+//! The endpoints and the token of a chat, and its unary calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use carillon_client::{Api, ChatRequest, Client, ClientBuilder, ClientError, Credentials};
+use parking_lot::Mutex;
+
+use crate::error::{Error, Result};
+use crate::options::Options;
+
+/// Time limit of the token callback.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after which an unanswered send counts as failed. The outbox then repeats it.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) struct Cluster {
+    options: Options,
+    device: String,
+    token: Arc<Mutex<String>>,
+    needs_token: AtomicBool,
+    /// Held while the callback runs, so that it runs once for many calls.
+    renewal: tokio::sync::Mutex<()>,
+    /// The calls over the session's connections, or over their own while there is no session.
+    api: Mutex<Option<Api>>,
+}
+
+impl Cluster {
+    /// Checks the endpoints. Must be called within a tokio runtime.
+    pub(crate) fn new(options: Options, device: String) -> Result<Self> {
+        let cluster = Self {
+            needs_token: AtomicBool::new(options.token.is_some()),
+            options,
+            device,
+            token: Arc::default(),
+            renewal: tokio::sync::Mutex::default(),
+            api: Mutex::default(),
+        };
+        cluster.api()?;
+        Ok(cluster)
+    }
+
+    pub(super) fn builder(&self) -> ClientBuilder {
+        let options = &self.options;
+        let is_plain = options
+            .endpoints
+            .iter()
+            .any(|endpoint| endpoint.starts_with("http://"));
+        let mut credentials = match &options.ca_pem {
+            Some(pem) => Credentials::default().ca(pem),
+            None if !is_plain => Credentials::default().system_cas(),
+            None if options.token.is_some() => Credentials::default().loopback(),
+            None => Credentials::default(),
+        };
+        if options.token.is_some() {
+            let token = self.token.clone();
+            credentials = credentials.token_from(move || token.lock().clone());
+        }
+        Client::builder(&options.endpoints)
+            .user(&options.user)
+            .device(&self.device)
+            .platform(&options.platform)
+            .app(&options.app)
+            .send_timeout(SEND_TIMEOUT)
+            .credentials(credentials)
+    }
+
+    fn api(&self) -> Result<Api> {
+        let mut api = self.api.lock();
+        match &*api {
+            Some(api) => Ok(api.clone()),
+            None => Ok(api.insert(self.builder().api()?).clone()),
+        }
+    }
+
+    /// Replaces the connections. `None` closes them until the next call.
+    pub(super) fn set_api(&self, api: Option<Api>) {
+        *self.api.lock() = api;
+    }
+
+    pub(super) fn renew_token(&self) {
+        self.needs_token.store(true, Ordering::Release);
+    }
+
+    /// Calls the callback if the chat has no token, or the cluster has rejected it.
+    pub(super) async fn ensure_token(&self) -> Result<()> {
+        let _renewal = self.renewal.lock().await;
+        let source = self.options.token.as_ref();
+        let Some(source) = source.filter(|_| self.needs_token.load(Ordering::Acquire)) else {
+            return Ok(());
+        };
+        let fetched = tokio::time::timeout(TOKEN_TIMEOUT, source.fetch()).await;
+        let token = fetched.unwrap_or_else(|_| Err(format!("no result after {TOKEN_TIMEOUT:?}")));
+        *self.token.lock() = token.map_err(|cause| {
+            Error::new(
+                Error::TOKEN_UNAVAILABLE,
+                format!("the token callback failed: {cause}"),
+            )
+        })?;
+        self.needs_token.store(false, Ordering::Release);
+        Ok(())
+    }
+
+    /// Runs an operation, and once more with a new token if the cluster rejects the token.
+    pub(super) async fn with_api<T, F>(&self, operation: impl Fn(Api) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        self.ensure_token().await?;
+        let token = self.token.lock().clone();
+        match operation(self.api()?).await.map_err(Error::from) {
+            Err(error) if error.needs_token() => {
+                // Another call may have renewed it meanwhile.
+                if *self.token.lock() == token {
+                    self.renew_token();
+                }
+                self.ensure_token().await?;
+                Ok(operation(self.api()?).await?)
+            }
+            result => result,
+        }
+    }
+
+    pub(crate) async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response> {
+        let call = |api: Api| {
+            let request = request.clone();
+            async move { api.call(request).await }
+        };
+        self.with_api(call).await
+    }
+}

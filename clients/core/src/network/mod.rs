@@ -1,0 +1,272 @@
+//! Executes the engine's effects on the tokio runtime. It decides nothing.
+
+mod cluster;
+mod transfer;
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+
+use carillon_client::{Client, ClientError, Event, MemoryCursor};
+use carillon_proto::v1;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::AbortHandle;
+
+pub(crate) use self::cluster::Cluster;
+pub(crate) use self::transfer::download;
+use crate::engine::{CallId, Effect, Input, Request, Response};
+use crate::error::{Error, Result};
+use crate::files::Files;
+use crate::store::Action;
+
+/// Events that wait for the engine. At the limit, the session reads the inbox later.
+const EVENTS_WAITING_MAX: usize = 512;
+
+/// Gives an input to the engine, which drops the permit after the turn.
+pub(crate) type Deliver = Arc<dyn Fn(Input, Option<OwnedSemaphorePermit>) + Send + Sync>;
+
+/// What the tasks of one session share.
+#[derive(Clone)]
+struct Context {
+    cluster: Arc<Cluster>,
+    files: Files,
+    deliver: Deliver,
+    client: Arc<OnceLock<Client>>,
+}
+
+/// A task that ends when this is dropped.
+struct Task(AbortHandle);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+pub(crate) struct Network {
+    runtime: Handle,
+    context: Context,
+    session: Option<Task>,
+    requests: HashMap<CallId, Task>,
+}
+
+impl Network {
+    pub(crate) fn new(
+        runtime: Handle,
+        cluster: Arc<Cluster>,
+        files: Files,
+        deliver: Deliver,
+    ) -> Self {
+        let client = Arc::default();
+        Self {
+            runtime,
+            context: Context {
+                cluster,
+                files,
+                deliver,
+                client,
+            },
+            session: None,
+            requests: HashMap::new(),
+        }
+    }
+
+    pub(crate) fn execute(&mut self, effect: Effect) {
+        let context = self.context.clone();
+        match effect {
+            Effect::Connect {
+                session,
+                inbox_cursor,
+            } => {
+                let task = self.runtime.spawn(async move {
+                    let error = match context.run_session(session, inbox_cursor).await {
+                        Ok(()) => ClientError::Closed.into(),
+                        Err(error) => error,
+                    };
+                    (context.deliver)(Input::Ended(session, error), None);
+                });
+                self.session = Some(Task(task.abort_handle()));
+            }
+            Effect::Disconnect => {
+                // The session ends with the last handle of its client.
+                self.session = None;
+                self.context.client = Arc::default();
+                self.context.cluster.set_api(None);
+            }
+            Effect::RenewToken => context.cluster.renew_token(),
+            Effect::Request(call, request) => {
+                self.requests.retain(|_, task| !task.0.is_finished());
+                let task = self.runtime.spawn(async move {
+                    let result = context.request(call, request).await;
+                    (context.deliver)(Input::Response(call, result.map(Box::new)), None);
+                });
+                self.requests.insert(call, Task(task.abort_handle()));
+            }
+            Effect::Cancel(call) => drop(self.requests.remove(&call)),
+            Effect::Typing {
+                conversation,
+                is_typing,
+            } => {
+                let kind = v1::ephemeral_event::Kind::Typing(v1::Typing {
+                    stopped: !is_typing,
+                });
+                self.runtime.spawn(async move {
+                    if let Ok(client) = context.client() {
+                        client.send_ephemeral_event(conversation, kind).await;
+                    }
+                });
+            }
+            Effect::ReleaseFile { name, url } => context.files.release(&name, url.as_deref()),
+        }
+    }
+}
+
+impl Context {
+    /// Delivers the events of a session until it ends.
+    async fn run_session(&self, session: CallId, inbox_cursor: u64) -> Result<()> {
+        self.cluster.ensure_token().await?;
+        let cursor = MemoryCursor::starting_at(inbox_cursor);
+        let client = self.cluster.builder().cursor_store(cursor).start()?;
+        let mut events = client.events().ok_or(ClientError::Closed)?;
+        self.cluster.set_api(Some(client.api().clone()));
+        self.client.get_or_init(|| client);
+        let permits = Arc::new(Semaphore::new(EVENTS_WAITING_MAX));
+        while let Some(event) = events.next().await {
+            if let Event::Disconnected {
+                error,
+                reconnecting: false,
+            } = event
+            {
+                return Err(error.into());
+            }
+            let permit = permits.clone().acquire_owned().await.ok();
+            (self.deliver)(Input::Event(session, Box::new(event)), permit);
+        }
+        Ok(())
+    }
+
+    fn client(&self) -> Result<&Client> {
+        Ok(self.client.get().ok_or(ClientError::Closed)?)
+    }
+
+    /// Converts the error of a frame. The end of the session is no rejection of the frame.
+    fn frame_error(&self, error: ClientError) -> Error {
+        match self.client.get().is_some_and(Client::has_ended) {
+            true => ClientError::Closed.into(),
+            false => error.into(),
+        }
+    }
+
+    async fn request(&self, call: CallId, request: Request) -> Result<Response> {
+        let cluster = &self.cluster;
+        Ok(match request {
+            Request::Conversations(request) => {
+                Response::Conversations(cluster.call(request).await?)
+            }
+            Request::Messages(request) => Response::Messages(cluster.call(request).await?),
+            Request::Profiles(request) => Response::Profiles(cluster.call(request).await?.profiles),
+            Request::Receipts(request) => Response::Receipts(cluster.call(request).await?.receipts),
+            Request::Watch(watch) => {
+                let client = self.client()?;
+                let users: Vec<_> = watch.user_ids.iter().map(String::as_str).collect();
+                let ids: Vec<_> = watch.conversation_ids.iter().map(String::as_str).collect();
+                let ack = client
+                    .watch(&ids)
+                    .await
+                    .map_err(|error| self.frame_error(error));
+                client.watch_presence(&users).await;
+                Response::Watch(ack?)
+            }
+            Request::Upload { name, media } => {
+                let report = |uploaded_bytes| {
+                    (self.deliver)(
+                        Input::Progress {
+                            call,
+                            uploaded_bytes,
+                        },
+                        None,
+                    )
+                };
+                let url = transfer::upload(cluster, &self.files.outbox_path(&name), &media, report)
+                    .await?;
+                Response::Uploaded { url }
+            }
+            Request::Outbox {
+                conversation,
+                action,
+            } => self.act(conversation, action).await?,
+        })
+    }
+
+    async fn act(&self, conversation_id: String, action: Action) -> Result<Response> {
+        let cluster = &self.cluster;
+        let revision = match action {
+            Action::Send(outgoing) => {
+                let sent = self.client()?.send_request(outgoing.request).await;
+                let sent = sent.map_err(|error| self.frame_error(error))?;
+                return Ok(Response::Sent(v1::SendMessageResponse {
+                    seq: sent.seq,
+                    sent_at_ms: sent.sent_at_ms,
+                    duplicate: sent.duplicate,
+                }));
+            }
+            Action::MarkRead { seq } => {
+                cluster
+                    .call(v1::MarkReadRequest {
+                        conversation_id,
+                        read_seq: seq,
+                        private: false,
+                    })
+                    .await?;
+                return Ok(Response::Stored);
+            }
+            Action::Draft { text } => {
+                let draft = Some(v1::Draft {
+                    text,
+                    ..Default::default()
+                });
+                cluster
+                    .call(v1::UpdateConversationStateRequest {
+                        conversation_id,
+                        draft,
+                        ..Default::default()
+                    })
+                    .await?;
+                return Ok(Response::Stored);
+            }
+            Action::Edit { seq, content } => {
+                let request = v1::EditMessageRequest {
+                    conversation_id,
+                    seq,
+                    content: Some(content),
+                };
+                cluster.call(request).await?.revision
+            }
+            Action::Delete { seq } => {
+                let request = v1::DeleteMessageRequest {
+                    conversation_id,
+                    seq,
+                };
+                cluster.call(request).await?.revision
+            }
+            Action::React { seq, reaction } => {
+                let request = v1::AddReactionRequest {
+                    conversation_id,
+                    seq,
+                    reaction,
+                };
+                cluster.call(request).await?.revision
+            }
+            Action::Unreact { seq, reaction } => {
+                let request = v1::DeleteReactionRequest {
+                    conversation_id,
+                    seq,
+                    reaction,
+                    user_id: String::new(),
+                };
+                cluster.call(request).await?.revision
+            }
+        };
+        Ok(Response::Changed { revision })
+    }
+}

@@ -1,0 +1,123 @@
+//! Uploads and downloads.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use carillon_client::{Api, ClientError};
+use carillon_proto::v1;
+use futures_util::StreamExt as _;
+use tokio::fs::File;
+use tokio::io::{AsyncRead, AsyncWriteExt as _, ReadBuf};
+use tokio::time::{Instant, timeout};
+
+use super::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::files::Files;
+
+/// Time between two reports of an upload's progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// Time without progress after which a transfer fails.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A file that counts the bytes that are read from it.
+struct CountedFile {
+    file: File,
+    read_bytes: Arc<AtomicU64>,
+}
+
+impl AsyncRead for CountedFile {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let result = Pin::new(&mut self.file).poll_read(context, buffer);
+        self.read_bytes
+            .fetch_add((buffer.filled().len() - before) as u64, Ordering::Relaxed);
+        result
+    }
+}
+
+fn stalled(what: &str) -> Error {
+    Error::new(
+        Error::UNAVAILABLE,
+        format!("the {what} made no progress for {STALL_TIMEOUT:?}"),
+    )
+}
+
+/// Uploads a file, and returns its address.
+pub(super) async fn upload(
+    cluster: &Cluster,
+    path: &Path,
+    media: &v1::Media,
+    report: impl Fn(u64),
+) -> Result<String> {
+    let read_bytes = Arc::new(AtomicU64::new(0));
+    let attempt = |api: Api| {
+        let read_bytes = read_bytes.clone();
+        async move {
+            let file = match File::open(path).await {
+                Ok(file) => CountedFile { file, read_bytes },
+                Err(error) => return Ok(Err(Error::file("read", path, error))),
+            };
+            let uploaded = api
+                .upload(&media.name, &media.mime_type, media.size_bytes, file)
+                .await?;
+            Ok::<_, ClientError>(Ok(uploaded.url))
+        }
+    };
+    let mut uploading = pin!(cluster.with_api(attempt));
+    let (mut reported_bytes, mut progressed_at) = (0, Instant::now());
+    while progressed_at.elapsed() < STALL_TIMEOUT {
+        if let Ok(result) = timeout(PROGRESS_INTERVAL, &mut uploading).await {
+            return result?;
+        }
+        let bytes = read_bytes.load(Ordering::Relaxed);
+        if bytes != reported_bytes {
+            (reported_bytes, progressed_at) = (bytes, Instant::now());
+            report(bytes);
+        }
+    }
+    Err(stalled("upload"))
+}
+
+/// Returns the path of a file in the cache, after downloading it if necessary.
+pub(crate) async fn download(cluster: &Cluster, files: Files, url: String) -> Result<PathBuf> {
+    let cached = files.cache_path(&url)?;
+    let path = cached.clone();
+    if blocking(move || Ok(Files::touch(&path))).await? {
+        return Ok(cached);
+    }
+    let address = url.as_str();
+    let start = cluster.with_api(|api| async move { api.download(address).await });
+    let mut pieces = timeout(STALL_TIMEOUT, start)
+        .await
+        .map_err(|_| stalled("download"))??;
+    // The cache gets only whole files.
+    let partial = files.reserve();
+    let failed = |error| Error::file("write", &cached, error);
+    let mut file = File::create(partial.path()).await.map_err(failed)?;
+    while let Some(piece) = timeout(STALL_TIMEOUT, pieces.next())
+        .await
+        .map_err(|_| stalled("download"))?
+    {
+        file.write_all(&piece?).await.map_err(failed)?;
+    }
+    file.flush().await.map_err(failed)?;
+    file.sync_all().await.map_err(failed)?;
+    blocking(move || files.add_to_cache(&partial.path(), &url)).await
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|_| Error::closed("chat"))?
+}

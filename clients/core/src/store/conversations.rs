@@ -1,0 +1,92 @@
+//! The rows of the conversation list, and the profiles of users.
+
+use carillon_proto::v1;
+use prost::Message as _;
+use rusqlite::params;
+
+use super::{Store, decode};
+use crate::error::Result;
+
+/// A row as the cluster has it, without the changes in the outbox.
+#[derive(Debug, Clone)]
+pub(crate) struct StoredRow {
+    /// The row without its `state`.
+    pub(crate) summary: v1::ConversationSummary,
+    pub(crate) state: v1::ConversationState,
+    /// The row has the effects of all inbox entries through this one.
+    pub(crate) inbox_seq: u64,
+}
+
+impl StoredRow {
+    pub(crate) fn new(mut summary: v1::ConversationSummary, inbox_seq: u64) -> Self {
+        let state = summary.state.take().unwrap_or_default();
+        Self {
+            summary,
+            state,
+            inbox_seq,
+        }
+    }
+
+    pub(crate) fn into_summary(self) -> v1::ConversationSummary {
+        v1::ConversationSummary {
+            state: Some(self.state),
+            ..self.summary
+        }
+    }
+}
+
+impl Store {
+    pub(crate) fn row(&self, id: &str) -> Result<Option<StoredRow>> {
+        let select = "SELECT summary, inbox_seq FROM conversation WHERE id = ?";
+        self.first(select, [id], |row| {
+            Ok(StoredRow::new(decode(row, 0)?, row.get(1)?))
+        })
+    }
+
+    /// Writes a row, of which `unread` messages count in the total.
+    pub(crate) fn save_row(&self, row: StoredRow, unread: u32) -> Result<()> {
+        let archived = (!row.state.hidden).then_some(row.state.archived);
+        let unread = if row.state.hidden { 0 } else { unread };
+        let (pinned, inbox_seq) = (row.state.pinned, row.inbox_seq);
+        let summary = row.into_summary();
+        self.execute(
+            "INSERT INTO conversation VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7) ON CONFLICT DO UPDATE SET
+                archived = ?2, pinned = ?3, active_at_ms = ?4, unread = ?5, inbox_seq = ?6,
+                summary = ?7",
+            params![
+                summary.conversation_id,
+                archived,
+                pinned,
+                summary.active_at_ms,
+                unread,
+                inbox_seq,
+                summary.encode_to_vec()
+            ],
+        )
+    }
+
+    /// Returns the ids of the first rows of a list. Reads only that part of the index.
+    pub(crate) fn row_ids(&self, archived: bool, limit: usize) -> Result<Vec<String>> {
+        let select = "SELECT id FROM conversation INDEXED BY list_order WHERE archived = ?
+            ORDER BY pinned DESC, active_at_ms DESC, id LIMIT ?";
+        self.all(select, params![archived, limit], |row| row.get(0))
+    }
+
+    pub(crate) fn unread_total(&self) -> Result<u64> {
+        let total = self.first("SELECT unread_total FROM account", [], |row| row.get(0))?;
+        Ok(total.unwrap_or(0))
+    }
+
+    /// Returns a profile, and when it was fetched.
+    pub(crate) fn profile(&self, user: &str) -> Result<Option<(v1::Profile, i64)>> {
+        let select = "SELECT body, fetched_at_ms FROM profile WHERE user = ?";
+        self.first(select, [user], |row| Ok((decode(row, 0)?, row.get(1)?)))
+    }
+
+    pub(crate) fn save_profile(&self, profile: &v1::Profile, fetched_at_ms: i64) -> Result<()> {
+        self.execute(
+            "REPLACE INTO profile VALUES (?, ?, ?)",
+            params![profile.user_id, fetched_at_ms, profile.encode_to_vec()],
+        )
+    }
+}

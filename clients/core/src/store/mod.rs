@@ -1,0 +1,208 @@
+//! The SQLite database of a chat. One thread uses it, and a file lock keeps other chats out.
+
+mod conversations;
+mod messages;
+mod outbox;
+
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use rusqlite::{Connection, OptionalExtension, Params, Row, params};
+
+pub(crate) use self::conversations::StoredRow;
+pub(crate) use self::messages::{Order, Span, Stored};
+pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
+use crate::error::{Error, Result};
+
+/// The version of `schema.sql`.
+const SCHEMA_VERSION: u32 = 1;
+/// Prepared statements that a connection keeps: more than the store has.
+const STATEMENTS_MAX: usize = 64;
+
+/// What the store knows about the user's device as a whole.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Account {
+    pub(crate) device: String,
+    /// The last inbox entry that is applied or skipped. `None` before the first login.
+    pub(crate) inbox_cursor: Option<u64>,
+    /// The rows have all changes through this token of the list.
+    pub(crate) change_token: String,
+    /// Whether all pages of the list were read once.
+    pub(crate) is_list_complete: bool,
+    /// How often the device has missed inbox entries.
+    pub(crate) inbox_skips: u64,
+}
+
+/// The database, which is open or released.
+pub(crate) struct Store {
+    directory: PathBuf,
+    user: String,
+    /// The connection is dropped before the lock.
+    open: Option<(Connection, File)>,
+}
+
+impl Store {
+    /// Returns a store that is not open yet.
+    pub(crate) fn new(directory: &Path, user: &str) -> Self {
+        Self {
+            directory: directory.to_owned(),
+            user: user.to_owned(),
+            open: None,
+        }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Takes the lock, and opens or creates the database.
+    pub(crate) fn open(&mut self) -> Result<()> {
+        let lock = self.lock()?;
+        let mut database = Connection::open(self.directory.join("chat.sqlite"))?;
+        database.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
+        // `secure_delete` overwrites deleted messages, where that costs no further writes.
+        database.execute_batch("PRAGMA journal_mode = WAL; PRAGMA secure_delete = FAST")?;
+        match database.pragma_query_value(None, "user_version", |row| row.get(0))? {
+            0 => {
+                let creation = database.transaction()?;
+                creation.execute_batch(include_str!("schema.sql"))?;
+                let device = format!("{:032x}", rand::random::<u128>());
+                let insert = "INSERT INTO account (user, device) VALUES (?, ?)";
+                creation.execute(insert, [&self.user, &device])?;
+                creation.pragma_update(None, "user_version", SCHEMA_VERSION)?;
+                creation.commit()?;
+            }
+            SCHEMA_VERSION => {}
+            newer => {
+                return Err(Error::store(format!(
+                    "a newer SDK wrote its version {newer}"
+                )));
+            }
+        }
+        let owner: String = database.query_row("SELECT user FROM account", [], |row| row.get(0))?;
+        if owner != self.user {
+            return Err(Error::invalid(format!(
+                "{} belongs to the user {owner}; give each user a directory",
+                self.directory.display()
+            )));
+        }
+        self.open = Some((database, lock));
+        Ok(())
+    }
+
+    fn lock(&self) -> Result<File> {
+        let path = self.directory.join("lock");
+        let failed = |error| Error::file("lock", &path, error);
+        fs::create_dir_all(&self.directory).map_err(failed)?;
+        let lock = File::create(&path).map_err(failed)?;
+        match lock.try_lock() {
+            Ok(()) => Ok(lock),
+            Err(TryLockError::Error(error)) => Err(failed(error)),
+            Err(TryLockError::WouldBlock) => {
+                let directory = self.directory.display();
+                let message = format!("another chat has {directory} open; close or suspend it");
+                Err(Error::new(Error::STORE_LOCKED, message))
+            }
+        }
+    }
+
+    /// Closes the database and releases all locks. An open transaction is rolled back.
+    pub(crate) fn release(&mut self) {
+        self.open = None;
+    }
+
+    /// Starts a transaction. All survive a killed process; a durable one also survives a power
+    /// failure.
+    pub(crate) fn begin(&self, is_durable: bool) -> Result<()> {
+        Ok(self.database()?.execute_batch(match is_durable {
+            true => "PRAGMA synchronous = FULL; BEGIN",
+            false => "PRAGMA synchronous = NORMAL; BEGIN",
+        })?)
+    }
+
+    pub(crate) fn commit(&self) -> Result<()> {
+        self.execute("COMMIT", [])
+    }
+
+    pub(crate) fn account(&self) -> Result<Account> {
+        let select = "SELECT device, inbox_cursor, change_token, is_list_complete, inbox_skips
+            FROM account";
+        let account = self.first(select, [], |row| {
+            Ok(Account {
+                device: row.get(0)?,
+                inbox_cursor: row.get(1)?,
+                change_token: row.get(2)?,
+                is_list_complete: row.get(3)?,
+                inbox_skips: row.get(4)?,
+            })
+        })?;
+        account.ok_or_else(|| Error::store("it has no account"))
+    }
+
+    pub(crate) fn save_account(&self, account: &Account) -> Result<()> {
+        self.execute(
+            "UPDATE account SET inbox_cursor = ?, change_token = ?, is_list_complete = ?,
+                inbox_skips = ?",
+            params![
+                account.inbox_cursor,
+                account.change_token,
+                account.is_list_complete,
+                account.inbox_skips
+            ],
+        )
+    }
+
+    /// Deletes all that came from the cluster. The outbox stays.
+    pub(crate) fn clear(&self) -> Result<()> {
+        Ok(self.database()?.execute_batch(
+            "DELETE FROM conversation; DELETE FROM timeline; DELETE FROM message; DELETE FROM span;
+            DELETE FROM profile; UPDATE account SET unread_total = 0",
+        )?)
+    }
+
+    /// Returns the size of the pages in use.
+    pub(crate) fn used_bytes(&self) -> Result<u64> {
+        let select = "SELECT (page_count - freelist_count) * page_size
+            FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
+        Ok(self.first(select, [], |row| row.get(0))?.unwrap_or(0))
+    }
+
+    fn database(&self) -> Result<&Connection> {
+        let open = self.open.as_ref().map(|(database, _)| database);
+        open.ok_or_else(|| Error::store("it is released"))
+    }
+
+    fn execute(&self, sql: &str, values: impl Params) -> Result<()> {
+        self.database()?.prepare_cached(sql)?.execute(values)?;
+        Ok(())
+    }
+
+    fn first<T>(
+        &self,
+        sql: &str,
+        values: impl Params,
+        read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<Option<T>> {
+        let mut statement = self.database()?.prepare_cached(sql)?;
+        Ok(statement.query_row(values, read).optional()?)
+    }
+
+    fn all<T>(
+        &self,
+        sql: &str,
+        values: impl Params,
+        read: impl FnMut(&Row<'_>) -> rusqlite::Result<T>,
+    ) -> Result<Vec<T>> {
+        let mut statement = self.database()?.prepare_cached(sql)?;
+        let rows = statement.query_map(values, read)?;
+        Ok(rows.collect::<rusqlite::Result<_>>()?)
+    }
+}
+
+/// Decodes a column with a message of the contract.
+fn decode<M: prost::Message + Default>(row: &Row<'_>, column: usize) -> rusqlite::Result<M> {
+    let value = row.get_ref(column)?;
+    M::decode(value.as_blob()?).map_err(|error| {
+        rusqlite::Error::FromSqlConversionFailure(column, value.data_type(), error.into())
+    })
+}

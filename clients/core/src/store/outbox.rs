@@ -1,0 +1,135 @@
+//! The entries of the outbox.
+
+use carillon_proto::v1;
+use prost::Message as _;
+use rusqlite::{Row, params};
+
+use super::{Store, decode};
+use crate::error::{Error, Result};
+
+/// What the user wants the cluster to do.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Action {
+    Send(Box<Outgoing>),
+    Edit { seq: u64, content: v1::Content },
+    Delete { seq: u64 },
+    React { seq: u64, reaction: String },
+    Unreact { seq: u64, reaction: String },
+    MarkRead { seq: u64 },
+    Draft { text: String },
+}
+
+/// An unsent message.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Outgoing {
+    /// Its `first_attempt_ms` is 0 before the first attempt.
+    pub(crate) request: v1::SendMessageRequest,
+    /// If an attempt has stored the message, it is after this position.
+    pub(crate) after_seq: u64,
+    /// The name of the copy of the first attachment's file. The attachment has no address until the
+    /// file is uploaded.
+    pub(crate) file: Option<String>,
+    pub(crate) rejection: Option<Error>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct OutboxEntry {
+    pub(crate) conversation: String,
+    pub(crate) written_at_ms: i64,
+    pub(crate) action: Action,
+}
+
+impl Store {
+    /// Returns all entries with their positions, in the order in which they were written.
+    pub(crate) fn outbox(&self) -> Result<Vec<(u64, OutboxEntry)>> {
+        self.all("SELECT * FROM outbox ORDER BY position", [], |row| {
+            let entry = OutboxEntry {
+                conversation: row.get(1)?,
+                written_at_ms: row.get(2)?,
+                action: action(row)?,
+            };
+            Ok((row.get(0)?, entry))
+        })
+    }
+
+    /// Replaces the entry at a position, or adds it at the end. Returns its position.
+    pub(crate) fn save_entry(&self, position: Option<u64>, entry: &OutboxEntry) -> Result<u64> {
+        let mut rejection = None;
+        let (kind, seq, text, body) = match &entry.action {
+            Action::Send(outgoing) => {
+                rejection = outgoing.rejection.as_ref();
+                let file = outgoing.file.as_deref().unwrap_or_default();
+                (
+                    "send",
+                    outgoing.after_seq,
+                    file,
+                    outgoing.request.encode_to_vec(),
+                )
+            }
+            Action::Edit { seq, content } => ("edit", *seq, "", content.encode_to_vec()),
+            Action::Delete { seq } => ("delete", *seq, "", Vec::new()),
+            Action::React { seq, reaction } => ("react", *seq, reaction.as_str(), Vec::new()),
+            Action::Unreact { seq, reaction } => ("unreact", *seq, reaction.as_str(), Vec::new()),
+            Action::MarkRead { seq } => ("mark_read", *seq, "", Vec::new()),
+            Action::Draft { text } => ("draft", 0, text.as_str(), Vec::new()),
+        };
+        self.execute(
+            "REPLACE INTO outbox VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            params![
+                position,
+                entry.conversation,
+                entry.written_at_ms,
+                kind,
+                seq,
+                text,
+                body,
+                rejection.map(|error| &error.reason),
+                rejection.map(|error| &error.message)
+            ],
+        )?;
+        Ok(self.database()?.last_insert_rowid().cast_unsigned())
+    }
+
+    /// Returns the largest position that an entry ever had.
+    pub(crate) fn last_position(&self) -> Result<u64> {
+        let select = "SELECT seq FROM sqlite_sequence WHERE name = 'outbox'";
+        Ok(self.first(select, [], |row| row.get(0))?.unwrap_or(0))
+    }
+
+    pub(crate) fn delete_entry(&self, position: u64) -> Result<()> {
+        self.execute("DELETE FROM outbox WHERE position = ?", [position])
+    }
+}
+
+fn action(row: &Row<'_>) -> rusqlite::Result<Action> {
+    let (seq, text): (u64, String) = (row.get(4)?, row.get(5)?);
+    Ok(match row.get_ref(3)?.as_str()? {
+        "send" => {
+            let rejection = row
+                .get::<_, Option<String>>(7)?
+                .zip(row.get::<_, Option<String>>(8)?);
+            Action::Send(Box::new(Outgoing {
+                request: decode(row, 6)?,
+                after_seq: seq,
+                file: Some(text).filter(|name| !name.is_empty()),
+                rejection: rejection.map(|(reason, message)| Error::new(&reason, message)),
+            }))
+        }
+        "edit" => Action::Edit {
+            seq,
+            content: decode(row, 6)?,
+        },
+        "delete" => Action::Delete { seq },
+        "react" => Action::React {
+            seq,
+            reaction: text,
+        },
+        "unreact" => Action::Unreact {
+            seq,
+            reaction: text,
+        },
+        "mark_read" => Action::MarkRead { seq },
+        "draft" => Action::Draft { text },
+        _ => return Err(rusqlite::types::FromSqlError::InvalidType.into()),
+    })
+}

@@ -1,0 +1,363 @@
+//! The thread that runs the engine, so that SQLite never blocks the runtime.
+//!
+//! Its queue is bounded by its senders: each command has a caller that waits, each request has one
+//! response, and events need a permit.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant, SystemTime};
+
+use carillon_client::ChatRequest;
+use carillon_proto::v1;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+
+use crate::diff::Keyed;
+use crate::engine::{Engine, Input, Now, ViewId};
+use crate::error::{Error, Result};
+use crate::files::{FileKind, Files, OutboxFile};
+use crate::model::{NewFile, Status};
+use crate::network::{self, Cluster, Network};
+use crate::options::Options;
+use crate::updates::{Reader, Snapshot, Updates};
+
+/// Jobs of one transaction.
+const JOBS_PER_TURN_MAX: usize = 256;
+
+/// Answers a command after the turn, with its own result or the turn's error.
+type Reply = Box<dyn FnOnce(Result<()>)>;
+/// Runs a command, unless the turn could not begin. Also returns an error of the store.
+type Command = Box<dyn FnOnce(Result<&mut Engine>) -> (Reply, Result<()>) + Send>;
+
+enum Job {
+    Command(Command),
+    Input(Input, Option<OwnedSemaphorePermit>),
+    CloseView(ViewId),
+    Close,
+}
+
+/// The handle of the thread. The thread ends when the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct Worker(Arc<Shared>);
+
+struct Shared {
+    user: String,
+    device: String,
+    runtime: Handle,
+    cluster: Arc<Cluster>,
+    files: Files,
+    jobs: mpsc::Sender<Job>,
+    status: watch::Receiver<Status>,
+    /// Its sender is dropped when the thread has released the store.
+    running: watch::Receiver<()>,
+    last_view: AtomicU64,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // The thread may have ended.
+        let _ = self.jobs.send(Job::Close);
+    }
+}
+
+impl Worker {
+    pub(crate) async fn start(options: Options) -> Result<Self> {
+        options.limits.check()?;
+        let runtime = Handle::try_current()
+            .map_err(|_| Error::invalid("there is no tokio runtime; open the chat within one"))?;
+        let (opened, worker) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("carillon".to_owned());
+        let spawned = thread.spawn(move || match Thread::open(options, runtime) {
+            Ok((thread, worker)) => {
+                // If the caller has stopped waiting, the dropped handle closes the chat.
+                drop(opened.send(Ok(worker)));
+                thread.run();
+            }
+            Err(error) => drop(opened.send(Err(error))),
+        });
+        spawned.map_err(|error| Error::store(format!("its thread did not start: {error}")))?;
+        worker.await.map_err(|_| Error::closed("chat"))?
+    }
+
+    pub(crate) fn user(&self) -> &str {
+        &self.0.user
+    }
+
+    pub(crate) fn device(&self) -> &str {
+        &self.0.device
+    }
+
+    pub(crate) fn status(&self) -> &watch::Receiver<Status> {
+        &self.0.status
+    }
+
+    /// Runs a command. The result comes after its transaction, when the views show it.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Engine) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (sender, answer) = oneshot::channel();
+        self.post(Job::Command(Box::new(move |engine| {
+            let result = engine.and_then(command);
+            let failure = result
+                .as_ref()
+                .err()
+                .filter(|error| error.reason == Error::STORE_FAILED);
+            let failure = failure.cloned().map_or(Ok(()), Err);
+            // The caller may have stopped waiting.
+            (
+                Box::new(|turn| drop(sender.send(turn.and(result)))),
+                failure,
+            )
+        })));
+        answer.await.map_err(|_| Error::closed("chat"))?
+    }
+
+    pub(crate) async fn open<T: Send + Sync + 'static, S: Send + Sync + 'static>(
+        &self,
+        open: impl FnOnce(&mut Engine, ViewId) -> Result<Reader<T, S>> + Send + 'static,
+    ) -> Result<Arc<View<T, S>>> {
+        let id = self.0.last_view.fetch_add(1, Ordering::Relaxed);
+        // Created first, so that a cancelled call closes the view, too.
+        let guard = ViewGuard {
+            worker: self.clone(),
+            id,
+        };
+        let reader = self.run(move |engine| open(engine, id)).await?;
+        Ok(Arc::new(View { guard, reader }))
+    }
+
+    pub(crate) async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response> {
+        let cluster = self.0.cluster.clone();
+        self.spawn(async move { cluster.call(request).await }).await
+    }
+
+    pub(crate) async fn download(&self, url: &str) -> Result<PathBuf> {
+        let (cluster, files, url) = (self.0.cluster.clone(), self.0.files.clone(), url.to_owned());
+        self.spawn(async move { network::download(&cluster, files, url).await })
+            .await
+    }
+
+    pub(crate) async fn copy_file(
+        &self,
+        file: NewFile,
+        kind: FileKind,
+    ) -> Result<(OutboxFile, v1::Attachment)> {
+        let files = self.0.files.clone();
+        let copied = self
+            .0
+            .runtime
+            .spawn_blocking(move || files.copy(file, kind));
+        copied.await.map_err(|_| Error::closed("chat"))?
+    }
+
+    pub(crate) async fn close(&self) {
+        self.post(Job::Close);
+        // It only ever returns the error that the sender is gone.
+        let _ = self.0.running.clone().changed().await;
+    }
+
+    /// Runs a task on the chat's runtime, until the chat closes or the caller stops waiting.
+    async fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> Result<T> {
+        let (mut sender, answer) = oneshot::channel();
+        let mut running = self.0.running.clone();
+        self.0.runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                _ = running.changed() => {}
+                () = sender.closed() => {}
+                result = task => drop(sender.send(result)),
+            }
+        });
+        answer.await.map_err(|_| Error::closed("chat"))?
+    }
+
+    fn post(&self, job: Job) {
+        // If the thread has ended, the dropped job tells its caller.
+        let _ = self.0.jobs.send(job);
+    }
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Worker");
+        fields
+            .field("user", &self.0.user)
+            .field("device", &self.0.device)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The app's end of a view.
+#[derive(Debug)]
+pub(crate) struct View<T, S> {
+    guard: ViewGuard,
+    reader: Reader<T, S>,
+}
+
+/// Closes a view when it is dropped.
+#[derive(Debug)]
+struct ViewGuard {
+    worker: Worker,
+    id: ViewId,
+}
+
+impl Drop for ViewGuard {
+    fn drop(&mut self) {
+        self.worker.post(Job::CloseView(self.id));
+    }
+}
+
+impl<T: Keyed, S: Clone + PartialEq> View<T, S> {
+    pub(crate) fn worker(&self) -> &Worker {
+        &self.guard.worker
+    }
+
+    pub(crate) fn snapshot(&self) -> Arc<Snapshot<T, S>> {
+        self.reader.borrow().clone()
+    }
+
+    pub(crate) fn updates(&self) -> Updates<T, S> {
+        Updates::new(self.reader.clone())
+    }
+
+    pub(crate) async fn run<R: Send + 'static>(
+        &self,
+        command: impl FnOnce(&mut Engine, ViewId) -> Result<R> + Send + 'static,
+    ) -> Result<R> {
+        let id = self.guard.id;
+        self.worker().run(move |engine| command(engine, id)).await
+    }
+
+    pub(crate) fn close(&self) {
+        self.worker().post(Job::CloseView(self.guard.id));
+    }
+}
+
+struct Thread {
+    engine: Engine,
+    network: Network,
+    jobs: mpsc::Receiver<Job>,
+    started_at: Instant,
+    running: watch::Sender<()>,
+}
+
+impl Thread {
+    fn open(options: Options, runtime: Handle) -> Result<(Self, Worker)> {
+        let (engine, status) = Engine::open(&options, rand::random())?;
+        let cache_bytes_max = options.limits.file_cache_bytes_max;
+        let files = Files::open(&options.directory, cache_bytes_max, &engine.outbox_files())?;
+        let (user, device) = (options.user.clone(), engine.device().to_owned());
+        let entered = runtime.enter();
+        let cluster = Arc::new(Cluster::new(options, device.clone())?);
+        drop(entered);
+        let (sender, jobs) = mpsc::channel();
+        let inputs = sender.clone();
+        let deliver = Arc::new(move |input, permit| drop(inputs.send(Job::Input(input, permit))));
+        let (running, is_running) = watch::channel(());
+        let thread = Self {
+            engine,
+            network: Network::new(runtime.clone(), cluster.clone(), files.clone(), deliver),
+            jobs,
+            started_at: Instant::now(),
+            running,
+        };
+        let shared = Shared {
+            user,
+            device,
+            runtime,
+            cluster,
+            files,
+            jobs: sender,
+            status,
+            running: is_running,
+            last_view: AtomicU64::new(0),
+        };
+        Ok((thread, Worker(Arc::new(shared))))
+    }
+
+    fn run(mut self) {
+        let mut jobs = Vec::new();
+        let error = loop {
+            let close_at = jobs.iter().position(|job| matches!(job, Job::Close));
+            jobs.truncate(close_at.unwrap_or(jobs.len()));
+            match self.turn(jobs) {
+                Ok(()) if close_at.is_none() => jobs = self.next_jobs(),
+                result => break result.err(),
+            }
+        };
+        if let Some(error) = &error {
+            tracing::error!(%error, "chat closed after a failure of its store");
+        }
+        self.network.execute(crate::engine::Effect::Disconnect);
+        drop(self.network);
+        self.engine.close(error);
+        drop(self.running);
+    }
+
+    /// Waits for jobs, or for the engine's next timer.
+    fn next_jobs(&self) -> Vec<Job> {
+        let first = match self.engine.wake_at_ms() {
+            Some(at_ms) => {
+                let wait = Duration::from_millis(at_ms).saturating_sub(self.started_at.elapsed());
+                self.jobs.recv_timeout(wait).ok()
+            }
+            None => self.jobs.recv().ok(),
+        };
+        first
+            .into_iter()
+            .chain(self.jobs.try_iter())
+            .take(JOBS_PER_TURN_MAX)
+            .collect()
+    }
+
+    /// Runs one transaction. After an error the engine differs from the store, and must close.
+    fn turn(&mut self, jobs: Vec<Job>) -> Result<()> {
+        let has_commands = jobs.iter().any(|job| matches!(job, Job::Command(_)));
+        let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = Now {
+            uptime_ms: self.started_at.elapsed().as_millis() as u64,
+            unix_ms: since_epoch.as_millis() as i64,
+        };
+        // A suspended chat touches the store only for a command.
+        let mut result = match self.engine.is_suspended() && !has_commands {
+            true => Err(Error::new(Error::STORE_LOCKED, "the chat is suspended")),
+            false => self.engine.begin(now, has_commands),
+        };
+        let mut replies = Vec::new();
+        for job in jobs {
+            match job {
+                Job::Command(command) => {
+                    let (reply, stored) = command(result.clone().map(|()| &mut self.engine));
+                    replies.push(reply);
+                    result = result.and(stored);
+                }
+                Job::Input(input, _permit) => {
+                    result = result.and_then(|()| self.engine.handle(input))
+                }
+                Job::CloseView(view) => self.engine.close_view(view),
+                Job::Close => {}
+            }
+        }
+        let result = result.and_then(|()| self.engine.finish());
+        let result = result.map(|effects| {
+            effects
+                .into_iter()
+                .for_each(|effect| self.network.execute(effect))
+        });
+        replies.into_iter().for_each(|reply| reply(result.clone()));
+        // Without the lock, the turn did not begin.
+        result.or_else(|error| {
+            if error.reason == Error::STORE_LOCKED {
+                Ok(())
+            } else {
+                Err(error)
+            }
+        })
+    }
+}

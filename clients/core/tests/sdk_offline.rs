@@ -1,0 +1,134 @@
+//! What a chat promises without a cluster. `clients/conformance` tests the rest.
+
+use std::path::Path;
+
+use carillon_sdk::{Chat, Delivery, Error, NewFile, Options, Status, TokenSource};
+
+fn options(user: &str, directory: &Path) -> Options {
+    // No node listens on this port.
+    Options::new(["http://127.0.0.1:1"], user, directory)
+}
+
+async fn open(directory: &Path) -> Chat {
+    Chat::open(options("alice", directory))
+        .await
+        .expect("opened")
+}
+
+fn reason<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
+    result.expect_err("rejected").reason
+}
+
+#[tokio::test]
+async fn outbox_draft_and_device_survive_reopening() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let source = directory.path().join("notes.txt");
+    std::fs::write(&source, "notes").expect("written");
+    let chat = open(directory.path()).await;
+    let timeline = chat.timeline("@bob").await.expect("opened");
+    timeline.send("one").await.expect("queued");
+    timeline
+        .send_file(NewFile::new(&source, "text/plain"), "")
+        .await
+        .expect("queued");
+    timeline.set_draft("thr").await.expect("queued");
+    std::fs::remove_file(source).expect("deleted");
+    let before = timeline.items();
+    chat.close().await;
+    assert_eq!(chat.status(), Status::Closed { error: None });
+    assert_eq!(reason(timeline.send("late").await), Error::CLOSED);
+
+    let again = open(directory.path()).await;
+    let timeline = again.timeline("direct:alice,bob").await.expect("opened");
+    assert_eq!(
+        (again.device(), timeline.items()),
+        (chat.device(), before.clone())
+    );
+    assert_eq!(
+        (&before[0].delivery, timeline.state().draft.as_str()),
+        (&Delivery::Queued, "thr")
+    );
+    let copy = before[1].local_path.as_ref().expect("a copy");
+    assert_eq!(std::fs::read_to_string(copy).expect("read"), "notes");
+    timeline.discard(&before[1].id).await.expect("discarded");
+    assert!(!copy.exists());
+}
+
+#[tokio::test]
+async fn suspended_chat_releases_its_directory_and_sees_later_writes() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let first = open(directory.path()).await;
+    let timeline = first.timeline("@bob").await.expect("opened");
+    assert_eq!(
+        reason(Chat::open(options("alice", directory.path())).await),
+        Error::STORE_LOCKED
+    );
+    first.suspend().await.expect("suspended");
+    timeline.send("one").await.expect("queued while suspended");
+
+    let second = open(directory.path()).await;
+    second
+        .timeline("@bob")
+        .await
+        .expect("opened")
+        .send("two")
+        .await
+        .expect("queued");
+    assert_eq!(reason(first.resume().await), Error::STORE_LOCKED);
+    assert_eq!(first.status(), Status::Suspended);
+    second.close().await;
+    first.resume().await.expect("resumed");
+    let texts: Vec<_> = timeline
+        .items()
+        .iter()
+        .map(|item| item.text.clone())
+        .collect();
+    assert_eq!(texts, ["one", "two"]);
+}
+
+#[tokio::test]
+async fn invalid_input_changes_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let chat = open(directory.path()).await;
+    let timeline = chat.timeline("@bob").await.expect("opened");
+    assert_eq!(reason(chat.timeline("a b").await), "INVALID_ID");
+    assert_eq!(reason(timeline.send("").await), "INVALID_CONTENT");
+    assert_eq!(reason(timeline.send("x".repeat(70_000)).await), "TOO_LARGE");
+    assert_eq!(
+        reason(timeline.react(u64::MAX, "👍").await),
+        Error::INVALID_ARGUMENT
+    );
+    assert_eq!(reason(timeline.edit(1, "text").await), "MESSAGE_NOT_FOUND");
+    assert_eq!(reason(timeline.retry("none").await), Error::ITEM_NOT_FOUND);
+    let missing = NewFile::new(directory.path().join("missing"), "image/png");
+    assert_eq!(
+        reason(timeline.send_image(missing, "").await),
+        Error::FILE_FAILED
+    );
+    assert_eq!(
+        reason(chat.call_json("Unknown", "{}").await),
+        Error::INVALID_ARGUMENT
+    );
+    assert!(timeline.items().is_empty());
+    chat.close().await;
+    assert_eq!(
+        reason(Chat::open(options("bob", directory.path())).await),
+        Error::INVALID_ARGUMENT
+    );
+}
+
+#[tokio::test]
+async fn failed_token_callback_makes_chat_offline() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut options = options("alice", directory.path());
+    options.token = Some(TokenSource::new(|| async { Err("signed out".to_owned()) }));
+    let chat = Chat::open(options.clone()).await.expect("opened");
+    let mut statuses = chat.status_updates();
+    while !matches!(
+        statuses.next().await.expect("not closed"),
+        Status::Offline { error } if error.reason == Error::TOKEN_UNAVAILABLE
+    ) {}
+    chat.close().await;
+    options.endpoints = vec!["http://chat.example.com:7400".to_owned()];
+    assert_eq!(reason(Chat::open(options).await), Error::INVALID_ARGUMENT);
+}

@@ -1,0 +1,189 @@
+//! The parts of the SDK that the scenarios of `clients/conformance` do not reach.
+
+use std::time::Duration;
+
+use carillon_sdk::proto::attachment::Kind;
+use carillon_sdk::{Chat, Keyed, NewFile, Options, Status, Timeline, Updates, proto};
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+/// Time limit for an event, on a busy machine.
+const SOON: Duration = Duration::from_secs(60);
+
+fn options(user: &str, directory: &TempDir) -> Options {
+    let endpoint = std::env::var("CARILLON_ENDPOINT").expect("run clients/core/test.sh");
+    Options::new([endpoint], user, directory.path())
+}
+
+async fn online(user: &str) -> (Chat, TempDir) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let chat = Chat::open(options(user, &directory)).await.expect("opened");
+    let mut statuses = chat.status_updates();
+    let connected = async { while statuses.next().await.expect("open") != Status::Online {} };
+    timeout(SOON, connected).await.expect("online in time");
+    (chat, directory)
+}
+
+async fn until<T: Keyed, S: Clone + PartialEq>(
+    mut updates: Updates<T, S>,
+    holds: impl Fn(&[T], &S) -> bool,
+) -> Vec<T> {
+    let mut values = Vec::new();
+    loop {
+        let update = timeout(SOON, updates.next())
+            .await
+            .expect("in time")
+            .expect("open");
+        update
+            .diffs
+            .into_iter()
+            .for_each(|diff| diff.apply(&mut values));
+        if holds(&values, &update.state) {
+            return values;
+        }
+    }
+}
+
+async fn until_sent(timeline: &Timeline, count: usize) {
+    until(timeline.updates(), |items, _| {
+        items.iter().filter_map(|item| item.seq).count() == count
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/core/test.sh"]
+async fn file_is_downloaded_once_and_then_read_from_cache() {
+    let ((ann, directory), (ben, _directory)) = tokio::join!(online("ann"), online("ben"));
+    let (source, bytes) = (directory.path().join("data.bin"), vec![7; 300_000]);
+    std::fs::write(&source, &bytes).expect("written");
+    let file = NewFile::new(source, "application/pdf");
+    ann.timeline("@ben")
+        .await
+        .expect("opened")
+        .send_file(file, "")
+        .await
+        .expect("queued");
+    let timeline = ben.timeline("@ann").await.expect("opened");
+    until_sent(&timeline, 1).await;
+    let content = timeline.items()[0]
+        .message
+        .content()
+        .cloned()
+        .expect("a content");
+    let Some(Kind::File(file)) = &content.attachments[0].kind else {
+        panic!("no file: {content:?}");
+    };
+    let url = &file.media.as_ref().expect("a file").url;
+    let path = ben.download(url).await.expect("downloaded");
+    assert_eq!(std::fs::read(&path).expect("read"), bytes);
+    std::fs::write(&path, "cached").expect("written");
+    assert_eq!(
+        std::fs::read(ben.download(url).await.expect("cached")).expect("read"),
+        b"cached"
+    );
+    let missing = ben.download(&format!("media:{:032x}", 1)).await;
+    assert_eq!(missing.expect_err("missing").reason, "MEDIA_NOT_FOUND");
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/core/test.sh"]
+async fn views_show_names_receipts_and_presence() {
+    let ((cat, _first), (dan, _second)) = tokio::join!(online("cat"), online("dan"));
+    let named = cat
+        .call_json("UpdateProfile", r#"{"update": {"name": "Cat"}}"#)
+        .await;
+    assert!(named.expect("named").contains(r#""name":"Cat""#));
+    let (written, read) =
+        tokio::try_join!(cat.timeline("@dan"), dan.timeline("@cat")).expect("opened");
+    written.send("hello").await.expect("queued");
+    until(read.updates(), |items, _| {
+        items.iter().any(|item| item.sender.name == "Cat")
+    })
+    .await;
+    read.mark_read().await.expect("queued");
+    until(written.updates(), |_, state| {
+        state.receipts.iter().any(|one| one.read_seq == 1)
+    })
+    .await;
+    let presence = cat.presence(vec!["dan".to_owned()]).await.expect("opened");
+    until(presence.updates(), |users, ()| {
+        users.iter().any(|user| user.online)
+    })
+    .await;
+    dan.suspend().await.expect("suspended");
+    until(presence.updates(), |users, ()| {
+        users.iter().any(|user| !user.online)
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/core/test.sh"]
+async fn rejected_edit_is_undone_and_reported() {
+    let ((eve, _first), (fay, _second)) = tokio::join!(online("eve"), online("fay"));
+    eve.timeline("@fay")
+        .await
+        .expect("opened")
+        .send("original")
+        .await
+        .expect("queued");
+    let timeline = fay.timeline("@eve").await.expect("opened");
+    until_sent(&timeline, 1).await;
+    timeline.edit(1, "forged").await.expect("queued");
+    let items = until(timeline.updates(), |_, state| state.error.is_some()).await;
+    assert_eq!(items[0].text, "original");
+    assert_eq!(
+        timeline.state().error.expect("reported").reason,
+        "NOT_SENDER"
+    );
+    let found = async {
+        while fay
+            .search("original", "")
+            .await
+            .expect("searched")
+            .hits
+            .is_empty()
+        {}
+    };
+    timeout(SOON, found).await.expect("found in time");
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/core/test.sh"]
+async fn store_ahead_of_cluster_starts_over_and_keeps_its_outbox() {
+    let (gil, directory) = online("gil").await;
+    let content = Some(proto::Content::plain("before"));
+    let (conversation_id, client_message_id) = ("@hal".to_owned(), "m-1".to_owned());
+    let request = proto::SendMessageRequest {
+        conversation_id,
+        client_message_id,
+        content,
+        ..Default::default()
+    };
+    gil.call(request).await.expect("sent");
+    gil.suspend().await.expect("suspended");
+    gil.timeline("@hal")
+        .await
+        .expect("opened")
+        .send("unsent")
+        .await
+        .expect("queued");
+    gil.close().await;
+    let database =
+        rusqlite::Connection::open(directory.path().join("chat.sqlite")).expect("opened");
+    database
+        .execute("UPDATE account SET inbox_cursor = 1000", [])
+        .expect("changed");
+    drop(database);
+
+    let gil = Chat::open(options("gil", &directory))
+        .await
+        .expect("opened");
+    until_sent(&gil.timeline("@hal").await.expect("opened"), 2).await;
+    let list = gil.conversations().await.expect("opened");
+    until(list.updates(), |rows, _| {
+        rows.iter().any(|row| row.preview == "unsent")
+    })
+    .await;
+}
