@@ -81,7 +81,12 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
         records => enqueue(records, fullId(id), { kind: "state", update }, limits.outboxEntriesMax),
         "durable",
       ),
-    call,
+    async call(method, request) {
+      const response = await call(method, request);
+      // The cluster announces no changes of profiles, so the views would keep the old one.
+      if (method === "UpdateProfile") await device.fetchProfile(user);
+      return response;
+    },
     suspend,
     resume,
     close,
