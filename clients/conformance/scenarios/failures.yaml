@@ -35,7 +35,7 @@ killed:
     - timeline: [{text: m1, reactions: [{reaction: 👍, count: 1, own: false}]}, m2..m15, answer]
 
 leader_changes:
-  about: A device gets the entries that its node missed while the inbox changed its leader.
+  about: A device gets `resync` after its inbox changed its leader, and reads the missing entries.
   steps:
     - network: first_node_only
     - start
@@ -43,6 +43,11 @@ leader_changes:
     - say: one
     - timeline: [one]
     - pause_node: 1
+    # Whichever node led the inbox, its next leader does not know the subscription of node 1.
+    - kill_node: 2
+    - start_node: 2
+    - kill_node: 3
+    - start_node: 3
     - say: [two, three]
     - delivered: [{unread: 3}]
     - resume_node: 1
