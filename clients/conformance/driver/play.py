@@ -10,9 +10,10 @@ from collections.abc import Awaitable, Callable
 from . import Failure, files, patterns, truth
 from .checker import Written, describe, require
 from .device import RUNNERS, Device
+from .final_checks import FinalChecks
 from .proxy import Proxy
 from .scenario import DEVICES, NODE_STEPS, USERS, Scenario, Step, calls, expand
-from .site import TOKEN_SECONDS, Rejected, Site
+from .site import TOKEN_SECONDS, Site
 
 POLL_SECONDS = 0.2
 POLL_SECONDS_MAX = 1.0
@@ -352,36 +353,12 @@ class Play:
 
         await self._poll(self._site.counts, has_grown, f"more {metric} with {label}")
 
-    # The checks at the end.
-
-    async def _messages(self, conversation: str, user: str) -> tuple[list[dict], bool]:
-        """Returns a conversation's messages, and whether the user may still read them."""
-        try:
-            return await truth.messages(self._site, self._id(user), conversation), True
-        except Rejected as rejected:
-            if rejected.reason not in ("CONVERSATION_NOT_FOUND", "BANNED"):
-                raise
-            return await truth.messages(self._site, self._id("bob"), conversation), False
-
     async def _stored(self, conversation: str) -> list[dict]:
-        return [truth.item(one) for one in (await self._messages(conversation, "alice"))[0]]
-
-    async def _difference(self, device: Device) -> str | None:
-        """Returns how a device's views differ from the cluster."""
-        user, views = DEVICES[device.name], device.checker.views
-        listed = await truth.conversation_list(self._site, self._id(user))
-        if not patterns.list_is_true(views.get("list"), listed):
-            return f"cluster: {describe(listed)}\n{device.name}: {describe(views.get('list'))}"
-        for id_ in device.open_conversations:
-            messages, member = await self._messages(id_, user)
-            stored = [truth.item(one) for one in messages]
-            if member and not patterns.timeline_is_true(views.get(id_), stored):
-                shown = describe(views.get(id_))
-                return f"cluster: {describe({'items': stored})}\n{device.name}: {shown}"
-        device.raise_failure()
-        return None
+        found = await truth.history(self._site, self._id("alice"), conversation, self._id("bob"))
+        return found.items
 
     async def _check_end(self) -> None:
+        checks = FinalChecks(self._site, self._id)
         live = [
             device
             for device in self._devices.values()
@@ -391,29 +368,11 @@ class Play:
             device.proxy.set_mode("online")
 
         async def differences() -> str:
-            return "\n".join([found for one in live if (found := await self._difference(one))])
+            return "\n".join([found for one in live if (found := await checks.difference(one))])
 
         for device in live:
             await self._expect(device.name, "status", {"state": "online"})
         await self._poll(differences, lambda found: not found, "the views to equal the cluster")
         for device in self._devices.values():
             await device.kill()
-            device.raise_failure()
-            for id_ in device.checker.timelines:
-                await self._check_timeline(device, id_)
-
-    async def _check_timeline(self, device: Device, id_: str) -> None:
-        checker, user = device.checker.timelines[id_], DEVICES[device.name]
-        messages, member = await self._messages(id_, user)
-        stored = [truth.item(one) for one in messages]
-        last_items = device.checker.views.get(id_, {}).get("items", [])
-        checker.check_history(stored, member)
-        checker.check_stored(stored, {i["id"] for i in last_items if i["delivery"] == "rejected"})
-        sent_files = {one.text: one.file for one in checker.written.values() if one.file}
-        for content in (message.get("content", {}) for message in messages):
-            if file := sent_files.get(content.get("text")):
-                (attachment,) = content["attachments"]
-                media = (attachment.get("image") or attachment["file"])["media"]
-                signed = await self._site.call(self._id(user), "GetMediaUrls", urls=[media["url"]])
-                response = await self._site.http.get(signed["urls"][0])
-                require(response.content == file, f"the file of {content['text']!r} has changed")
+            await checks.check_timelines(device)

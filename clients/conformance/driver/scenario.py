@@ -1,10 +1,10 @@
 """Reads scenarios from YAML, and rejects all that the driver would ignore."""
 
-import dataclasses
 import functools
 import json
 import pathlib
 import re
+from typing import NamedTuple
 
 import yaml
 
@@ -85,8 +85,7 @@ class ScenarioError(Exception):
     """A scenario is invalid."""
 
 
-@dataclasses.dataclass(frozen=True)
-class Step:
+class Step(NamedTuple):
     name: str
     arguments: dict
 
@@ -94,8 +93,7 @@ class Step:
         return f"{self.name}: {json.dumps(self.arguments, ensure_ascii=False)}"
 
 
-@dataclasses.dataclass(frozen=True)
-class Scenario:
+class Scenario(NamedTuple):
     name: str
     about: str
     cluster: str
@@ -108,8 +106,7 @@ class Scenario:
         return any(step.name in NODE_STEPS for step in self.steps)
 
 
-@dataclasses.dataclass(frozen=True)
-class Call:
+class Call(NamedTuple):
     """A call of the contract: its path at the web port, and the fields of its request."""
 
     path: str

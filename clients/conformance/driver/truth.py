@@ -1,6 +1,8 @@
 """What the cluster has, in the form of the runners' views."""
 
-from .site import Site
+from typing import NamedTuple
+
+from .site import Rejected, Site
 
 PAGE_SIZE = 500
 
@@ -46,10 +48,30 @@ def row(summary: dict) -> dict:
     }
 
 
-async def messages(site: Site, user: str, conversation: str) -> list[dict]:
-    """Returns the messages that a user sees in a conversation, oldest first."""
-    found = await pages(site, user, "ListMessages", conversation_id=conversation, after_seq=0)
-    return [message for page in found for message in page.get("messages", [])]
+class History(NamedTuple):
+    """A conversation's messages, oldest first, and whether the user may still read them."""
+
+    messages: list[dict]
+    readable: bool
+
+    @property
+    def items(self) -> list[dict]:
+        return [item(message) for message in self.messages]
+
+
+async def history(site: Site, user: str, conversation: str, owner: str) -> History:
+    """Returns what a user sees in a conversation. For a removed user it asks the group's owner."""
+
+    async def read(reader: str) -> list[dict]:
+        found = await pages(site, reader, "ListMessages", conversation_id=conversation, after_seq=0)
+        return [message for page in found for message in page.get("messages", [])]
+
+    try:
+        return History(await read(user), readable=True)
+    except Rejected as rejected:
+        if rejected.reason != "CONVERSATION_NOT_FOUND":
+            raise
+        return History(await read(owner), readable=False)
 
 
 def item(message: dict) -> dict:
