@@ -1,0 +1,117 @@
+//! The handle of a chat. `carillon_sdk::Chat` documents the calls.
+
+use std::sync::{Arc, LazyLock};
+
+use carillon_sdk as sdk;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Mutex, mpsc};
+
+use crate::error::{HandleError, Result};
+use crate::input::{ChatOptions, unsigned};
+use crate::list::ListHandle;
+use crate::model::SearchPage;
+use crate::timeline::TimelineHandle;
+use crate::token::{self, TokenRequest};
+use crate::updates::{PresenceHandle, StatusUpdates};
+
+/// The runtime only waits for the network: each chat has its own thread for the store.
+const NETWORK_THREADS: usize = 1;
+
+/// All chats of the process share it.
+static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread()
+        .worker_threads(NETWORK_THREADS)
+        .thread_name("carillon-network")
+        .enable_all()
+        .build()
+});
+
+#[derive(uniffi::Object)]
+pub struct ChatHandle {
+    chat: sdk::Chat,
+    token_requests: Mutex<mpsc::Receiver<Arc<TokenRequest>>>,
+}
+
+#[uniffi::export]
+impl ChatHandle {
+    /// Opens the store, and blocks for that time. Needs no network.
+    #[uniffi::constructor]
+    pub fn new(options: ChatOptions) -> Result<Self> {
+        let runtime = RUNTIME.as_ref().map_err(|error| {
+            let message = format!("cannot start the thread for the network: {error}");
+            HandleError::new(sdk::Error::UNAVAILABLE, message)
+        })?;
+        let (source, requests) = token::source();
+        let options = sdk::Options {
+            token: options.has_token.then_some(source),
+            ..options.try_into()?
+        };
+        Ok(Self {
+            chat: runtime.block_on(sdk::Chat::open(options))?,
+            token_requests: requests.into(),
+        })
+    }
+
+    /// Waits until the chat needs a token. Returns nothing if it never will.
+    pub async fn next_token_request(&self) -> Option<Arc<TokenRequest>> {
+        self.token_requests.lock().await.recv().await
+    }
+
+    pub fn user(&self) -> String {
+        self.chat.user().to_owned()
+    }
+
+    pub fn device(&self) -> String {
+        self.chat.device().to_owned()
+    }
+
+    pub fn status_updates(&self) -> StatusUpdates {
+        StatusUpdates(self.chat.status_updates().into())
+    }
+
+    pub async fn conversations(&self, archived: bool) -> Result<ListHandle> {
+        Ok(ListHandle(match archived {
+            true => self.chat.archived_conversations().await?,
+            false => self.chat.conversations().await?,
+        }))
+    }
+
+    pub async fn timeline(&self, id: String, around: Option<i64>) -> Result<TimelineHandle> {
+        Ok(TimelineHandle(match around {
+            Some(seq) => {
+                let seq = unsigned("around", seq)?;
+                self.chat.timeline_around(&id, seq).await?
+            }
+            None => self.chat.timeline(&id).await?,
+        }))
+    }
+
+    pub async fn presence(&self, users: Vec<String>) -> Result<PresenceHandle> {
+        Ok(self.chat.presence(users).await?.into())
+    }
+
+    pub async fn search(&self, query: String, page_token: String) -> Result<SearchPage> {
+        Ok(self.chat.search(&query, &page_token).await?.into())
+    }
+
+    pub async fn download(&self, url: String) -> Result<String> {
+        Ok(self.chat.download(&url).await?.display().to_string())
+    }
+
+    pub async fn call(&self, method: String, request_json: String) -> Result<String> {
+        Ok(self.chat.call_json(&method, &request_json).await?)
+    }
+
+    pub async fn suspend_chat(&self) -> Result<()> {
+        Ok(self.chat.suspend().await?)
+    }
+
+    pub async fn resume_chat(&self) -> Result<()> {
+        Ok(self.chat.resume().await?)
+    }
+
+    /// Not `close`: the generated Kotlin has a method of that name, which frees the handle.
+    pub async fn close_chat(&self) {
+        self.chat.close().await;
+    }
+}

@@ -1,0 +1,54 @@
+//! The error of all calls.
+
+use carillon_sdk as sdk;
+
+/// Why a call failed, a message was rejected, or the chat is not connected.
+#[derive(Debug, uniffi::Record)]
+pub struct ErrorInfo {
+    /// The stable reason, for programs, such as `MUTED` or `OUTBOX_FULL`.
+    pub reason: String,
+    /// The human-readable text.
+    pub message: String,
+    /// Whether the same call can succeed later.
+    pub is_transient: bool,
+}
+
+/// Carries an error across the interface. Each SDK converts it to its own exception.
+#[derive(Debug, thiserror::Error, uniffi::Error)]
+pub enum HandleError {
+    #[error("{}", info.message)]
+    Failed { info: ErrorInfo },
+}
+
+pub type Result<T, E = HandleError> = std::result::Result<T, E>;
+
+impl HandleError {
+    pub(crate) fn new(reason: &str, message: String) -> Self {
+        let info = ErrorInfo {
+            reason: reason.to_owned(),
+            message,
+            is_transient: false,
+        };
+        Self::Failed { info }
+    }
+
+    pub(crate) fn invalid(message: String) -> Self {
+        Self::new(sdk::Error::INVALID_ARGUMENT, message)
+    }
+}
+
+impl From<sdk::Error> for ErrorInfo {
+    fn from(error: sdk::Error) -> Self {
+        Self {
+            reason: error.reason,
+            message: error.message,
+            is_transient: error.is_transient,
+        }
+    }
+}
+
+impl From<sdk::Error> for HandleError {
+    fn from(error: sdk::Error) -> Self {
+        Self::Failed { info: error.into() }
+    }
+}

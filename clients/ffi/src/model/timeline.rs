@@ -1,0 +1,306 @@
+//! The plain data that a timeline shows.
+
+use carillon_sdk::proto::attachment::Kind;
+use carillon_sdk::{self as sdk, json, proto};
+
+use super::{int, long};
+use crate::error::ErrorInfo;
+
+/// A user as views show them.
+#[derive(uniffi::Record)]
+pub struct User {
+    pub id: String,
+    /// The name of the profile, else the id.
+    pub name: String,
+    /// The address of the picture; may be empty.
+    pub avatar_url: String,
+}
+
+/// The kind of a timeline item.
+#[derive(uniffi::Enum)]
+pub enum ItemKind {
+    /// A message of a user.
+    Content,
+    /// A change of the conversation, such as a new member.
+    System,
+    /// A deleted or expired message.
+    Deleted,
+}
+
+/// The step that a message has reached.
+#[derive(uniffi::Enum)]
+pub enum DeliveryState {
+    /// Its file is not uploaded yet.
+    Preparing,
+    /// It waits for a connection, or for an earlier message.
+    Queued,
+    /// It waits for the cluster's response.
+    Sending,
+    /// The cluster has stored it.
+    Sent,
+    /// The cluster rejected it. It stays until the app retries or discards it.
+    Rejected,
+}
+
+/// The progress of sending a message.
+#[derive(uniffi::Record)]
+pub struct Delivery {
+    pub state: DeliveryState,
+    /// The uploaded part of the file while the message is preparing, else 0.
+    pub uploaded_bytes: i64,
+    /// The size of the file while the message is preparing, else 0.
+    pub total_bytes: i64,
+    /// Why the message is rejected.
+    pub error: Option<ErrorInfo>,
+}
+
+/// A reaction to a message.
+#[derive(uniffi::Record)]
+pub struct Reaction {
+    /// An emoji, or a name that the application defines.
+    pub reaction: String,
+    /// The number of users with this reaction.
+    pub count: i32,
+    /// Whether the user is one of them.
+    pub own: bool,
+}
+
+/// The kinds of attachments of the contract.
+#[derive(uniffi::Enum)]
+pub enum AttachmentKind {
+    Image,
+    File,
+    Link,
+    Encrypted,
+    Custom,
+    Audio,
+    Video,
+    Sticker,
+    Location,
+    Contact,
+    Forwarded,
+    /// A kind that is newer than this SDK.
+    Unknown,
+}
+
+/// A part of a message besides its text. The item's JSON has the fields of all kinds.
+#[derive(uniffi::Record)]
+pub struct Attachment {
+    pub kind: AttachmentKind,
+    /// The text to show if the app does not know the kind; may be empty.
+    pub fallback: String,
+    /// The file of an image, a file, an audio or a video.
+    pub media: Option<Media>,
+}
+
+/// The file of an attachment. Numbers are 0 if they are unknown or do not apply.
+#[derive(uniffi::Record)]
+pub struct Media {
+    /// The file's address. The chat downloads those that start with `media:`.
+    pub url: String,
+    /// The original file name. The sender chose it, so do not use it as a path.
+    pub name: String,
+    pub mime_type: String,
+    pub size_bytes: i64,
+    /// The width in pixels.
+    pub width: i32,
+    /// The height in pixels.
+    pub height: i32,
+    pub duration_ms: i32,
+    /// A small picture to show until the file is loaded; may be empty.
+    pub thumbnail: Vec<u8>,
+}
+
+/// A message in a timeline, with the user's unsent changes applied.
+#[derive(uniffi::Record)]
+pub struct TimelineItem {
+    /// Unique in the timeline. It never changes, also not when the message is sent.
+    pub id: String,
+    /// The position in the conversation, once the message is sent.
+    pub seq: Option<i64>,
+    /// The sender, or the user who made the change.
+    pub sender: User,
+    /// Whether the sender is the user of this chat.
+    pub is_own: bool,
+    /// When it was sent, or written if it is unsent, in milliseconds since the Unix epoch.
+    pub sent_at_ms: i64,
+    pub kind: ItemKind,
+    /// The text. Empty for system and deleted items.
+    pub text: String,
+    /// Whether the content was edited.
+    pub edited: bool,
+    /// The message that this one replies to.
+    pub reply_to_seq: Option<i64>,
+    pub attachments: Vec<Attachment>,
+    /// The reactions, in the order in which each was first used.
+    pub reactions: Vec<Reaction>,
+    pub delivery: Delivery,
+    /// The SDK's copy of the file of an unsent item.
+    pub local_path: Option<String>,
+    /// The `Message` of the contract: content with styles, system message or deletion.
+    pub message_json: String,
+}
+
+/// The read position of another member.
+#[derive(uniffi::Record)]
+pub struct Receipt {
+    pub user_id: String,
+    /// The member has read all entries through this one.
+    pub read_seq: i64,
+    /// In a direct conversation, a device of the member has all entries through this one.
+    pub delivered_seq: i64,
+}
+
+/// What a timeline has besides its items.
+#[derive(uniffi::Record)]
+pub struct TimelineState {
+    /// Whether there may be items before the window.
+    pub has_older: bool,
+    /// Whether the window ends before the newest message. It then has no unsent items.
+    pub has_newer: bool,
+    /// Whether the window waits for messages.
+    pub is_loading: bool,
+    /// The other users who are typing, sorted by id.
+    pub typing: Vec<User>,
+    /// The text of the draft; may be empty.
+    pub draft: String,
+    /// The user has read all entries through this one.
+    pub read_seq: i64,
+    /// The read positions of up to 100 other members, sorted by id. They are not stored.
+    pub receipts: Vec<Receipt>,
+    /// The last rejection of a read, an edit, a deletion, a reaction or a draft. The rejected
+    /// change is undone. The next change clears the error.
+    pub error: Option<ErrorInfo>,
+}
+
+impl From<sdk::User> for User {
+    fn from(user: sdk::User) -> Self {
+        Self {
+            id: user.id,
+            name: user.name,
+            avatar_url: user.avatar_url,
+        }
+    }
+}
+
+impl From<sdk::Delivery> for Delivery {
+    fn from(delivery: sdk::Delivery) -> Self {
+        let (state, progress, error) = match delivery {
+            sdk::Delivery::Preparing {
+                uploaded_bytes,
+                total_bytes,
+            } => (
+                DeliveryState::Preparing,
+                (uploaded_bytes, total_bytes),
+                None,
+            ),
+            sdk::Delivery::Queued => (DeliveryState::Queued, (0, 0), None),
+            sdk::Delivery::Sending => (DeliveryState::Sending, (0, 0), None),
+            sdk::Delivery::Sent => (DeliveryState::Sent, (0, 0), None),
+            sdk::Delivery::Rejected { error } => (DeliveryState::Rejected, (0, 0), Some(error)),
+        };
+        Self {
+            state,
+            uploaded_bytes: long(progress.0),
+            total_bytes: long(progress.1),
+            error: error.map(Into::into),
+        }
+    }
+}
+
+fn media(media: Option<proto::Media>, width: u32, height: u32, duration_ms: u32) -> Option<Media> {
+    media.map(|media| Media {
+        url: media.url,
+        name: media.name,
+        mime_type: media.mime_type,
+        size_bytes: long(media.size_bytes),
+        width: int(width),
+        height: int(height),
+        duration_ms: int(duration_ms),
+        thumbnail: media.thumbnail.into(),
+    })
+}
+
+impl From<proto::Attachment> for Attachment {
+    fn from(attachment: proto::Attachment) -> Self {
+        let (kind, media) = match attachment.kind {
+            Some(Kind::Image(image)) => (
+                AttachmentKind::Image,
+                media(image.media, image.width, image.height, 0),
+            ),
+            Some(Kind::File(file)) => (AttachmentKind::File, media(file.media, 0, 0, 0)),
+            Some(Kind::Audio(audio)) => (
+                AttachmentKind::Audio,
+                media(audio.media, 0, 0, audio.duration_ms),
+            ),
+            Some(Kind::Video(video)) => (
+                AttachmentKind::Video,
+                media(video.media, video.width, video.height, video.duration_ms),
+            ),
+            Some(Kind::Link(_)) => (AttachmentKind::Link, None),
+            Some(Kind::Encrypted(_)) => (AttachmentKind::Encrypted, None),
+            Some(Kind::Custom(_)) => (AttachmentKind::Custom, None),
+            Some(Kind::Sticker(_)) => (AttachmentKind::Sticker, None),
+            Some(Kind::Location(_)) => (AttachmentKind::Location, None),
+            Some(Kind::Contact(_)) => (AttachmentKind::Contact, None),
+            Some(Kind::Forwarded(_)) => (AttachmentKind::Forwarded, None),
+            None => (AttachmentKind::Unknown, None),
+        };
+        Self {
+            kind,
+            fallback: attachment.fallback,
+            media,
+        }
+    }
+}
+
+impl From<sdk::TimelineItem> for TimelineItem {
+    fn from(item: sdk::TimelineItem) -> Self {
+        let content = item.message.content().cloned().unwrap_or_default();
+        let reactions = item.reactions.into_iter().map(|reaction| Reaction {
+            reaction: reaction.reaction,
+            count: int(reaction.count),
+            own: reaction.own,
+        });
+        Self {
+            id: item.id,
+            seq: item.seq.map(long),
+            sender: item.sender.into(),
+            is_own: item.is_own,
+            sent_at_ms: item.sent_at_ms,
+            kind: match item.kind {
+                sdk::ItemKind::Content => ItemKind::Content,
+                sdk::ItemKind::System => ItemKind::System,
+                sdk::ItemKind::Deleted => ItemKind::Deleted,
+            },
+            text: item.text,
+            edited: item.edited,
+            reply_to_seq: (content.reply_to_seq != 0).then(|| long(content.reply_to_seq)),
+            attachments: content.attachments.into_iter().map(Into::into).collect(),
+            reactions: reactions.collect(),
+            delivery: item.delivery.into(),
+            local_path: item.local_path.map(|path| path.display().to_string()),
+            message_json: json::to_value(&item.message).to_string(),
+        }
+    }
+}
+
+impl From<sdk::TimelineState> for TimelineState {
+    fn from(state: sdk::TimelineState) -> Self {
+        let receipts = state.receipts.into_iter().map(|receipt| Receipt {
+            user_id: receipt.user_id,
+            read_seq: long(receipt.read_seq),
+            delivered_seq: long(receipt.delivered_seq),
+        });
+        Self {
+            has_older: state.has_older,
+            has_newer: state.has_newer,
+            is_loading: state.is_loading,
+            typing: state.typing.into_iter().map(Into::into).collect(),
+            draft: state.draft,
+            read_seq: long(state.read_seq),
+            receipts: receipts.collect(),
+            error: state.error.map(Into::into),
+        }
+    }
+}

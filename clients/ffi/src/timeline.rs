@@ -1,0 +1,96 @@
+//! The handle of a timeline. `carillon_sdk::Timeline` documents the calls.
+
+use carillon_sdk as sdk;
+
+use crate::error::Result;
+use crate::input::{self, NewFile, NewMessage, unsigned};
+use crate::updates::TimelineUpdates;
+
+#[derive(uniffi::Object)]
+pub struct TimelineHandle(pub(crate) sdk::Timeline);
+
+#[uniffi::export]
+impl TimelineHandle {
+    pub fn id(&self) -> String {
+        self.0.id().to_owned()
+    }
+
+    pub fn updates(&self) -> TimelineUpdates {
+        TimelineUpdates(self.0.updates().into())
+    }
+
+    pub async fn load_older(&self) -> Result<()> {
+        Ok(self.0.load_older().await?)
+    }
+
+    pub async fn load_newer(&self) -> Result<()> {
+        Ok(self.0.load_newer().await?)
+    }
+
+    pub async fn jump_to(&self, seq: i64) -> Result<()> {
+        Ok(self.0.jump_to(unsigned("seq", seq)?).await?)
+    }
+
+    pub async fn jump_to_newest(&self) -> Result<()> {
+        Ok(self.0.jump_to_newest().await?)
+    }
+
+    pub async fn send(&self, message: NewMessage) -> Result<String> {
+        Ok(self.0.send(sdk::NewMessage::try_from(message)?).await?)
+    }
+
+    pub async fn send_image(&self, file: NewFile, caption: NewMessage) -> Result<String> {
+        let caption = sdk::NewMessage::try_from(caption)?;
+        Ok(self.0.send_image(file.into(), caption).await?)
+    }
+
+    pub async fn send_file(&self, file: NewFile, caption: NewMessage) -> Result<String> {
+        let caption = sdk::NewMessage::try_from(caption)?;
+        Ok(self.0.send_file(file.into(), caption).await?)
+    }
+
+    pub async fn edit(&self, seq: i64, text: String) -> Result<()> {
+        Ok(self.0.edit(unsigned("seq", seq)?, &text).await?)
+    }
+
+    pub async fn edit_content(&self, seq: i64, content_json: String) -> Result<()> {
+        let content = input::content(&content_json)?;
+        Ok(self.0.edit_content(unsigned("seq", seq)?, content).await?)
+    }
+
+    pub async fn delete(&self, seq: i64) -> Result<()> {
+        Ok(self.0.delete(unsigned("seq", seq)?).await?)
+    }
+
+    pub async fn react(&self, seq: i64, reaction: String) -> Result<()> {
+        Ok(self.0.react(unsigned("seq", seq)?, &reaction).await?)
+    }
+
+    pub async fn unreact(&self, seq: i64, reaction: String) -> Result<()> {
+        Ok(self.0.unreact(unsigned("seq", seq)?, &reaction).await?)
+    }
+
+    pub async fn mark_read(&self) -> Result<()> {
+        Ok(self.0.mark_read().await?)
+    }
+
+    pub async fn set_draft(&self, text: String) -> Result<()> {
+        Ok(self.0.set_draft(&text).await?)
+    }
+
+    pub async fn set_typing(&self, is_typing: bool) -> Result<()> {
+        Ok(self.0.set_typing(is_typing).await?)
+    }
+
+    pub async fn retry(&self, item_id: String) -> Result<()> {
+        Ok(self.0.retry(&item_id).await?)
+    }
+
+    pub async fn discard(&self, item_id: String) -> Result<()> {
+        Ok(self.0.discard(&item_id).await?)
+    }
+
+    pub fn close_view(&self) {
+        self.0.close();
+    }
+}

@@ -1,0 +1,52 @@
+//! How the chat asks the app for a token.
+
+use std::sync::Arc;
+
+use carillon_sdk as sdk;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+/// Further requests wait until the SDK has taken this many.
+const WAITING_REQUESTS_MAX: usize = 1;
+
+/// One request for the user's token. The first response counts.
+#[derive(uniffi::Object)]
+pub struct TokenRequest(Mutex<Option<oneshot::Sender<Result<String, String>>>>);
+
+#[uniffi::export]
+impl TokenRequest {
+    pub fn succeed(&self, token: String) {
+        self.respond(Ok(token));
+    }
+
+    /// Reports that the app's callback failed, with a human-readable text.
+    pub fn fail(&self, message: String) {
+        self.respond(Err(message));
+    }
+}
+
+impl TokenRequest {
+    fn respond(&self, result: Result<String, String>) {
+        if let Some(sender) = self.0.lock().take() {
+            // The chat may have stopped waiting.
+            let _ = sender.send(result);
+        }
+    }
+}
+
+/// Returns a source of tokens, and the requests that it makes.
+pub(crate) fn source() -> (sdk::TokenSource, mpsc::Receiver<Arc<TokenRequest>>) {
+    let (requests, receiver) = mpsc::channel(WAITING_REQUESTS_MAX);
+    let source = sdk::TokenSource::new(move || {
+        let requests = requests.clone();
+        async move {
+            let (sender, response) = oneshot::channel();
+            let request = Arc::new(TokenRequest(Some(sender).into()));
+            // A failure drops the request, which ends the wait below.
+            drop(requests.send(request).await);
+            let cancelled = |_| Err("the callback was cancelled".to_owned());
+            response.await.unwrap_or_else(cancelled)
+        }
+    });
+    (source, receiver)
+}
