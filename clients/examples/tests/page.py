@@ -10,10 +10,18 @@ from browser import Window, element
 SDK = pathlib.Path(__file__).parents[2] / "typescript"
 KEY_CODES = {"Enter": 13, "Tab": 9, "Escape": 27, "End": 35, "ArrowUp": 38, "ArrowRight": 39, "ArrowDown": 40}
 SHIFT = 8
-RECORD_ERRORS = """
+CLICK_TRIES_MAX = 10
+# Records uncaught errors, and cancels clicks that miss their element.
+PREPARE = """
     window.errors = [];
     addEventListener("error", event => errors.push(event.message));
     addEventListener("unhandledrejection", event => errors.push(String(event.reason)));
+    for (const type of ["pointerdown", "mousedown", "click"]) addEventListener(type, event => {
+        if (!window.aim || aim.isHit) return;
+        if (aim.element?.contains(event.target)) return void (aim.isHit = type === "click");
+        event.preventDefault();
+        event.stopImmediatePropagation();
+    }, true);
 """
 # The centre of an element, if the mouse would hit the element there, and it has not moved for a frame.
 FIND_POINT = """(async find => {
@@ -51,7 +59,7 @@ class Page(Window):
     def __init__(self, window: Window) -> None:
         vars(self).update(vars(window))
         self.command("Page.enable")
-        self.command("Page.addScriptToEvaluateOnNewDocument", source=RECORD_ERRORS)
+        self.command("Page.addScriptToEvaluateOnNewDocument", source=PREPARE)
         self.command("Emulation.setFocusEmulationEnabled", enabled=True)
         self.resize(1000, 700)
 
@@ -79,9 +87,15 @@ class Page(Window):
         return position
 
     def click_on(self, found: str) -> None:
-        position = self.point_at(found)
-        for kind in ("mousePressed", "mouseReleased"):
-            self.command("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **position)
+        """Clicks an element. Tries again if the element has moved away from under the mouse."""
+        for _ in range(CLICK_TRIES_MAX):
+            position = self.point_at(found)
+            self.run(f"window.aim = {{ element: {found} }}; 0")
+            for kind in ("mousePressed", "mouseReleased"):
+                self.command("Input.dispatchMouseEvent", type=kind, button="left", clickCount=1, **position)
+            if self.run("(aim => (window.aim = undefined, aim.isHit))(window.aim)"):
+                return
+        raise AssertionError(f"{CLICK_TRIES_MAX} clicks missed {found}")
 
     def click(self, selector: str, text: str = "") -> None:
         self.click_on(with_text(selector, text))

@@ -47,7 +47,7 @@ def test_take_picture(site, alice, bob, visit, tmp_path):
     alice.call("MarkRead", conversation_id=trip, read_seq=last)
 
     page = visit(alice.url)
-    page.resize(1000, 680, scale=1.25)
+    page.resize(1000, 740, scale=1.25)
     page.wait_for("document.querySelector('.carillon-picture img')?.naturalWidth", 640)
     page.sees(f"[data-own=true]:has(.carillon-reply) {labelled('Read')}")
     sender.type(".carillon-input", "Great")

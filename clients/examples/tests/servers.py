@@ -8,6 +8,7 @@ import os
 import pathlib
 import socket
 import threading
+import time
 import uuid
 from collections.abc import Iterable, Iterator
 from unittest import mock
@@ -16,7 +17,7 @@ import requests
 from websockets.sync import client as websocket
 
 import cluster as clusters
-from browser import WAIT_SECONDS_MAX
+from browser import POLL_SECONDS, WAIT_SECONDS_MAX
 
 GENERATED = pathlib.Path(__file__).parents[3] / "node/gateway/src/web/generated"
 # With this variable, the tests use the built page without a new build of the node.
@@ -53,7 +54,7 @@ def consecutive_ports(count: int) -> range:
 
 
 class Site:
-    """Nodes with a media store and consecutive web ports, and the URL of their web chat."""
+    """Nodes with search, a media store and consecutive web ports, and the URL of their web chat."""
 
     def __init__(self, nodes: int, media: pathlib.Path) -> None:
         # Each node has four ports, and its web port is the last. The others come from the start of the range.
@@ -61,7 +62,9 @@ class Site:
         web = free[3 * nodes + NEIGHBOURS + 1 :]
         ports = [port for index in range(nodes) for port in (*free[3 * index : 3 * index + 3], web[index])]
         with mock.patch.object(clusters, "free_ports", return_value=ports):
-            self.cluster = clusters.Cluster(nodes, shards=4, extra=f'[media]\nstore = "file://{media}"\n')
+            self.cluster = clusters.Cluster(
+                nodes, shards=4, extra=f'[search]\n[media]\nstore = "file://{media}"\n'
+            )
         self.nodes = self.cluster.nodes
         self._page_port = web[0] - 1 if IS_PAGE_FROM_FILES else web[0]
         self.url = f"http://127.0.0.1:{self._page_port}/"
@@ -117,6 +120,13 @@ class User:
     def create_group(self, name: str, *members: "User") -> str:
         request = {"request_id": uuid.uuid4().hex, "name": name, "member_ids": [one.id for one in members]}
         return self.call("CreateConversation", **request)["conversation"]["conversation_id"]
+
+    def wait_until_found(self, query: str) -> None:
+        """Waits for the search index, which follows the messages with a delay."""
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while not self.call("Search", query=query).get("hits"):
+            assert time.monotonic() < deadline, f"no message has {query}"
+            time.sleep(POLL_SECONDS)
 
     def say_many(self, messages: Iterable[tuple[str, str]]) -> None:
         """Sends (conversation, text) pairs in order on a stream, which is faster than calls."""

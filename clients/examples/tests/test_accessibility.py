@@ -53,6 +53,7 @@ def test_screens_have_no_violations(alice, group, visit, scheme, direction, widt
     page.press("Escape")
     if width == 320:
         page.click(labelled("Back"))
+    alice.wait_until_found("last")
     page.type(labelled("Search"), "last")
     page.sees(".hit")
     page.check_accessibility()

@@ -20,6 +20,7 @@ def test_search_jumps_to_old_message_and_button_returns(alice, bob, visit):
     alice.say_many((f"@{bob.id}", text) for text in texts)
     page = visit(f"{alice.url}&with={bob.id}")
     page.sees(TEXTS, "message 299.")
+    alice.wait_until_found("lighthouse")
     page.type(labelled("Search"), "lighthouse")
     page.shows(".hit mark", "lighthouse")
     page.click(".hit")

@@ -30,16 +30,15 @@ export function App() {
 /** Shows the unread total in the tab's title. On a wide screen, opens the first conversation at the start. */
 function ListEffects() {
   const chat = useChat();
-  const { rows, unreadTotal, loading } = useConversations(chat);
+  const { rows, unreadTotal } = useConversations(chat);
   const started = useRef(false);
   useEffect(() => {
     document.title = `${unreadTotal ? `(${unreadTotal}) ` : ""}${chat.user} · Carillon`;
   }, [chat, unreadTotal]);
   useEffect(() => {
-    if (loading || started.current) return;
+    if (!rows[0] || started.current) return;
     started.current = true;
-    if (rows[0] && !location.hash && matchMedia(WIDE).matches)
-      navigate({ id: rows[0].id }, { replace: true });
-  }, [loading, rows]);
+    if (!location.hash && matchMedia(WIDE).matches) navigate({ id: rows[0].id }, { replace: true });
+  }, [rows]);
   return null;
 }

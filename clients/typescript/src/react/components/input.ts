@@ -16,14 +16,18 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
   const stored = draft?.text ?? "";
   const [typed, setTyped] = useState<string>();
   const unsaved = useRef<string>(undefined);
+  const saved = useRef<string>(undefined);
   const save = useCallback(() => {
     const text = unsaved.current;
     unsaved.current = undefined;
-    if (text !== undefined && new Blob([text]).size <= DRAFT_BYTES_MAX) setDraft(text).catch(onError);
+    if (text === undefined || new Blob([text]).size > DRAFT_BYTES_MAX) return;
+    saved.current = text;
+    setDraft(text).catch(onError);
   }, [setDraft, onError]);
 
   useEffect(() => {
-    unsaved.current = typed === stored ? undefined : typed;
+    // `stored` may not show the last save yet.
+    unsaved.current = typed === stored && typed === (saved.current ?? typed) ? undefined : typed;
     // Only typing starts a save. Else two devices would overwrite each other's draft without end.
     const timer = setTimeout(save, typed ? DRAFT_DELAY_MS : 0);
     return () => clearTimeout(timer);

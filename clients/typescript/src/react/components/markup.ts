@@ -9,6 +9,8 @@ const EMPHASES: Record<string, Emphasis> = {
   "||": "EMPHASIS_SPOILER",
 };
 const LINK = /https?:\/\/[^\s<>]*[^\s<>.,:;!?"')\]]/giu;
+/** Further URLs in a text are no links, because the time to nest spans grows with their square. */
+const LINKS_MAX = 100;
 /** A link, which stays as it is, a block of code, code within a line, or an emphasis. */
 const MARKUP = new RegExp(
   [
@@ -112,7 +114,7 @@ const isCode = (span: Span) => span.emphasis === "EMPHASIS_CODE" || span.code_la
 export function spansOf({ text = "", styles }: Content): Span[] {
   const spans = toSpans(styles);
   const taken = spans.filter(span => isCode(span) || span.link_url);
-  for (const { 0: url, index: start } of text.matchAll(LINK)) {
+  for (const { 0: url, index: start } of [...text.matchAll(LINK)].slice(0, LINKS_MAX)) {
     const end = start + url.length;
     if (!taken.some(span => span.start < end && start < span.end)) spans.push({ start, end, link_url: url });
   }

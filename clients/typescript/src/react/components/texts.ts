@@ -48,8 +48,9 @@ export const ENGLISH = {
   replyingTo: (name: string) => `Reply to ${name}`,
   editing: "Edit message",
   members: "Members",
-  /** The errors of the SDK have a `reason`. */
+  /** A `CarillonError` has a `reason`, such as "OUTBOX_FULL". */
   error: (error: Error & { reason?: string }) => error.message,
+  notLoaded: "The messages load when the connection is back.",
 
   created: (actor: string) => `${actor} created the group`,
   joined: (actor: string) => `${actor} joined`,

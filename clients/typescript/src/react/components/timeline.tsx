@@ -86,7 +86,8 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
     );
   }
 
-  const error = changeError ?? timeline.error;
+  const isWaiting = timeline.error?.isTransient;
+  const error = changeError ?? (isWaiting ? undefined : timeline.error);
   return (
     <div className={`carillon carillon-timeline ${className}`}>
       {error && (
@@ -106,7 +107,9 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
         onKeyDown={moveFocus}
       >
         {!items.length && !error && (
-          <p className="carillon-empty">{loading ? texts.loading : texts.noMessages}</p>
+          <p className="carillon-empty">
+            {loading ? texts.loading : isWaiting ? texts.notLoaded : texts.noMessages}
+          </p>
         )}
         <div className="carillon-items" style={{ height: virtualizer.getTotalSize() }} hidden={!items.length}>
           {scrolling.visible.map(({ key, index, start }) => (
