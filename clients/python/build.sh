@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Builds the wheel for this machine's platform, and prints its path.
+#   clients/python/build.sh           with the release library, which it compiles
+#   clients/python/build.sh --debug   with the library of `make build`; also installs the wheel for the tests
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+. clients/ffi/environment.sh
+select_library "$@"
+out=$CARILLON_CACHE/clients/python${1:+-debug}
+
+inputs=$(fingerprint "$LIBRARY" clients/python/{src,pyproject.toml,build.sh} clients/ffi && python3 -VV)
+if [ "$(cat "$out/inputs" 2>/dev/null)" != "$inputs" ]; then
+    rm -rf "$out"
+    mkdir -p "$out/source"
+    cp -R clients/python/{src,pyproject.toml} LICENSE "$out/source/"
+    echo "$SDK_VERSION" >"$out/source/VERSION"
+    generate_bindings python "$out/source/src/carillon"
+    copy_library "$out/source/src/carillon"
+    # The bindings use ctypes, so one wheel serves all versions of Python on a platform.
+    platform=$(python3 -c 'import sysconfig; print(sysconfig.get_platform())')
+    pip=("$FFI_TOOLS/bin/python" -m pip --quiet --disable-pip-version-check)
+    "${pip[@]}" wheel --no-build-isolation --no-index --wheel-dir "$out" \
+        --config-settings=--build-option=--plat-name="$platform" "$out/source" >&2
+    if [ "${1:-}" = --debug ]; then
+        python3 -m venv --without-pip "$out/venv"
+        "${pip[@]}" --python "$out/venv/bin/python" install --no-index "$out"/*.whl >&2
+    fi
+    echo "$inputs" >"$out/inputs"
+fi
+ls "$out"/*.whl

@@ -1,0 +1,62 @@
+"""The Carillon chat SDK for asyncio. Start with `Chat.open`, or with docs/clients/python.md."""
+
+from ._chat import Chat
+from ._errors import ChatError
+from ._timeline import Timeline, TimelineSnapshot
+from ._views import ConversationList, ListSnapshot, PresenceList
+from .carillon_ffi import (
+    Attachment,
+    AttachmentKind,
+    ConnectionState,
+    ConversationRow,
+    Delivery,
+    DeliveryState,
+    ErrorInfo,
+    Expiry,
+    ItemKind,
+    Limits,
+    ListState,
+    Media,
+    NewMessage,
+    Presence,
+    Reaction,
+    Receipt,
+    SearchHit,
+    SearchPage,
+    Status,
+    TimelineItem,
+    TimelineState,
+    User,
+)
+
+__all__ = [
+    "Attachment",
+    "AttachmentKind",
+    "Chat",
+    "ChatError",
+    "ConnectionState",
+    "ConversationList",
+    "ConversationRow",
+    "Delivery",
+    "DeliveryState",
+    "ErrorInfo",
+    "Expiry",
+    "ItemKind",
+    "Limits",
+    "ListSnapshot",
+    "ListState",
+    "Media",
+    "NewMessage",
+    "Presence",
+    "PresenceList",
+    "Reaction",
+    "Receipt",
+    "SearchHit",
+    "SearchPage",
+    "Status",
+    "Timeline",
+    "TimelineItem",
+    "TimelineSnapshot",
+    "TimelineState",
+    "User",
+]

@@ -1,0 +1,35 @@
+"""The exception of all calls."""
+
+from collections.abc import Awaitable
+from typing import TypeVar
+
+from . import carillon_ffi as ffi
+
+T = TypeVar("T")
+
+
+class ChatError(Exception):
+    """Why a call failed.
+
+    Attributes:
+        reason: The stable reason, for programs, such as `MUTED` or `OUTBOX_FULL`.
+        is_transient: Whether the same call can succeed later.
+    """
+
+    def __init__(self, message: str, reason: str, is_transient: bool) -> None:
+        super().__init__(message, reason, is_transient)
+        self.reason = reason
+        self.is_transient = is_transient
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+
+async def checked(call: Awaitable[T]) -> T:
+    """Awaits a call of the library, and raises its error as a `ChatError`."""
+    try:
+        return await call
+    except ffi.HandleError as error:
+        # The generated code adds the only variant at run time, where a type checker cannot see it.
+        info: ffi.ErrorInfo = error.info  # type: ignore[attr-defined]
+        raise ChatError(info.message, info.reason, info.is_transient) from None

@@ -1,0 +1,146 @@
+// Never run, and never compiled.
+import Foundation
+import Observation
+
+/// One user's chat on one device. It stays open until `close`. Calls that fail throw a `ChatError`.
+@MainActor @Observable
+public final class Chat {
+    /// The status of the connection.
+    public private(set) var status = Status(state: .connecting, error: nil)
+
+    private let handle: ChatHandle
+    private let updates: StatusUpdates
+
+    /// The user's id.
+    public var user: String { handle.user() }
+    /// The device's id, which is generated once and stored.
+    public var device: String { handle.device() }
+
+    /// Opens the store, and starts to connect in the background. Blocks while it opens the
+    /// database, but needs no network.
+    ///
+    /// - Parameters:
+    ///   - endpoints: The gRPC ports of some nodes. `host:port` uses TLS; `http://host:port` is for
+    ///     development mode.
+    ///   - user: The user's id.
+    ///   - directory: The directory for the database and the files, which is created. It belongs to
+    ///     one user, and to one open chat at a time. It is excluded from backups: a restored copy
+    ///     would have the id of another device.
+    ///   - caPem: The CAs of the cluster's certificate. Required on iOS, where the library cannot
+    ///     read those of the system.
+    ///   - app: The application and its version in the user's list of devices.
+    ///   - limits: The limits of memory and disk.
+    ///   - token: Returns the user's token. The chat calls it before it connects, and again when
+    ///     the cluster rejects the token. Development mode needs none.
+    /// - Throws: `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_FAILED`.
+    public init(
+        endpoints: [String],
+        user: String,
+        directory: URL,
+        caPem: String? = nil,
+        app: String = "",
+        limits: Limits = Limits(),
+        token: (@Sendable () async throws -> String)? = nil
+    ) throws {
+        #if os(iOS)
+            let platform = "ios"
+        #else
+            let platform = "macos"
+        #endif
+        let options = ChatOptions(
+            endpoints: endpoints, user: user, directory: directory.path, hasToken: token != nil,
+            caPem: caPem, platform: platform, app: app, limits: limits)
+        let handle: ChatHandle
+        do {
+            handle = try ChatHandle(options: options)
+        } catch {
+            throw converted(error)
+        }
+        var directory = directory
+        var values = URLResourceValues()
+        values.isExcludedFromBackup = true
+        try directory.setResourceValues(values)
+
+        let updates = handle.statusUpdates()
+        self.handle = handle
+        self.updates = updates
+        refresh()
+        Task { [weak self] in
+            while await updates.changed() { self?.refresh() }
+        }
+        if let token {
+            Task { await Self.serveTokens(handle, token) }
+        }
+    }
+
+    /// Opens the list of conversations, with its first rows from the store.
+    public func conversations(archived: Bool = false) async throws -> ConversationList {
+        ConversationList(try await checked { try await handle.conversations(archived: archived) })
+    }
+
+    /// Opens a conversation at its newest messages, or at those around a `seq`. `@bob` is the
+    /// direct conversation with bob.
+    public func timeline(_ conversation: String, around: Int64? = nil) async throws -> Timeline {
+        Timeline(try await checked { try await handle.timeline(id: conversation, around: around) })
+    }
+
+    /// Opens a view of who is online. All such views together have at most 200 users.
+    public func presence(_ users: [String]) async throws -> PresenceList {
+        PresenceList(try await checked { try await handle.presence(users: users) })
+    }
+
+    /// Searches the messages of all conversations in the cluster.
+    public func search(_ query: String, pageToken: String = "") async throws -> SearchPage {
+        try await checked { try await handle.search(query: query, pageToken: pageToken) }
+    }
+
+    /// Returns the file with an address `media:…`, from the file cache or the cluster. The cache
+    /// may delete the file later, so open or copy it at once.
+    public func download(_ url: String) async throws -> URL {
+        URL(fileURLWithPath: try await checked { try await handle.download(url: url) })
+    }
+
+    /// Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
+    /// request and the response are in the JSON of the web port.
+    public func call(_ method: String, requestJson: String = "{}") async throws -> String {
+        try await checked { try await handle.call(method: method, requestJson: requestJson) }
+    }
+
+    /// Disconnects, and releases the database and all locks. Call it when the app goes to the
+    /// background: iOS ends a suspended app that holds a lock in a shared container.
+    public func suspend() async throws {
+        try await checked { try await handle.suspendChat() }
+        refresh()
+    }
+
+    /// Connects again after `suspend`. While the chat is offline, retries at once.
+    public func resume() async throws {
+        try await checked { try await handle.resumeChat() }
+        refresh()
+    }
+
+    /// Disconnects, and closes all views. Unsent messages stay in the outbox.
+    public func close() async {
+        await handle.closeChat()
+        refresh()
+    }
+
+    private func refresh() {
+        if let new = updates.take() { status = new }
+    }
+
+    private static func serveTokens(
+        _ handle: ChatHandle, _ token: @escaping @Sendable () async throws -> String
+    ) async {
+        while let request = await handle.nextTokenRequest() {
+            // In a task of its own, so that a callback that hangs does not block the next attempt.
+            Task {
+                do {
+                    request.succeed(token: try await token())
+                } catch {
+                    request.fail(message: error.localizedDescription)
+                }
+            }
+        }
+    }
+}
