@@ -203,7 +203,7 @@ export class Chat {
    * @param {boolean} [options.stream] false: opens no stream, so that only `call` and `upload` work
    * @param {number} [options.catchUpEntriesMax] a device that connects more inbox entries behind skips them, and gets
    *   `inbox_expired`
-   * @param {() => void} [options.onTokenRejected] runs when a node rejects the token: `token` must return a new one
+   * @param {() => void} [options.onTokenRejected] runs when the token is invalid or has expired: `token` must return a new one
    * @param {(event: Object) => void} [options.onEphemeralEvent] gets each `ephemeral_event` at once, instead of the
    *   reader of events, for which they are dropped while it is busy
    */
@@ -264,7 +264,8 @@ export class Chat {
       if (tried > 1 && this.#over) throw this.#over.error ?? closed();
       const endpoint = endpoints[(this.#at + tried - 1) % endpoints.length];
       try {
-        return await this.#ask(endpoint, name, request, Math.min(ATTEMPT_MS, deadline - Date.now()));
+        // A late timer may have passed the deadline, and nodes reject a negative timeout.
+        return await this.#ask(endpoint, name, request, Math.max(1, Math.min(ATTEMPT_MS, deadline - Date.now())));
       } catch (error) {
         // The other nodes are tried at once, a second round after a delay.
         const isRoundOver = tried % endpoints.length === 0;
@@ -458,7 +459,7 @@ export class Chat {
         method: "POST",
         headers: { "content-type": "application/json", "connect-timeout-ms": String(Math.ceil(timeoutMs)), ...whom },
         body: said,
-        signal: AbortSignal.timeout(Math.max(1, timeoutMs)),
+        signal: AbortSignal.timeout(timeoutMs),
       });
       body = await answer.json();
     } catch (error) {
@@ -487,6 +488,7 @@ export class Chat {
     const token = String((await Promise.race([asked, late])) ?? "").trim();
     clearTimeout(timer);
     if (TOKEN.test(token)) return token;
+    if (token) this.#options.onTokenRejected?.();
     const cause = why ?? (token ? "it returned an invalid token" : "it returned nothing in time");
     throw passing("unavailable", `cannot get a token from \`token()\`: ${cause}`);
   }

@@ -136,8 +136,8 @@ export interface ConversationRow {
  * A conversation. The cluster sends reactions, typing and receipts for the 10 timelines that opened last.
  *
  * Functions that write resolve when the outbox has the change on disk; the views show it at once. They fail
- * with `OUTBOX_FULL` or `CLOSED`. Functions that load resolve when the snapshot has the result. Without a
- * network they show what the store has, and never fail: see `TimelineSnapshot.error`.
+ * with `OUTBOX_FULL`, `CLOSED`, or `INVALID_CONTENT` for an empty message. Functions that load resolve when
+ * the snapshot has the result. They never fail, and without a network they show what the store has.
  */
 export interface Timeline extends View<TimelineSnapshot> {
   /** The conversation's full id. */

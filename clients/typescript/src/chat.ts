@@ -72,7 +72,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     mediaUrl: address => new MediaUrlView(device, signedUrls, address),
     async upload(file) {
       const { bytes, media } = await readFile(file);
-      return { ...media, url: await upload(call, bytes, media.mime_type) };
+      const created = await call("CreateUpload", { mime_type: media.mime_type, size_bytes: bytes.length });
+      return { ...media, url: await upload(created, bytes) };
     },
     search: (query, more) =>
       call("Search", { time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone, ...more, query }),

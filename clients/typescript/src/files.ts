@@ -1,6 +1,7 @@
 // Reads, describes and uploads files.
-import type { Chat, FileSource, ImageOptions } from "./api.ts";
+import type { FileSource, ImageOptions } from "./api.ts";
 import { CarillonError } from "./connection.ts";
+import type { CreateUploadResponse } from "./contract.ts";
 
 /** The longer side of a thumbnail. Messages carry it, so it is small. */
 const THUMBNAIL_PIXELS = 96;
@@ -83,15 +84,13 @@ async function transferWithFetch({ url, method, headers, bytes, onProgress, sign
   return response.status;
 }
 
-/** Uploads a file to the cluster's media store, and returns its address. */
+/** Sends a file to the media store, and returns its address. `created` is the response of `CreateUpload`. */
 export async function upload(
-  call: Chat["call"],
+  created: CreateUploadResponse,
   bytes: Bytes,
-  mime_type: string,
   onProgress?: (progress: number) => void,
   signal?: AbortSignal,
 ) {
-  const created = await call("CreateUpload", { mime_type, size_bytes: bytes.length });
   const failed = (why: string, retryDelayMs?: number) =>
     new CarillonError("unavailable", `cannot upload the file: ${why}`, "UPLOAD_FAILED", {}, retryDelayMs);
   if (signal?.aborted) throw failed("it was canceled", 0);

@@ -160,7 +160,8 @@ describe("outbox", () => {
     await until(timeline, snapshot => texts(snapshot) === "mine now");
     chat.resume();
     await until(timeline, snapshot => texts(snapshot) === "one");
-    await expect.poll(() => errors.splice(0), POLL).toMatchObject([{ reason: "NOT_SENDER" }]);
+    await expect.poll(() => errors, POLL).toMatchObject([{ reason: "NOT_SENDER" }]);
+    errors.pop();
   });
 
   test("a message that was first tried long ago is stored once", async () => {
@@ -197,6 +198,36 @@ describe("outbox", () => {
       (await tamper(store, async records => (await records.outbox(id))[0]?.rejection))[0];
     await expect.poll(rejection, POLL).toBeDefined();
     await until(timeline, ({ draft }) => draft?.text === "hel");
+  });
+
+  test("an upload that breaks is repeated, and costs the user's budget once", async () => {
+    const { alice, id } = users();
+    const timeline = (await open(alice)).timeline(id);
+    const send = globalThis.fetch;
+    let breaks = 1;
+    const fetched = vi.spyOn(globalThis, "fetch").mockImplementation(async (url, request) => {
+      const response = await send(url, request);
+      return request?.method === "PUT" && breaks-- > 0
+        ? Promise.reject(new Error("the response is lost"))
+        : response;
+    });
+    await timeline.sendFile(new File([new Uint8Array(300_000)], "zeros"));
+    await until(timeline, isSent(1));
+    const urls = fetched.mock.calls.flatMap(([url, request]) => (request?.method === "PUT" ? url : []));
+    expect(urls).toEqual([urls[0], urls[0]]);
+  });
+
+  test("a signed URL is renewed before it expires", async () => {
+    const chat = await open(users().alice);
+    const { url } = await chat.upload(new Blob(["one"]));
+    const send = globalThis.fetch;
+    let signed = 0;
+    vi.spyOn(globalThis, "fetch").mockImplementation(async (target, request) =>
+      String(target).endsWith("GetMediaUrls")
+        ? Response.json({ urls: [`url-${++signed}`], expires_at_ms: Date.now() + 3_000 })
+        : send(target, request),
+    );
+    await until(chat.mediaUrl(url!), signedUrl => signedUrl && signedUrl !== "url-1");
   });
 
   test("files are uploaded, and their URLs are signed in one call and cached", async () => {
@@ -264,10 +295,11 @@ describe("store", () => {
     await until(timeline, ({ items }) => items[0]?.seq === 1);
   });
 
-  test("a store of another user, an invalid id and a closed chat are rejected", async () => {
+  test("a store of another user, an invalid id, an empty message and a closed chat are rejected", async () => {
     const store = memoryStore();
     const chat = await open("carol", { store });
     expect(() => chat.timeline("two words")).toThrow("invalid id");
+    await expect(chat.timeline("@dave").send("")).rejects.toMatchObject({ reason: "INVALID_CONTENT" });
     await chat.close();
     await expect(chat.timeline("@dave").send("late")).rejects.toMatchObject({ reason: "CLOSED" });
     await expect(open("dave", { store })).rejects.toMatchObject({ reason: "STORE_OF_OTHER_USER" });

@@ -4,28 +4,18 @@
 import assert from "node:assert/strict";
 import { test } from "vitest";
 import type { ListMessagesRequest } from "../src/contract.ts";
-import type { DeviceRecord } from "../src/core/model.ts";
 import { spanAt } from "../src/core/spans.ts";
-import { memoryStore } from "../src/index.ts";
 import { historyOf, storeDelivery, storePage, storeSent, storeUpdate } from "../src/store/history.ts";
 import { enqueue } from "../src/store/outbox.ts";
-import { Records } from "../src/store/records.ts";
+import type { Records } from "../src/store/records.ts";
 import { around, AT_END, readWindow } from "../src/store/window.ts";
 import { SimulatedConversation } from "./support/conversation.ts";
+import { newStore } from "./support/records.ts";
 
 const STEPS = 150;
 const ITEMS_MAX = 12;
 const PAGE_SIZE = 5;
 const SETTLING_PAGES_MAX = 500;
-const DEVICE: DeviceRecord = {
-  user: "alice",
-  device: "d",
-  unreadTotal: 0,
-  epoch: 0,
-  outboxCount: 0,
-  outboxPlace: 0,
-  storedSincePrune: 0,
-};
 
 type Work = (records: Records) => Promise<unknown>;
 
@@ -35,9 +25,7 @@ async function play(seed: number) {
     Math.floor(((state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0) / 2 ** 32) * count);
   const cluster = new SimulatedConversation();
   const { id } = cluster;
-  const store = memoryStore();
-  const run = async <Result>(work: (records: Records) => Promise<Result>) =>
-    (await store.transaction("write", transaction => Records.run(transaction, DEVICE, work, true)))[0];
+  const run = newStore();
   /** The inbox and the frames each keep their order. Responses do not. */
   const [inbox, frames, responses]: [Work[], Work[], Work[]] = [[], [], []];
   const written: string[] = [];

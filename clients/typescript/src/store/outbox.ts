@@ -3,8 +3,23 @@ import { CarillonError } from "../connection.ts";
 import type { Change } from "../core/model.ts";
 import type { Records } from "./records.ts";
 
+const DRAFT_BYTES_MAX = 4_096;
+
+/** Rejects what the cluster would reject later, when the user may have left. */
+function check(change: Change) {
+  const invalid = (reason: string, why: string) =>
+    new CarillonError("invalid_argument", `cannot queue the change: ${why}`, reason);
+  if ("seq" in change && !(Number.isSafeInteger(change.seq) && change.seq > 0))
+    throw invalid("MESSAGE_NOT_FOUND", "pass the seq of a sent message");
+  if ("content" in change && !change.content?.text && !change.content?.attachments?.length)
+    throw invalid("INVALID_CONTENT", "a message needs a text or an attachment");
+  if ("update" in change && new TextEncoder().encode(change.update.draft?.text).length > DRAFT_BYTES_MAX)
+    throw invalid("TOO_LARGE", `a draft has at most ${DRAFT_BYTES_MAX} bytes`);
+}
+
 /** Adds a change. A read position or a draft replaces the previous one. Fails with `OUTBOX_FULL`. */
 export async function enqueue(records: Records, conversation: string, change: Change, entriesMax: number) {
+  check(change);
   if (change.kind === "read" || change.kind === "draft") {
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;

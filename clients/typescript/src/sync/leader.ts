@@ -69,8 +69,10 @@ export class Leader {
         // A call on a dead network must not delay the next leader.
         await Promise.race([this.#connect(), stopped]);
       } catch (error) {
-        if (isOtherCluster(error)) await this.#clearCache().catch(context.report);
-        else if (error instanceof CarillonError && !error.isTransient) {
+        if (isOtherCluster(error)) {
+          this.#setStatus("connecting");
+          await this.#clearCache().catch(context.report);
+        } else if (error instanceof CarillonError && !error.isTransient) {
           this.#setStatus("closed", error);
           break;
         } else {

@@ -32,6 +32,8 @@ export class Sender {
   readonly #waiting = new Set<string>();
   /** The conversations that are being sent, with the entry in flight and the means to cancel it. */
   readonly #running = new Map<string, { entry?: OutboxEntry; abort: AbortController }>();
+  /** The unfinished upload of each conversation. A retry uses it again, because each new one costs budget. */
+  readonly #uploads = new Map<string, { id: string; created: contract.CreateUploadResponse }>();
   #isStopped = false;
 
   constructor(context: Context, connection: Connection) {
@@ -234,7 +236,8 @@ export class Sender {
     );
   }
 
-  async #upload({ conversation, id, content }: SendEntry, signal: AbortSignal): Promise<Partial<Send>> {
+  async #upload(entry: SendEntry, signal: AbortSignal): Promise<Partial<Send>> {
+    const { conversation, id, content } = entry;
     const { call, read, post } = this.#context;
     const bytes = await read(records => records.file(id));
     // The entry was discarded.
@@ -251,7 +254,27 @@ export class Sender {
           delivery: { state: "preparing", progress: (shown = progress) },
         });
     };
-    media.url = await upload(call, bytes, media.mime_type!, onProgress, signal);
+    const { mime_type, size_bytes } = media;
+    let target = this.#uploads.get(conversation);
+    const isRetry = target?.id === id;
+    if (!target || !isRetry) {
+      target = {
+        id,
+
+        created: await call("CreateUpload", { mime_type, size_bytes }),
+      };
+      this.#uploads.set(conversation, target);
+    }
+    try {
+      media.url = await upload(target.created, bytes, onProgress, signal);
+    } catch (error) {
+      if (!isRejection(error)) throw error;
+      this.#uploads.delete(conversation);
+      // The URL of an earlier attempt may have expired.
+      if (isRetry) return this.#upload(entry, signal);
+      throw error;
+    }
+    this.#uploads.delete(conversation);
     return { content: uploaded, upload: "done" };
   }
 

@@ -30,7 +30,6 @@ import { MemberActivity } from "./members.ts";
 import { PageLoader } from "./pages.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
 
-const DRAFT_BYTES_MAX = 4_096;
 /** A function that loads resolves after this many pages, also if the window still lacks some. */
 const AWAITED_PAGES_MAX = 10;
 const REPLIED_SEQS_MAX = 500;
@@ -117,13 +116,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       await this.#change({ kind: "read", seq });
   };
 
-  setDraft = async (text: string, { replyTo }: { replyTo?: number } = {}) => {
-    if (new TextEncoder().encode(text).length > DRAFT_BYTES_MAX) {
-      const message = `cannot store the draft: it has more than ${DRAFT_BYTES_MAX} bytes`;
-      throw new CarillonError("invalid_argument", message, "TOO_LARGE");
-    }
-    await this.#change({ kind: "draft", update: { draft: { text, reply_to_seq: replyTo } } });
-  };
+  setDraft = (text: string, { replyTo }: { replyTo?: number } = {}) =>
+    this.#change({ kind: "draft", update: { draft: { text, reply_to_seq: replyTo } } });
 
   get #pageItems() {
     return Math.min(PAGE_ITEMS, this.context.limits.windowItemsMax);
@@ -170,10 +164,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       if (file) records.putFile(id, file);
     }, "durable");
     this.#members.onSend();
-    this.#moves = [
-      ...this.#moves.slice(-AWAITED_PAGES_MAX),
-      position => (position.isAtEnd ? position : AT_END),
-    ];
+    this.#moves = [position => (position.isAtEnd ? position : AT_END)];
     if (this.isOpen) this.refresh();
     return id;
   }

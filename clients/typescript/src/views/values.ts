@@ -10,8 +10,10 @@ import { LiveView } from "./view.ts";
 const MEDIA_SCHEME = "media:";
 const MEDIA_BATCH_MAX = 100;
 const SIGNED_URLS_MAX = 2_000;
-/** A signed URL is valid for 15 minutes. The device's clock may be wrong, so its age decides. */
-const SIGNED_URL_RENEWAL_MS = 12 * 60_000;
+/** A URL is renewed after this part of its life. */
+const RENEWAL_FRACTION = 0.8;
+/** The default life of a URL. It also applies if this device's clock makes the life longer, or negative. */
+const URL_LIFE_MS_MAX = 15 * 60_000;
 
 export class StatusView extends LiveView<Status> {
   // The status is known without the store, so it is current also without a subscriber.
@@ -70,13 +72,15 @@ export class PresenceView extends LiveView<Presence | undefined> {
 /** The signed URLs of a chat. A cached one keeps the browser's cache of the file useful. */
 export class SignedUrls {
   readonly #cache = new Map<string, { url: string; renewAtMs: number }>();
-  readonly #fetch: (address: string) => Promise<string>;
+  readonly #fetch: (address: string) => Promise<{ url: string; renewAtMs: number }>;
 
   constructor(context: Context) {
-    this.#fetch = batched(
-      MEDIA_BATCH_MAX,
-      async urls => (await context.call("GetMediaUrls", { urls })).urls!,
-    );
+    this.#fetch = batched(MEDIA_BATCH_MAX, async addresses => {
+      const { urls = [], expires_at_ms = 0 } = await context.call("GetMediaUrls", { urls: addresses });
+      const leftMs = expires_at_ms - Date.now();
+      const lifeMs = leftMs > 0 ? Math.min(leftMs, URL_LIFE_MS_MAX) : URL_LIFE_MS_MAX;
+      return urls.map(url => ({ url, renewAtMs: Date.now() + lifeMs * RENEWAL_FRACTION }));
+    });
   }
 
   cached(address: string) {
@@ -85,7 +89,7 @@ export class SignedUrls {
   }
 
   async fetch(address: string) {
-    const signed = { url: await this.#fetch(address), renewAtMs: Date.now() + SIGNED_URL_RENEWAL_MS };
+    const signed = await this.#fetch(address);
     this.#cache.delete(address);
     if (this.#cache.set(address, signed).size > SIGNED_URLS_MAX)
       this.#cache.delete(this.#cache.keys().next().value!);
