@@ -33,11 +33,18 @@ export function indexedDbStore(name: string): Store {
   async function open() {
     const request = indexedDB.open(name, 1);
     request.onupgradeneeded = () => request.result.createObjectStore(TABLE);
-    const opened = await result(request);
+    const opened = await result(request).catch(error => {
+      database = undefined;
+      throw error;
+    });
     // Browsers close the databases of background pages, for example Safari under memory pressure.
     opened.onclose = () => (database = undefined);
-    // Another tab deletes the database, and waits for this one.
-    opened.onversionchange = () => opened.close();
+    // Another tab erases the store, and waits for this one. To open it again would store the messages again.
+    opened.onversionchange = () => {
+      opened.close();
+      database = Promise.reject(new Error(`another tab has deleted the store ${name}: close this chat`));
+      database.catch(() => {});
+    };
     return opened;
   }
   return {
@@ -57,7 +64,7 @@ export function indexedDbStore(name: string): Store {
       return (await Promise.all([working, committed]))[0];
     },
     async close() {
-      (await database)?.close();
+      (await database?.catch(() => undefined))?.close();
     },
   };
 }

@@ -17,15 +17,14 @@ function check(change: Change) {
     throw invalid("TOO_LARGE", `a draft has at most ${DRAFT_BYTES_MAX} bytes`);
 }
 
-/** Adds a change. A read position or a draft replaces the previous one. Fails with `OUTBOX_FULL`. */
+/** Adds a change, or fails with `OUTBOX_FULL`. A conversation always has room for one draft and read position. */
 export async function enqueue(records: Records, conversation: string, change: Change, entriesMax: number) {
   check(change);
   if (change.kind === "read" || change.kind === "draft") {
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
     if (previous) records.deleteOutboxEntry(previous);
-  }
-  if (records.device.outboxCount >= entriesMax) {
+  } else if (records.device.outboxCount >= entriesMax) {
     const message = `cannot write to ${conversation}: the outbox has ${entriesMax} unsent changes; wait for a network, or discard some`;
     throw new CarillonError("resource_exhausted", message, "OUTBOX_FULL", { max: String(entriesMax) });
   }
