@@ -144,5 +144,6 @@ class Page(Window):
         if not self.run("'axe' in window"):
             self.run((SDK / "node_modules/axe-core/axe.min.js").read_text() + "; 0")
         describe = "rule => rule.nodes.map(node => `${rule.id}: ${node.html} ${node.failureSummary}`)"
-        assert self.run(f"axe.run().then(result => result.violations.flatMap({describe}))") == []
+        violations = self.run(f"axe.run().then(result => result.violations.flatMap({describe}))")
+        assert not violations, "\n".join(violations)
         assert self.run("document.documentElement.scrollWidth <= innerWidth")

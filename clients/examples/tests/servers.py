@@ -106,12 +106,20 @@ class User:
         self.call("UpdateProfile", update={"name": name})
 
     def call(self, method: str, **request: object) -> dict:
-        url = f"http://{self._address}/carillon.v1.Chat/{method}"
-        answer = requests.post(
-            url, json=request, headers={"carillon-user": self.id}, timeout=WAIT_SECONDS_MAX
-        )
-        assert answer.ok, answer.text
-        return answer.json()
+        """Makes a call, and repeats it after transient errors."""
+        url, headers = f"http://{self._address}/carillon.v1.Chat/{method}", {"carillon-user": self.id}
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while True:
+            try:
+                answer = requests.post(url, json=request, headers=headers, timeout=WAIT_SECONDS_MAX)
+                if answer.ok:
+                    return answer.json()
+                assert "google.rpc.RetryInfo" in answer.text, answer.text
+                failure = answer.text
+            except requests.ConnectionError as error:
+                failure = error
+            assert time.monotonic() < deadline, failure
+            time.sleep(POLL_SECONDS)
 
     def say(self, conversation: str, text: str, **content: object) -> int:
         request = {"client_message_id": uuid.uuid4().hex, "content": {"text": text, **content}}
@@ -131,21 +139,23 @@ class User:
     def say_many(self, messages: Iterable[tuple[str, str]]) -> None:
         """Sends (conversation, text) pairs in order on a stream, which is faster than calls."""
         url = f"ws://{self._address}/carillon.v1.Chat/Connect"
+        in_flight: dict[int, dict] = {}
         with websocket.connect(url, subprotocols=["carillon.v1.json"], max_queue=None) as stream:
 
-            def receive(kind: str) -> dict:
-                while kind not in (frame := json.loads(stream.recv(WAIT_SECONDS_MAX))):
-                    assert "error" not in frame, frame
-                return frame[kind]
+            def wait_for_answers(in_flight_max: int) -> None:
+                while len(in_flight) > in_flight_max:
+                    frame = json.loads(stream.recv(WAIT_SECONDS_MAX))
+                    if ack := frame.get("send_ack"):
+                        del in_flight[ack["request_id"]]
+                    elif error := frame.get("error"):
+                        assert "retry_delay_ms" in error, error
+                        self.call("SendMessage", **in_flight.pop(error["request_id"]))
 
             stream.send(json.dumps({"hello": {"user_id": self.id, "device_id": "test", "platform": "test"}}))
-            in_flight, in_flight_max = 0, receive("welcome")["limits"]["sends_in_flight_max"]
+            limits = json.loads(stream.recv(WAIT_SECONDS_MAX))["welcome"]["limits"]
             for number, (conversation, text) in enumerate(messages, 1):
-                if in_flight == in_flight_max:
-                    receive("send_ack")
-                    in_flight -= 1
-                send = {"conversation_id": conversation, "client_message_id": uuid.uuid4().hex}
-                stream.send(json.dumps({"request_id": number, "send": {**send, "content": {"text": text}}}))
-                in_flight += 1
-            for _ in range(in_flight):
-                receive("send_ack")
+                wait_for_answers(limits["sends_in_flight_max"] - 1)
+                ids = {"conversation_id": conversation, "client_message_id": uuid.uuid4().hex}
+                in_flight[number] = {**ids, "content": {"text": text}}
+                stream.send(json.dumps({"request_id": number, "send": in_flight[number]}))
+            wait_for_answers(0)

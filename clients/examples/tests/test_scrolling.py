@@ -84,5 +84,9 @@ def test_list_of_10000_conversations_scrolls_with_few_elements(alice, visit):
             list.scrollTop = list.scrollHeight;
             requestAnimationFrame(scroll);
         })()""")
+    # Each wait has a deadline of its own, because a new device needs long to store all rows.
+    last_position = "document.querySelector('[role=option]:last-child').ariaPosInSet"
+    for position in range(0, CONVERSATIONS, CONVERSATIONS // 10):
+        page.wait_for(f"{last_position} > {position}", True)
     page.sees(f'[aria-posinset="{CONVERSATIONS}"][aria-setsize="{CONVERSATIONS}"]')
     assert page.run("renderedMax") <= RENDERED_MAX

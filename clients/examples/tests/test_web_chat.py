@@ -94,7 +94,7 @@ def test_group_with_mentions_members_and_settings(site, alice, bob, visit, tmp_p
     right.click(labelled("Settings"))
     right.type("[name=name]", "by")
     right.press("Enter")
-    right.shows("h1", "Bobby")
+    right.shows("nav h1", "Bobby")
     (tmp_path / "face.png").write_bytes(png(64, 64))
     right.choose_file("dialog [type=file]", tmp_path / "face.png")
     right.wait_for(f"{element('.profile img')}?.naturalWidth", 64)

@@ -12,18 +12,18 @@ const WIDE = "(width >= 44rem)";
 export function App() {
   const { id, seq } = useRoute();
   return (
-    <div className="carillon app" data-open={id !== undefined}>
+    <main className="carillon app" data-open={id !== undefined}>
       <Sidebar selectedId={id} />
-      <main>
+      <section aria-label="Conversation">
         {id ? (
           <ConversationView id={id} around={seq} renderHeader={timeline => <Header timeline={timeline} />} />
         ) : (
           <p className="carillon-empty">Choose a conversation, or start a new one.</p>
         )}
-      </main>
+      </section>
       <ListEffects />
       <ErrorToast />
-    </div>
+    </main>
   );
 }
 

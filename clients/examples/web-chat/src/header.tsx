@@ -57,9 +57,9 @@ export function Header({ timeline }: { timeline: LiveTimeline }) {
       <IconButton className="back" path={ICONS.back} directed label="Back" onClick={() => navigate({})} />
       <Avatar name={title} picture={other?.avatar_url ?? row?.picture} online={presence?.online} />
       <div className="title">
-        <h2 className="carillon-ellipsis" dir="auto">
+        <h1 className="carillon-ellipsis" dir="auto">
           {title}
-        </h2>
+        </h1>
         <bdi className="carillon-ellipsis">{subtitle()}</bdi>
       </div>
       {row && <IconButton path={ICONS.details} label="Details" onClick={() => setShowsDetails(true)} />}
