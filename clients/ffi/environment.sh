@@ -52,7 +52,7 @@ select_library() {
 generate_bindings() {
     install_ffi_tools
     "$FFI_TOOLS/bin/uniffi-bindgen" generate --no-format --metadata-no-deps --language "$1" --out-dir "$2" \
-        "$LIBRARY" >&2
+        "$LIBRARY" >/dev/null
 }
 
 # copy_library DIRECTORY: copies $LIBRARY without the symbols that only the generator and debuggers read.

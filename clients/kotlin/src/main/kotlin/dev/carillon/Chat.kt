@@ -1,0 +1,156 @@
+package dev.carillon
+
+import java.io.File
+import kotlin.time.Duration.Companion.seconds
+import kotlinx.coroutines.CoroutineScope
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.Job
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.SupervisorJob
+import kotlinx.coroutines.ensureActive
+import kotlinx.coroutines.flow.MutableStateFlow
+import kotlinx.coroutines.flow.StateFlow
+import kotlinx.coroutines.flow.asStateFlow
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.withContext
+import kotlinx.coroutines.withTimeout
+
+/** The chat stops waiting for a token after this time, and asks again. */
+private val TOKEN_TIME_MAX = 30.seconds
+
+/**
+ * One user's chat on one device. Any thread may use it and its views. Calls that fail throw a
+ * [ChatException].
+ */
+class Chat private constructor(private val handle: ChatHandle, token: (suspend () -> String)?) {
+    // Nothing cancels this scope: each coroutine ends when the library closes its view.
+    internal val scope = CoroutineScope(SupervisorJob() + Dispatchers.Default)
+    private val mutableStatus = MutableStateFlow(Status(ConnectionState.CONNECTING, null))
+    private val statusFollower =
+        Follower(handle.statusUpdates().let { Reader(it::take, it::changed) }) {
+            mutableStatus.value = it
+        }
+    private val active by lazy { ConversationList(scope) { handle.conversations(false) } }
+    private val archived by lazy { ConversationList(scope) { handle.conversations(true) } }
+
+    /** The user's id. */
+    val user: String = handle.user()
+
+    /** The device's id, which is generated once and stored. */
+    val device: String = handle.device()
+
+    /** The status of the connection. */
+    val status: StateFlow<Status> = mutableStatus.asStateFlow()
+
+    private val tokens: Job? = token?.let { scope.launch { serveTokens(it) } }
+
+    init {
+        statusFollower.refresh()
+        scope.launch { statusFollower.follow() }
+    }
+
+    /** Returns the list of conversations. Each call returns the same object. */
+    fun conversations(archived: Boolean = false): ConversationList =
+        if (archived) this.archived else active
+
+    /**
+     * Opens a conversation at its newest messages, or at those [around] a `seq`. `@bob` is the
+     * direct conversation with bob.
+     */
+    fun timeline(conversation: String, around: Long? = null): Timeline =
+        Timeline(scope) { handle.timeline(conversation, around) }
+
+    /** Opens a view of who is online. All such views together have at most 200 users. */
+    fun presence(users: List<String>): PresenceList = PresenceList(scope) { handle.presence(users) }
+
+    /** Searches the messages of all conversations in the cluster. */
+    suspend fun search(query: String, pageToken: String = ""): SearchPage = checked {
+        handle.search(query, pageToken)
+    }
+
+    /**
+     * Returns the file with an address `media:…`, from the file cache or the cluster. The cache may
+     * delete the file later, so open or copy it at once.
+     */
+    suspend fun download(url: String): File = File(checked { handle.download(url) })
+
+    /**
+     * Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
+     * request and the response are in the JSON of the web port.
+     */
+    suspend fun call(method: String, requestJson: String = "{}"): String = checked {
+        handle.call(method, requestJson)
+    }
+
+    /** Disconnects, and releases the database and all locks. Views keep their content. */
+    suspend fun suspend() {
+        checked { handle.suspendChat() }
+        statusFollower.refresh()
+    }
+
+    /** Connects again after [suspend]. While the chat is offline, retries at once. */
+    suspend fun resume() {
+        checked { handle.resumeChat() }
+        statusFollower.refresh()
+    }
+
+    /**
+     * Disconnects, and closes all views. Unsent messages stay in the outbox. It also works in a
+     * cancelled coroutine.
+     */
+    suspend fun close(): Unit =
+        withContext(NonCancellable) {
+            handle.closeChat()
+            tokens?.cancel()
+            statusFollower.refresh()
+        }
+
+    private suspend fun CoroutineScope.serveTokens(token: suspend () -> String) {
+        while (true) {
+            val request = handle.nextTokenRequest() ?: return
+            request.use {
+                try {
+                    request.succeed(withTimeout(TOKEN_TIME_MAX) { token() })
+                } catch (error: Exception) {
+                    ensureActive()
+                    request.fail(error.toString())
+                }
+            }
+        }
+    }
+
+    companion object {
+        /**
+         * Opens the store, and starts to connect in the background. Blocks while it opens the
+         * database, but needs no network.
+         *
+         * @param endpoints The gRPC ports of some nodes. `host:port` uses TLS; `http://host:port`
+         *   is for development mode.
+         * @param user The user's id.
+         * @param directory The directory for the database and the files, which is created. It
+         *   belongs to one user, and to one open chat at a time.
+         * @param caPem The CAs of the cluster's certificate. Default: those of the system.
+         * @param platform The platform in the user's list of devices.
+         * @param app The application and its version in that list, such as `acme-chat/2.1`.
+         * @param limits The limits of memory and disk.
+         * @param token Returns the user's token. The chat calls it before it connects, and again
+         *   when the cluster rejects the token. Development mode needs none.
+         * @throws ChatException `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_FAILED`.
+         */
+        fun open(
+            endpoints: List<String>,
+            user: String,
+            directory: File,
+            caPem: String? = null,
+            platform: String = "jvm",
+            app: String = "",
+            limits: Limits = Limits(),
+            token: (suspend () -> String)? = null,
+        ): Chat {
+            val hasToken = token != null
+            val options =
+                ChatOptions(endpoints, user, directory.path, hasToken, caPem, platform, app, limits)
+            return Chat(checked { ChatHandle(options) }, token)
+        }
+    }
+}
