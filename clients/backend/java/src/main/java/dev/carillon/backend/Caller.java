@@ -1,0 +1,83 @@
+package dev.carillon.backend;
+
+import com.google.protobuf.Message;
+import io.grpc.CallOptions;
+import io.grpc.ClientInterceptors;
+import io.grpc.Context;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
+import io.grpc.protobuf.ProtoUtils;
+import io.grpc.stub.ClientCalls;
+import io.grpc.stub.MetadataUtils;
+import java.time.Duration;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+
+/** Makes calls, and retries them by the rule of "Errors" in docs/protocol.md. */
+record Caller(Channels channels, Metadata headers, Duration timeout) {
+  private static final int ATTEMPTS_MAX = 20;
+  private static final long BACKOFF_FIRST_NS = TimeUnit.MILLISECONDS.toNanos(100);
+  private static final long BACKOFF_MAX_NS = TimeUnit.SECONDS.toNanos(5);
+
+  Caller withTimeout(Duration timeout) {
+    return new Caller(channels, headers, timeout);
+  }
+
+  <R extends Message> R call(String path, Message original, R responseType) {
+    Message request = Ids.withRetryId(original);
+    var method =
+        MethodDescriptor.newBuilder(
+                ProtoUtils.marshaller(request), ProtoUtils.marshaller(responseType))
+            .setType(MethodDescriptor.MethodType.UNARY)
+            .setFullMethodName(path)
+            .build();
+    long deadlineNs = System.nanoTime() + timeout.toNanos();
+    for (int failures = 0; ; failures++) {
+      Channels.Node node = channels.current();
+      // A node that never answers must leave time for another node.
+      long attemptNs = Math.min(timeout.toNanos() / 2, deadlineNs - System.nanoTime());
+      var options = CallOptions.DEFAULT.withDeadlineAfter(attemptNs, TimeUnit.NANOSECONDS);
+      var channel =
+          ClientInterceptors.intercept(
+              node.channel(), MetadataUtils.newAttachHeadersInterceptor(headers));
+      try {
+        return ClientCalls.blockingUnaryCall(channel, method, options, request);
+      } catch (StatusRuntimeException cause) {
+        var error = CarillonException.of(cause, path, node.endpoint());
+        if (!error.retryable() || isCancelled(node)) {
+          throw error;
+        }
+        channels.leave(node);
+        long waitNs = error.retryDelay().map(Duration::toNanos).orElse(backoffNs(failures));
+        if (failures + 1 == ATTEMPTS_MAX || waitNs >= deadlineNs - System.nanoTime()) {
+          throw error;
+        }
+        sleep(waitNs, path, node);
+      }
+    }
+  }
+
+  private static boolean isCancelled(Channels.Node node) {
+    return Thread.currentThread().isInterrupted()
+        || Context.current().isCancelled()
+        || node.channel().isShutdown();
+  }
+
+  private static long backoffNs(int failures) {
+    long wholeNs = Math.min(BACKOFF_FIRST_NS << failures, BACKOFF_MAX_NS);
+    return ThreadLocalRandom.current().nextLong(wholeNs / 2, wholeNs);
+  }
+
+  private static void sleep(long waitNs, String path, Channels.Node node) {
+    try {
+      TimeUnit.NANOSECONDS.sleep(waitNs);
+    } catch (InterruptedException interrupt) {
+      Thread.currentThread().interrupt();
+      var status =
+          Status.CANCELLED.withDescription("the thread was interrupted").withCause(interrupt);
+      throw CarillonException.of(status.asRuntimeException(), path, node.endpoint());
+    }
+  }
+}

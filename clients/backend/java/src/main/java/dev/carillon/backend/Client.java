@@ -1,0 +1,104 @@
+package dev.carillon.backend;
+
+import io.grpc.Metadata;
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+
+/** Calls a cluster, and retries on other nodes. Threads can share one client. */
+public final class Client implements AutoCloseable {
+  private static final Duration TIMEOUT = Duration.ofSeconds(10);
+  private static final Metadata.Key<String> AUTHORIZATION =
+      Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+  private static final Metadata.Key<String> USER =
+      Metadata.Key.of("carillon-user", Metadata.ASCII_STRING_MARSHALLER);
+
+  private final Channels channels;
+  private final String apiKey;
+  private final Duration timeout;
+
+  private Client(Builder options) {
+    channels = new Channels(options.endpoints, options.ca);
+    apiKey = options.apiKey;
+    timeout = options.timeout;
+  }
+
+  /**
+   * Starts to configure a client.
+   *
+   * @param endpoints the client ports of some nodes, as {@code https://HOST:PORT}. Development mode
+   *     has {@code http://}.
+   */
+  public static Builder builder(String... endpoints) {
+    return new Builder(List.of(endpoints));
+  }
+
+  /** Returns the calls that manage users. They need the scope {@code users}. */
+  public Backend backend() {
+    return new Backend(new Caller(channels, headers(), timeout));
+  }
+
+  /**
+   * Returns the calls of a user.
+   *
+   * @throws IllegalArgumentException if the id is invalid
+   */
+  public Chat asUser(String userId) {
+    Metadata headers = headers();
+    headers.put(USER, Ids.checkUserId(userId));
+    return new Chat(new Caller(channels, headers, timeout));
+  }
+
+  /** Closes the connections. Calls that are running fail. */
+  @Override
+  public void close() {
+    channels.close();
+  }
+
+  private Metadata headers() {
+    var headers = new Metadata();
+    if (apiKey != null) {
+      headers.put(AUTHORIZATION, "Bearer " + apiKey);
+    }
+    return headers;
+  }
+
+  /** The options of a client. Its methods throw IllegalArgumentException for a malformed one. */
+  public static final class Builder {
+    private final List<String> endpoints;
+    private String apiKey;
+    private byte[] ca;
+    private Duration timeout = TIMEOUT;
+
+    private Builder(List<String> endpoints) {
+      this.endpoints = endpoints;
+    }
+
+    /** Sets the API key. Development mode needs none. */
+    public Builder apiKey(String apiKey) {
+      if (!apiKey.strip().matches("[!-~]+")) {
+        throw new IllegalArgumentException(
+            "the API key is malformed; create one with `carillon api-key`");
+      }
+      this.apiKey = apiKey.strip();
+      return this;
+    }
+
+    /** Sets the CAs to trust, in PEM. The default is the CAs that the JVM trusts. */
+    public Builder ca(byte[] pem) {
+      ca = pem.clone();
+      return this;
+    }
+
+    /** Sets the time for a call with all its retries. The default is 10 s. */
+    public Builder timeout(Duration timeout) {
+      this.timeout = Objects.requireNonNull(timeout);
+      return this;
+    }
+
+    /** Returns a client, which connects at its first call. */
+    public Client build() {
+      return new Client(this);
+    }
+  }
+}

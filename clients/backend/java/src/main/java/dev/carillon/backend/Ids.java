@@ -1,0 +1,42 @@
+package dev.carillon.backend;
+
+import com.google.protobuf.Message;
+import dev.carillon.backend.v1.CreateConversationRequest;
+import dev.carillon.backend.v1.ScheduleMessageRequest;
+import dev.carillon.backend.v1.SendMessageRequest;
+import java.util.UUID;
+import java.util.regex.Pattern;
+
+/** The ids that this package checks or generates. */
+final class Ids {
+  private static final Pattern USER_ID = Pattern.compile("[!-~&&[^,/]]{1,128}");
+
+  private Ids() {}
+
+  static String checkUserId(String userId) {
+    if (!USER_ID.matcher(userId).matches()) {
+      throw new IllegalArgumentException(
+          "the user id '%s' is invalid; ".formatted(userId)
+              + "use 1 to 128 printable ASCII characters without spaces, ',' and '/'");
+    }
+    return userId;
+  }
+
+  /** Returns the request with the id by which the cluster recognises a retry. */
+  static Message withRetryId(Message request) {
+    if (request instanceof SendMessageRequest send && send.getClientMessageId().isEmpty()) {
+      return send.toBuilder().setClientMessageId(newId()).build();
+    }
+    if (request instanceof ScheduleMessageRequest later && later.getClientMessageId().isEmpty()) {
+      return later.toBuilder().setClientMessageId(newId()).build();
+    }
+    if (request instanceof CreateConversationRequest create && create.getRequestId().isEmpty()) {
+      return create.toBuilder().setRequestId(newId()).build();
+    }
+    return request;
+  }
+
+  private static String newId() {
+    return UUID.randomUUID().toString();
+  }
+}

@@ -1,0 +1,124 @@
+import { setTimeout } from "node:timers/promises";
+import { create, toBinary } from "@bufbuild/protobuf";
+import * as connect from "@connectrpc/connect";
+import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
+import { CarillonError } from "./errors.js";
+import { checkUserId, withRetryId } from "./ids.js";
+import { Attempts } from "./retry.js";
+import * as v1 from "./v1.js";
+
+const TIMEOUT_MS = 10_000;
+const ENDPOINT = /^https?:\/\/[^/@?#\s]+:\d+\/?$/;
+
+export interface ClientOptions {
+  /** The client ports of some nodes, as `https://HOST:PORT`. Development mode has `http://`. */
+  endpoints: readonly string[];
+  /** Development mode needs no API key. */
+  apiKey?: string | undefined;
+  /** The CAs to trust, in PEM. The default is the public CAs that Node.js trusts. */
+  ca?: string | Buffer | undefined;
+  /** The time for a call with all its retries, unless the call sets `timeoutMs`. Default: 10,000. */
+  timeoutMs?: number | undefined;
+}
+
+/** The calls of `carillon.v1.Backend`. */
+export type BackendCalls = connect.Client<typeof v1.Backend>;
+/** The calls of `carillon.v1.Chat`, without its stream. */
+export type ChatCalls = Omit<connect.Client<typeof v1.Chat>, "connect">;
+
+interface Node {
+  endpoint: string;
+  session: Http2SessionManager;
+  transport: connect.Transport;
+}
+
+/**
+ * Calls a cluster, and retries on other nodes. A call that fails rejects with a `CarillonError`,
+ * and one whose `signal` aborts with the signal's reason.
+ */
+export class Client {
+  /** The calls that manage users. They need the scope `users`. */
+  readonly backend: BackendCalls;
+  readonly #nodes: Node[];
+  readonly #headers: Record<string, string> = {};
+  readonly #timeoutMs: number;
+  #closed = false;
+  /** Calls stay with one node until it fails. */
+  #current = 0;
+
+  /** Connects at the first call. Throws a `TypeError` if an endpoint or the API key is malformed. */
+  constructor({ endpoints, apiKey, ca, timeoutMs = TIMEOUT_MS }: ClientOptions) {
+    if (endpoints.length === 0 || !endpoints.every((endpoint) => ENDPOINT.test(endpoint))) {
+      throw new TypeError(`the endpoints [${endpoints}] are invalid; list https://HOST:PORT`);
+    }
+    if (apiKey !== undefined) {
+      if (!/^[!-~]+$/.test(apiKey.trim())) {
+        throw new TypeError("the API key is malformed; create one with `carillon api-key`");
+      }
+      this.#headers.authorization = `Bearer ${apiKey.trim()}`;
+    }
+    this.#timeoutMs = timeoutMs;
+    this.#nodes = endpoints.map((endpoint) => {
+      const session = new Http2SessionManager(endpoint, {}, { ca });
+      const transport = createGrpcTransport({ baseUrl: endpoint, sessionManager: session });
+      return { endpoint, session, transport };
+    });
+    this.backend = connect.createClient(v1.Backend, this.#transport(this.#headers));
+  }
+
+  /** Returns the calls of a user. Throws a `TypeError` if the id is invalid. */
+  asUser(userId: string): ChatCalls {
+    const headers = { ...this.#headers, "carillon-user": checkUserId(userId) };
+    return connect.createClient(v1.Chat, this.#transport(headers));
+  }
+
+  /** Closes the connections. Calls that are running fail. */
+  close(): void {
+    this.#closed = true;
+    for (const node of this.#nodes) node.session.abort();
+  }
+
+  #transport(ownHeaders: Record<string, string>): connect.Transport {
+    return {
+      unary: async (method, signal, timeoutMs, callHeaders, input, values) => {
+        const headers = new Headers(callHeaders);
+        for (const [name, value] of Object.entries(ownHeaders)) headers.set(name, value);
+        const request = withRetryId(method.input, input);
+        // A request that cannot be encoded must not look like a broken connection.
+        toBinary(method.input, create(method.input, request));
+        const path = `/${method.parent.typeName}/${method.name}`;
+        return this.#retry(path, new Attempts(timeoutMs ?? this.#timeoutMs), signal, (node, ms) =>
+          node.transport.unary(method, signal, ms, headers, request, values),
+        );
+      },
+      stream: () =>
+        Promise.reject(new Error("this package opens no streams; use webhooks or Sync")),
+    };
+  }
+
+  async #retry<Response>(
+    path: string,
+    attempts: Attempts,
+    signal: AbortSignal | undefined,
+    attempt: (node: Node, timeoutMs: number) => Promise<Response>,
+  ): Promise<Response> {
+    for (;;) {
+      signal?.throwIfAborted();
+      if (this.#closed) throw new Error(`cannot call ${path}: the client is closed`);
+      const index = this.#current;
+      const node = this.#nodes[index]!;
+      try {
+        return await attempt(node, attempts.timeoutMs());
+      } catch (cause) {
+        signal?.throwIfAborted();
+        const error = new CarillonError(connect.ConnectError.from(cause), path, node.endpoint);
+        if (error.retryable && this.#current === index) {
+          this.#current = (index + 1) % this.#nodes.length;
+        }
+        const waitMs = attempts.waitMs(error);
+        if (waitMs === undefined) throw error;
+        await setTimeout(waitMs, undefined, { signal }).catch(() => signal?.throwIfAborted());
+      }
+    }
+  }
+}

@@ -1,0 +1,34 @@
+"""Calls, user tokens and webhooks for application backends of Carillon.
+
+`v1` has the messages of the contract. docs/backend.md has examples.
+"""
+
+from . import v1
+from ._client import AsyncClient, Client
+from ._errors import CarillonError
+from ._services import AsyncBackend, AsyncChat, Backend, Chat
+from ._tokens import TokenSigner
+from ._webhooks import (
+    WebhookError,
+    WebhookVerifier,
+    accept_message,
+    reject_message,
+    replace_content,
+)
+
+__all__ = [
+    "AsyncBackend",
+    "AsyncChat",
+    "AsyncClient",
+    "Backend",
+    "CarillonError",
+    "Chat",
+    "Client",
+    "TokenSigner",
+    "WebhookError",
+    "WebhookVerifier",
+    "accept_message",
+    "reject_message",
+    "replace_content",
+    "v1",
+]

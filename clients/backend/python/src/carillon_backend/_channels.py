@@ -1,0 +1,103 @@
+"""The connections to the nodes, and the loops that retry calls on them."""
+
+import asyncio
+import dataclasses
+import re
+import time
+from collections.abc import Sequence
+from types import ModuleType
+from typing import Any, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+
+from ._errors import CarillonError, from_rpc_error
+from ._ids import with_retry_id
+from ._retry import Attempts
+
+ENDPOINT = re.compile(r"(https?)://([^/@?#\s]+:\d+)/?")
+# By default gRPC waits up to two minutes before it connects to a restarted node.
+CHANNEL_OPTIONS = [("grpc.max_reconnect_backoff_ms", 1_000)]
+
+Response = TypeVar("Response", bound=Message)
+
+
+class Channels:
+    """A channel to each node. Calls stay with one node until it fails."""
+
+    def __init__(self, api: ModuleType, endpoints: Sequence[str], ca: bytes | None) -> None:
+        """`api` is `grpc` or `grpc.aio`."""
+        parsed = [match for endpoint in endpoints if (match := ENDPOINT.fullmatch(endpoint))]
+        if not parsed or len(parsed) != len(endpoints):
+            raise ValueError(f"the endpoints {endpoints!r} are invalid; list https://HOST:PORT")
+        self.endpoints = list(endpoints)
+        self.all: list[Any] = [
+            api.secure_channel(match[2], grpc.ssl_channel_credentials(ca), CHANNEL_OPTIONS)
+            if match[1] == "https"
+            else api.insecure_channel(match[2], CHANNEL_OPTIONS)
+            for match in parsed
+        ]
+        self.current = 0
+
+    def failed(self, index: int, path: str, cause: grpc.RpcError) -> CarillonError:
+        """Returns the error of an attempt, and changes the node if another one may do better."""
+        error = from_rpc_error(cause, path, self.endpoints[index])
+        if error.retryable and self.current == index:
+            self.current = (index + 1) % len(self.all)
+        return error
+
+
+@dataclasses.dataclass(repr=False)
+class BaseCaller:
+    channels: Channels
+    headers: tuple[tuple[str, str], ...]
+    timeout_s: float
+
+    def _attempt(self, index: int, path: str, request: bytes, attempts: Attempts) -> Any:
+        method = self.channels.all[index].unary_unary(path)
+        return method(request, timeout=attempts.timeout_s(), metadata=self.headers)
+
+    def _prepare(
+        self, path: str, request: Message, timeout_s: float | None
+    ) -> tuple[bytes, Attempts]:
+        # The node would read another type's bytes as a request with other values.
+        service, name = path[1:].split("/")
+        method = request.DESCRIPTOR.file.pool.FindServiceByName(service).methods_by_name[name]
+        if request.DESCRIPTOR is not method.input_type:
+            raise TypeError(
+                f"{path} needs a {method.input_type.name}, not {type(request).__name__}"
+            )
+        attempts = Attempts(self.timeout_s if timeout_s is None else timeout_s)
+        return with_retry_id(request).SerializeToString(), attempts
+
+
+class Caller(BaseCaller):
+    def call(
+        self, path: str, request: Message, response: type[Response], timeout_s: float | None
+    ) -> Response:
+        encoded, attempts = self._prepare(path, request, timeout_s)
+        while True:
+            index = self.channels.current
+            try:
+                return response.FromString(self._attempt(index, path, encoded, attempts))
+            except grpc.RpcError as cause:
+                error = self.channels.failed(index, path, cause)
+                if (wait_s := attempts.wait_s(error)) is None:
+                    raise error from cause
+            time.sleep(wait_s)
+
+
+class AsyncCaller(BaseCaller):
+    async def call(
+        self, path: str, request: Message, response: type[Response], timeout_s: float | None
+    ) -> Response:
+        encoded, attempts = self._prepare(path, request, timeout_s)
+        while True:
+            index = self.channels.current
+            try:
+                return response.FromString(await self._attempt(index, path, encoded, attempts))
+            except grpc.RpcError as cause:
+                error = self.channels.failed(index, path, cause)
+                if (wait_s := attempts.wait_s(error)) is None:
+                    raise error from cause
+            await asyncio.sleep(wait_s)

@@ -1,0 +1,128 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.JsonElement;
+import com.google.gson.JsonParser;
+import com.google.protobuf.Message;
+import com.google.protobuf.util.JsonFormat;
+import dev.carillon.backend.*;
+import dev.carillon.backend.v1.*;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.time.Duration;
+import java.util.*;
+
+/** Runs the commands of the tests with the Java package. ../runner.py describes them. */
+public class Runner {
+  static class Command {
+    String op, api_key, ca, user, method, body;
+    String private_key, secret, key_id, issuer, audience, device_id;
+    String[] endpoints, secrets;
+    JsonElement request;
+    int times, timeout_ms, lifetime_s;
+    Map<String, String> headers;
+
+    <B extends Message.Builder> B request(B builder) throws IOException {
+      JsonFormat.parser().merge(request.toString(), builder);
+      return builder;
+    }
+  }
+
+  static JsonElement toJson(Message message) throws IOException {
+    return JsonParser.parseString(JsonFormat.printer().print(message));
+  }
+
+  static Message callOnce(Client client, Command c) throws IOException {
+    return switch (c.method) {
+      case "SendMessage" ->
+          client.asUser(c.user).sendMessage(c.request(SendMessageRequest.newBuilder()).build());
+      case "ScheduleMessage" ->
+          client
+              .asUser(c.user)
+              .scheduleMessage(c.request(ScheduleMessageRequest.newBuilder()).build());
+      case "CreateConversation" ->
+          client
+              .asUser(c.user)
+              .createConversation(c.request(CreateConversationRequest.newBuilder()).build());
+      case "GetUsers" -> client.backend().getUsers(c.request(GetUsersRequest.newBuilder()).build());
+      default -> throw new AssertionError(c.method);
+    };
+  }
+
+  static Object call(Command c) throws IOException {
+    var options = Client.builder(c.endpoints).apiKey(c.api_key).ca(c.ca.getBytes(UTF_8));
+    try (var client = options.timeout(Duration.ofMillis(c.timeout_ms)).build()) {
+      var responses = new ArrayList<JsonElement>();
+      for (int i = 0; i < c.times; i++) {
+        responses.add(toJson(callOnce(client, c)));
+      }
+      return responses;
+    }
+  }
+
+  static Object mint(Command c) {
+    var signer =
+        c.secret == null
+            ? TokenSigner.fromPrivateKey(c.private_key)
+            : TokenSigner.fromSecret(c.secret.getBytes(UTF_8));
+    signer = signer.withKeyId(c.key_id).withIssuer(c.issuer).withAudience(c.audience);
+    return signer.mint(c.user, Duration.ofSeconds(c.lifetime_s), c.device_id);
+  }
+
+  static Object webhook(Command c) throws IOException, WebhookException {
+    var verifier = new WebhookVerifier(c.secrets);
+    byte[] body = Base64.getDecoder().decode(c.body);
+    var headers = new HashMap<String, List<String>>();
+    c.headers.forEach((name, value) -> headers.put(name, List.of(value)));
+    if (c.op.equals("review")) {
+      return new String(decide(verifier.review(body, headers).getContent().getText()), UTF_8);
+    }
+    var found = new ArrayList<JsonElement>();
+    for (var event : verifier.events(body, headers)) {
+      found.add(toJson(event));
+    }
+    return found;
+  }
+
+  static byte[] decide(String text) {
+    if (text.startsWith("reject:")) {
+      return Review.rejectMessage(text.replace("reject:", ""));
+    }
+    if (text.startsWith("replace:")) {
+      return Review.replaceContent(
+          Content.newBuilder().setText(text.replace("replace:", "")).build());
+    }
+    return Review.acceptMessage();
+  }
+
+  static Map<String, Object> run(Command c) throws IOException {
+    try {
+      return Map.of(
+          "ok", c.op.equals("call") ? call(c) : c.op.equals("mint") ? mint(c) : webhook(c));
+    } catch (CarillonException error) {
+      var answer =
+          new HashMap<String, Object>(Map.of("error", "call", "message", error.getMessage()));
+      answer.put("code", error.code().value());
+      answer.put("reason", error.reason());
+      answer.put("metadata", error.metadata());
+      answer.put("retryable", error.retryable());
+      answer.put("retry_delay_ms", error.retryDelay().orElse(Duration.ZERO).toMillis());
+      return answer;
+    } catch (WebhookException error) {
+      return Map.of("error", "webhook", "message", error.getMessage());
+    } catch (IllegalArgumentException error) {
+      return Map.of("error", "argument", "message", error.getMessage());
+    }
+  }
+
+  public static void main(String[] arguments) throws IOException {
+    var gson = new Gson();
+    var input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    var output = new PrintStream(System.out, true, UTF_8);
+    for (String line; (line = input.readLine()) != null; ) {
+      output.println(gson.toJson(run(gson.fromJson(line, Command.class))));
+    }
+  }
+}

@@ -1,0 +1,157 @@
+// Runs the commands of the tests with the Go package. ../runner.py describes them.
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"carillon.dev/backend"
+	v1 "carillon.dev/backend/carillonv1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+)
+
+type command struct {
+	Op, CA, User, Method, Issuer, Audience string
+	Endpoints, Secrets                     []string
+	Request                                json.RawMessage
+	Times                                  int
+	Body                                   []byte
+	Headers                                map[string]string
+	Secret                                 *string
+	PrivateKey                             string        `json:"private_key"`
+	APIKey                                 string        `json:"api_key"`
+	KeyID                                  string        `json:"key_id"`
+	DeviceID                               string        `json:"device_id"`
+	TimeoutMs                              time.Duration `json:"timeout_ms"`
+	LifetimeS                              time.Duration `json:"lifetime_s"`
+}
+
+func toJSON(message proto.Message) json.RawMessage {
+	return json.RawMessage(protojson.Format(message))
+}
+
+func repeat[Q, R proto.Message](c command, request Q, method func(context.Context, Q, ...grpc.CallOption) (R, error)) (any, error) {
+	if err := protojson.Unmarshal(c.Request, request); err != nil {
+		log.Fatal(err)
+	}
+	var responses []json.RawMessage
+	for range c.Times {
+		response, err := method(context.Background(), request)
+		if err != nil {
+			return nil, err
+		}
+		responses = append(responses, toJSON(response))
+	}
+	return responses, nil
+}
+
+func call(c command) (any, error) {
+	client, err := backend.NewClient(backend.Options{
+		Endpoints: c.Endpoints, APIKey: c.APIKey, CA: []byte(c.CA), Timeout: c.TimeoutMs * time.Millisecond,
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	switch c.Method {
+	case "SendMessage":
+		return repeat(c, &v1.SendMessageRequest{}, client.AsUser(c.User).SendMessage)
+	case "ScheduleMessage":
+		return repeat(c, &v1.ScheduleMessageRequest{}, client.AsUser(c.User).ScheduleMessage)
+	case "CreateConversation":
+		return repeat(c, &v1.CreateConversationRequest{}, client.AsUser(c.User).CreateConversation)
+	case "GetUsers":
+		return repeat(c, &v1.GetUsersRequest{}, client.Backend().GetUsers)
+	}
+	panic(c.Method)
+}
+
+func mint(c command) (any, error) {
+	options := backend.SignerOptions{KeyID: c.KeyID, Issuer: c.Issuer, Audience: c.Audience}
+	if c.Secret != nil {
+		options.Secret = []byte(*c.Secret)
+	} else {
+		options.PrivateKey = []byte(c.PrivateKey)
+	}
+	signer, err := backend.NewTokenSigner(options)
+	if err != nil {
+		return nil, err
+	}
+	return signer.Mint(c.User, backend.TokenOptions{Lifetime: c.LifetimeS * time.Second, DeviceID: c.DeviceID})
+}
+
+func webhook(c command) (any, error) {
+	verifier, err := backend.NewWebhookVerifier(c.Secrets...)
+	if err != nil {
+		return nil, err
+	}
+	headers := http.Header{}
+	for name, value := range c.Headers {
+		headers.Set(name, value)
+	}
+	if c.Op == "review" {
+		request, err := verifier.Review(bytes.NewReader(c.Body), headers)
+		if err != nil {
+			return nil, err
+		}
+		response, err := decide(request.Content.Text)
+		return string(response), err
+	}
+	events, err := verifier.Events(bytes.NewReader(c.Body), headers)
+	var found []json.RawMessage
+	for _, event := range events {
+		found = append(found, toJSON(event))
+	}
+	return found, err
+}
+
+func decide(text string) ([]byte, error) {
+	if reason, ok := strings.CutPrefix(text, "reject:"); ok {
+		return backend.RejectMessage(reason)
+	}
+	if text, ok := strings.CutPrefix(text, "replace:"); ok {
+		return backend.ReplaceContent(&v1.Content{Text: text})
+	}
+	return backend.AcceptMessage(), nil
+}
+
+func run(c command) map[string]any {
+	operations := map[string]func(command) (any, error){"call": call, "mint": mint, "events": webhook, "review": webhook}
+	result, err := operations[c.Op](c)
+	var failure *backend.Error
+	switch {
+	case err == nil:
+		return map[string]any{"ok": result}
+	case errors.As(err, &failure):
+		return map[string]any{
+			"error": "call", "message": err.Error(), "code": failure.Code, "reason": failure.Reason,
+			"metadata": failure.Metadata, "retryable": failure.Retryable,
+			"retry_delay_ms": failure.RetryDelay.Milliseconds(),
+		}
+	case errors.Is(err, backend.ErrInvalidWebhook):
+		return map[string]any{"error": "webhook", "message": err.Error()}
+	}
+	return map[string]any{"error": "argument", "message": err.Error()}
+}
+
+func main() {
+	input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for input.More() {
+		var c command
+		if err := input.Decode(&c); err != nil {
+			log.Fatal(err)
+		}
+		if err := output.Encode(run(c)); err != nil {
+			log.Fatal(err)
+		}
+	}
+}

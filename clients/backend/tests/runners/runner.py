@@ -1,0 +1,83 @@
+"""Runs the commands of the tests with the Python package. ../runner.py describes them."""
+
+import asyncio
+import base64
+import json
+import sys
+from typing import Any
+
+import carillon_backend as carillon
+from carillon_backend import v1
+from google.protobuf.json_format import MessageToDict, ParseDict
+from google.protobuf.message import Message
+
+Command = dict[str, Any]
+METHODS = {
+    "SendMessage": "send_message",
+    "ScheduleMessage": "schedule_message",
+    "CreateConversation": "create_conversation",
+    "GetUsers": "get_users",
+}
+
+
+def method_of(client: carillon.Client | carillon.AsyncClient, command: Command) -> Any:
+    service = client.as_user(command["user"]) if "user" in command else client.backend
+    return getattr(service, METHODS[command["method"]])
+
+
+def call(command: Command) -> object:
+    request = ParseDict(command["request"], getattr(v1, command["method"] + "Request")())
+    options = {"api_key": command["api_key"], "ca": command["ca"].encode()}
+    options["timeout_s"] = command["timeout_ms"] / 1_000
+
+    async def call_async() -> list[Message]:
+        async with carillon.AsyncClient(command["endpoints"], **options) as client:
+            return [await method_of(client, command)(request) for _ in range(command["times"])]
+
+    if "--asyncio" in sys.argv:
+        return [MessageToDict(response) for response in asyncio.run(call_async())]
+    with carillon.Client(command["endpoints"], **options) as client:
+        return [MessageToDict(method_of(client, command)(request)) for _ in range(command["times"])]
+
+
+def mint(command: Command) -> object:
+    key = {name: command[name].encode() for name in ("private_key", "secret") if name in command}
+    names = {name: command[name] for name in ("key_id", "issuer", "audience")}
+    signer = carillon.TokenSigner(**key, **names)
+    return signer.mint(
+        command["user"], lifetime_s=command["lifetime_s"], device_id=command["device_id"]
+    )
+
+
+def events(command: Command) -> object:
+    verifier = carillon.WebhookVerifier(*command["secrets"])
+    found = verifier.events(base64.b64decode(command["body"]), command["headers"])
+    return [MessageToDict(event) for event in found]
+
+
+def review(command: Command) -> object:
+    verifier = carillon.WebhookVerifier(*command["secrets"])
+    text = verifier.review(base64.b64decode(command["body"]), command["headers"]).content.text
+    if text.startswith("reject:"):
+        return carillon.reject_message(text.removeprefix("reject:")).decode()
+    if text.startswith("replace:"):
+        return carillon.replace_content(v1.Content(text=text.removeprefix("replace:"))).decode()
+    return carillon.accept_message().decode()
+
+
+def run(command: Command) -> object:
+    operations = {"call": call, "mint": mint, "events": events, "review": review}
+    try:
+        return {"ok": operations[command["op"]](command)}
+    except carillon.CarillonError as error:
+        fields = {"code": error.code.value[0], "reason": error.reason, "metadata": error.metadata}
+        retry = {"retryable": error.retryable, "retry_delay_ms": (error.retry_delay_s or 0) * 1_000}
+        return {"error": "call", "message": str(error), **fields, **retry}
+    except carillon.WebhookError as error:
+        return {"error": "webhook", "message": str(error)}
+    except ValueError as error:
+        return {"error": "argument", "message": str(error)}
+
+
+for line in sys.stdin:
+    print(json.dumps(run(json.loads(line))), flush=True)

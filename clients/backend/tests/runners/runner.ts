@@ -1,0 +1,77 @@
+// Runs the commands of the tests with the Node.js package. ../runner.py describes them.
+
+import { createInterface } from "node:readline";
+import { fromJson, toJson } from "@bufbuild/protobuf";
+import * as carillon from "@carillon/backend";
+import { v1 } from "@carillon/backend";
+
+type Command = Record<string, any>;
+
+async function call(command: Command) {
+  const { endpoints, api_key: apiKey, ca, timeout_ms: timeoutMs } = command;
+  const client = new carillon.Client({ endpoints, apiKey, ca, timeoutMs });
+  try {
+    const service = "user" in command ? client.asUser(command.user) : client.backend;
+    const method = [...v1.Chat.methods, ...v1.Backend.methods].find(
+      ({ name }) => name === command.method,
+    )!;
+    const request = fromJson(method.input, command.request);
+    const responses = [];
+    for (let i = 0; i < command.times; i++) {
+      responses.push(toJson(method.output, await Reflect.get(service, method.localName)(request)));
+    }
+    return responses;
+  } finally {
+    client.close();
+  }
+}
+
+function mint(command: Command) {
+  const { private_key: privateKey, key_id: keyId, issuer, audience } = command;
+  const secret = command.secret && Buffer.from(command.secret);
+  const signer = new carillon.TokenSigner({ privateKey, secret, keyId, issuer, audience });
+  return signer.mint(command.user, { lifetimeS: command.lifetime_s, deviceId: command.device_id });
+}
+
+function events({ secrets, body, headers }: Command) {
+  const found = new carillon.WebhookVerifier(...secrets).events(
+    Buffer.from(body, "base64"),
+    headers,
+  );
+  return found.map((event) => toJson(v1.WebhookEventSchema, event));
+}
+
+function review({ secrets, body, headers }: Command) {
+  const verifier = new carillon.WebhookVerifier(...secrets);
+  const { text } = verifier.review(Buffer.from(body, "base64"), new Headers(headers)).content!;
+  if (text.startsWith("reject:")) return carillon.rejectMessage(text.replace("reject:", ""));
+  if (text.startsWith("replace:"))
+    return carillon.replaceContent({ text: text.replace("replace:", "") });
+  return carillon.acceptMessage();
+}
+
+async function run(command: Command) {
+  const operations: Record<string, (command: Command) => unknown> = { call, mint, events, review };
+  try {
+    return { ok: await operations[command.op]!(command) };
+  } catch (error) {
+    const message = String(error);
+    if (error instanceof carillon.CarillonError) {
+      const { code, reason, metadata, retryable, retryDelayMs = 0 } = error;
+      return {
+        error: "call",
+        message,
+        code,
+        reason,
+        metadata,
+        retryable,
+        retry_delay_ms: retryDelayMs,
+      };
+    }
+    return { error: error instanceof carillon.WebhookError ? "webhook" : "argument", message };
+  }
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  console.log(JSON.stringify(await run(JSON.parse(line))));
+}
