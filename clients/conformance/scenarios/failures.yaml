@@ -35,13 +35,14 @@ killed:
     - timeline: [{text: m1, reactions: [{reaction: 👍, count: 1, own: false}]}, m2..m15, answer]
 
 leader_changes:
-  about: A device gets `resync` after its inbox changed its leader, and reads the missing entries.
+  about: A device reads the entries that its node missed while the inbox changed its leader.
   steps:
     - network: first_node_only
     - start
     - open
     - say: one
     - timeline: [one]
+    - status: online
     - pause_node: 1
     # Whichever node led the inbox, its next leader does not know the subscription of node 1.
     - kill_node: 2
@@ -51,7 +52,7 @@ leader_changes:
     - say: [two, three]
     - delivered: [{unread: 3}]
     - resume_node: 1
-    - counted: {metric: resyncs, label: gap}
+    # No `counted`: after a long pause, a device may have reconnected before the `resync`.
     - timeline: [one, two, three]
     - say: four
     - timeline: [one, two, three, four]
