@@ -19,4 +19,5 @@ with tempfile.TemporaryDirectory() as media:
     sections = f'[clients]\nload_shedding_delay = "0s"\n[media]\nstore = "file://{media}"\n[search]\n'
     with Cluster(nodes=1, shards=2, extra=sections) as cluster:
         os.environ["CARILLON_ENDPOINT"] = f"http://{cluster.nodes[0].client}"
-        sys.exit(subprocess.call(sys.argv[1:]))
+        code = subprocess.call(sys.argv[1:])
+sys.exit(code)

@@ -91,7 +91,13 @@ async fn invalid_input_changes_nothing() {
     let directory = tempfile::tempdir().expect("a directory");
     let chat = open(directory.path()).await;
     let timeline = chat.timeline("@bob").await.expect("opened");
-    assert_eq!(reason(chat.timeline("a b").await), "INVALID_ID");
+    for id in ["a b", "@", "team!", "a:b", "direct:bob,alice"] {
+        assert_eq!(reason(chat.timeline(id).await), "INVALID_ID", "{id}");
+    }
+    assert_eq!(
+        reason(chat.presence(vec!["a,b".to_owned()]).await),
+        "INVALID_ID"
+    );
     assert_eq!(reason(timeline.send("").await), "INVALID_CONTENT");
     assert_eq!(reason(timeline.send("x".repeat(70_000)).await), "TOO_LARGE");
     assert_eq!(

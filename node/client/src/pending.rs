@@ -17,6 +17,7 @@ use std::time::Duration;
 use carillon_proto::v1;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
+use tonic::Code;
 
 use crate::backoff::Backoff;
 use crate::error::{ApiError, ClientError};
@@ -59,6 +60,8 @@ struct Entry {
     message: OutgoingMessage,
     /// The time of the next attempt after a temporary rejection.
     not_before: Option<Instant>,
+    /// Whether that rejection came from a rate limit.
+    is_rate_limited: bool,
     backoff: Backoff,
 }
 
@@ -95,6 +98,7 @@ impl PendingSends {
             Entry {
                 message,
                 not_before: None,
+                is_rate_limited: false,
                 backoff: Backoff::default(),
             },
         );
@@ -162,8 +166,12 @@ impl PendingSends {
 
     /// Processes an acknowledgement. Ignores it if the send has already timed out.
     pub(crate) fn acknowledged(&mut self, sent: &v1::SendAck) {
+        let was_deferred = self.deferred.contains(&sent.request_id);
         if let Some(entry) = self.remove(sent.request_id) {
             let message = entry.message;
+            if was_deferred && !entry.is_rate_limited {
+                self.resume(&message.conversation);
+            }
             answer(
                 message.reply,
                 message.permit,
@@ -178,6 +186,21 @@ impl PendingSends {
         }
     }
 
+    /// Lets the deferred messages of a conversation go together, because its outage is over. Under a
+    /// rate limit they go one at a time instead: the limit would accept only some of them.
+    fn resume(&mut self, conversation: &ConversationId) {
+        self.deferred
+            .retain(|request_id| match self.entries.get_mut(request_id) {
+                Some(entry)
+                    if entry.message.conversation == *conversation && !entry.is_rate_limited =>
+                {
+                    entry.not_before = None;
+                    false
+                }
+                _ => true,
+            });
+    }
+
     /// Processes a rejection. After a temporary one, the message is sent again.
     pub(crate) fn rejected(&mut self, error: v1::RequestError, now: Instant) {
         let request_id = error.request_id;
@@ -190,6 +213,7 @@ impl PendingSends {
                     "send deferred by the server; will retry"
                 );
                 entry.not_before = Some(now + entry.backoff.next_wait().max(requested_wait));
+                entry.is_rate_limited = error.code == Code::ResourceExhausted;
                 self.deferred.insert(request_id);
                 self.unsent.insert(request_id);
             }
@@ -281,7 +305,6 @@ mod tests {
     use crate::ids::text;
     use std::sync::Arc;
     use tokio::sync::Semaphore;
-    use tonic::Code;
 
     const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -322,11 +345,11 @@ mod tests {
             frames.iter().map(|(request_id, _)| *request_id).collect()
         }
 
-        fn defer(&mut self, request_id: u64) {
+        fn defer(&mut self, request_id: u64, code: Code) {
             self.pending.rejected(
                 v1::RequestError {
                     request_id,
-                    code: Code::Unavailable as i32,
+                    code: code as i32,
                     retry_delay_ms: Some(0),
                     ..Default::default()
                 },
@@ -373,7 +396,7 @@ mod tests {
         let mut rig = Rig::new();
         let _answers: Vec<_> = ["a", "b", "a"].map(|c| rig.add(c)).into();
         assert_eq!(rig.frames(1), [1]);
-        rig.defer(1);
+        rig.defer(1, Code::Unavailable);
         assert_eq!(rig.frames(256), [2]);
         rig.now = rig.pending.next_wake().expect("a retry is due");
         assert_eq!(rig.frames(256), [1]);
@@ -382,11 +405,23 @@ mod tests {
     }
 
     #[test]
-    fn deferred_messages_are_sent_again_one_at_a_time() {
+    fn deferred_messages_follow_together_once_the_first_is_stored() {
         let mut rig = Rig::new();
         let _answers: Vec<_> = ["a", "a", "a"].map(|c| rig.add(c)).into();
         assert_eq!(rig.frames(256), [1, 2, 3]);
-        (1..=3).for_each(|request_id| rig.defer(request_id));
+        (1..=3).for_each(|request_id| rig.defer(request_id, Code::Unavailable));
+        rig.now += Duration::from_secs(1);
+        assert_eq!(rig.frames(256), [1]);
+        rig.acknowledge(1);
+        assert_eq!(rig.frames(256), [2, 3]);
+    }
+
+    #[test]
+    fn rate_limited_messages_are_sent_again_one_at_a_time() {
+        let mut rig = Rig::new();
+        let _answers: Vec<_> = ["a", "a", "a"].map(|c| rig.add(c)).into();
+        assert_eq!(rig.frames(256), [1, 2, 3]);
+        (1..=3).for_each(|request_id| rig.defer(request_id, Code::ResourceExhausted));
         rig.now += Duration::from_secs(1);
         for request_id in 1..=3 {
             assert_eq!(rig.frames(256), [request_id]);

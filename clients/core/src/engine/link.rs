@@ -157,7 +157,7 @@ impl Engine {
                 self.people.connected();
                 self.outbox
                     .values_mut()
-                    .for_each(|pending| pending.retry = Retry::default());
+                    .for_each(|pending| pending.connected());
                 self.conversations
                     .values_mut()
                     .for_each(|open| open.check_again());

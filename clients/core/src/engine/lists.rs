@@ -15,8 +15,8 @@ pub(super) struct ListView {
     size: usize,
     /// The rows of the window that have not changed since they were read.
     unchanged: HashMap<String, Arc<ConversationRow>>,
-    /// The uptime at which the first preview expires.
-    expires_at_ms: Option<u64>,
+    /// When the first preview expires, since the Unix epoch.
+    expires_at_ms: Option<i64>,
     pub(super) is_dirty: bool,
 }
 
@@ -65,7 +65,7 @@ impl Engine {
         for list in self.lists.values_mut() {
             if list
                 .expires_at_ms
-                .is_some_and(|at| self.clock.has_reached(at))
+                .is_some_and(|at| self.clock.has_reached_unix(at))
             {
                 list.touch_all();
             }

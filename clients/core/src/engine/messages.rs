@@ -39,6 +39,10 @@ impl Engine {
         self.entry_exists(&id, seq);
         if let Some(open) = self.conversations.get_mut(&id) {
             open.typing.remove(&entry.sender_id);
+            // A page in flight may replace the changed message with an older copy.
+            if let Some(changed) = entry.changed_message().filter(|_| !open.is_checked) {
+                open.revision_head = open.revision_head.max(changed.revision());
+            }
         }
         if let Some(Change::Trimmed(trimmed)) = entry.system().and_then(|all| all.change.as_ref()) {
             let first_seq = self.store.timeline(&id)?.first_seq;

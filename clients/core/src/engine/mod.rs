@@ -6,6 +6,7 @@
 
 mod change;
 mod fetch;
+mod ids;
 mod io;
 mod link;
 mod lists;

@@ -47,6 +47,13 @@ impl Pending {
         }
     }
 
+    /// Ends the wait after failures. An upload keeps it, because it does not use the connection.
+    pub(super) fn connected(&mut self) {
+        if self.outgoing().and_then(upload_of).is_none() {
+            self.retry = Retry::default();
+        }
+    }
+
     pub(super) fn outgoing(&self) -> Option<&Outgoing> {
         match &self.entry.action {
             Action::Send(outgoing) => Some(outgoing),
@@ -290,6 +297,9 @@ impl Engine {
 
     fn entry_changed(&mut self, entry: &OutboxEntry) -> Result<()> {
         self.touch(&entry.conversation);
+        self.lists
+            .values_mut()
+            .for_each(|list| list.touch(&entry.conversation));
         if change::is_state(&entry.action)
             && let Some(row) = self.store.row(&entry.conversation)?
         {
@@ -358,12 +368,19 @@ impl Engine {
 
     pub(super) fn message_of(&self, outgoing: &Outgoing, seq: u64, sent_at_ms: i64) -> v1::Message {
         let request = outgoing.request.clone();
+        // The time of an unsent message does not run.
+        let expiry = request
+            .expiry
+            .filter(|expiry| seq > 0 && !expiry.starts_on_read);
         v1::Message {
             conversation_id: request.conversation_id,
             seq,
             sender_id: self.user.clone(),
             client_message_id: request.client_message_id,
             sent_at_ms,
+            expires_at_ms: expiry.map_or(0, |expiry| {
+                sent_at_ms + i64::from(expiry.after_seconds) * 1_000
+            }),
             body: request.content.map(v1::message::Body::Content),
             ..Default::default()
         }
@@ -389,11 +406,14 @@ impl Engine {
         }
     }
 
-    /// Applies the user's unsent read position and draft to a row.
+    /// Applies the user's unsent changes to a row.
     pub(super) fn with_outbox(&self, mut row: StoredRow) -> StoredRow {
         let id = row.summary.conversation_id.clone();
         for (_, pending) in self.entries_of(&id) {
             change::apply_to_row(&pending.entry, &mut row);
+            if let Some(last) = &mut row.summary.last_message {
+                change::apply_to_message(&pending.entry, &self.user, last);
+            }
         }
         row
     }

@@ -11,8 +11,8 @@ use carillon_proto::v1::ephemeral_event::Kind;
 
 use super::io::{Effect, Request, Response};
 use super::time::Retry;
-use super::timelines::check_id;
-use super::{Engine, Purpose, ViewId, render};
+
+use super::{Engine, Purpose, ViewId, ids, render};
 use crate::error::{Error, Result};
 use crate::model::User;
 use crate::updates::{Publisher, Reader};
@@ -106,7 +106,7 @@ impl Engine {
         view: ViewId,
         mut users: Vec<String>,
     ) -> Result<Reader<v1::Presence, ()>> {
-        users.iter().try_for_each(|user| check_id(user))?;
+        users.iter().try_for_each(|user| ids::check_user(user))?;
         let mut all = BTreeSet::new();
         users.retain(|user| all.insert(user.clone()));
         all.extend(self.people.users());

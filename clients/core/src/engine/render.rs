@@ -43,12 +43,11 @@ impl<'a> Expiry<'a> {
         }
     }
 
-    /// Returns the uptime at which the first noted message expires, and asks for a turn then.
-    pub(super) fn next_ms(&self) -> Option<u64> {
-        let wait_ms = self.next_unix_ms?.saturating_sub(self.clock.now.unix_ms);
-        let at_ms = self.clock.after(wait_ms.max(0).cast_unsigned());
-        self.clock.wake_at(at_ms);
-        Some(at_ms)
+    /// Returns when the first noted message expires, and asks for a turn then.
+    pub(super) fn next_ms(&self) -> Option<i64> {
+        self.next_unix_ms.inspect(|at_ms| {
+            self.clock.has_reached_unix(*at_ms);
+        })
     }
 }
 

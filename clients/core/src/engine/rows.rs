@@ -19,6 +19,8 @@ use crate::store::StoredRow;
 const LIST_PAGE_SIZE: u32 = 500;
 /// Minimum time between two calls for changes.
 const CHANGES_INTERVAL_MS: u64 = 200;
+/// How often that time doubles while news overtake the responses.
+const CHANGES_DOUBLINGS_MAX: u32 = 4;
 /// Time without a response at the first login after which the chat counts as offline.
 const LOGIN_PATIENCE_MS: u64 = 3_000;
 
@@ -55,6 +57,8 @@ pub(super) struct ListSync {
     required_inbox_seq: u64,
     /// The inbox head of the last complete listing of changes.
     listed_inbox_seq: u64,
+    /// The listings of changes in a row that were outdated when they ended.
+    outdated_listings: u32,
 }
 
 impl ListSync {
@@ -188,9 +192,16 @@ impl Engine {
             }
             Listing::Changes if is_done => {
                 self.account.change_token = change_token;
-                self.list_sync.listed_inbox_seq = inbox_head;
-                self.list_sync.changes.retry =
-                    Retry::not_before(self.clock.after(CHANGES_INTERVAL_MS));
+                let sync = &mut self.list_sync;
+                sync.listed_inbox_seq = inbox_head;
+                let wait_ms =
+                    CHANGES_INTERVAL_MS << sync.outdated_listings.min(CHANGES_DOUBLINGS_MAX);
+                sync.changes.retry = Retry::not_before(self.clock.after(wait_ms));
+                sync.outdated_listings = if sync.is_stale {
+                    sync.outdated_listings.saturating_add(1)
+                } else {
+                    0
+                };
             }
             Listing::All | Listing::Changes => {}
         }
@@ -296,7 +307,10 @@ impl Engine {
         self.list_sync.is_stale |= match self.store.row(id)? {
             Some(row) => row.state.last_seq < last_seq,
             // A page in flight may bring the row as it was before this entry.
-            None => self.is_listing(Listing::Changes),
+            None => {
+                self.is_listing(Listing::Changes)
+                    && !self.conversations.get(id).is_some_and(|open| open.is_room)
+            }
         };
         Ok(())
     }

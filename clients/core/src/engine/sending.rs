@@ -182,8 +182,10 @@ impl Engine {
                     self.message_of(outgoing, sent.seq, sent.sent_at_ms),
                     Source::Entry,
                 )?;
-                // A message from an earlier attempt may have changed since, so it is read again.
-                match sent.duplicate {
+                // The stored message may differ, after a review or an earlier attempt. Unless the
+                // inbox brings it, it stays outside the spans until a frame or a page does.
+                let is_room = self.conversations.get(id).is_some_and(|open| open.is_room);
+                match sent.duplicate || is_room || self.own_state(id)?.large {
                     true => Ok(()),
                     false => self.store.add_span(id, Span::new(sent.seq, sent.seq)),
                 }
@@ -200,6 +202,15 @@ impl Engine {
                         change::set_own(action, &mut message);
                     }
                     self.store.save_message(&message, None)?;
+                }
+                if let Some(mut row) = self.store.row(id)?
+                    && let Some(last) = &mut row.summary.last_message
+                    && last.edited_at_ms == 0
+                {
+                    // An edited preview may be newer than this entry.
+                    change::apply_to_message(&entry, &self.user, last);
+                    last.annotations = None;
+                    self.save_row(row)?;
                 }
                 if !self.is_watched(id) {
                     self.conversations
@@ -226,12 +237,17 @@ impl Engine {
     }
 
     fn attempt_failed(&mut self, position: u64, error: Error) -> Result<()> {
+        let is_connected = self.is_connected();
         let Some(pending) = self.outbox.get_mut(&position) else {
             return Ok(());
         };
         if error.is_transient || error.needs_token() {
             tracing::debug!(%error, "outbox entry failed; will retry");
-            pending.retry.fail(&self.clock, &mut self.random);
+            let is_upload = pending.outgoing().and_then(upload_of).is_some();
+            match is_upload && is_connected {
+                true => pending.retry.fail_upload(&self.clock, &mut self.random),
+                false => pending.retry.fail(&self.clock, &mut self.random),
+            }
             return Ok(());
         }
         let Some(outgoing) = pending.outgoing() else {

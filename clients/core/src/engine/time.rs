@@ -9,6 +9,12 @@ const RETRY_FIRST_MS: u64 = 100;
 /// Maximum wait between two attempts.
 const RETRY_MAX_MS: u64 = 5_000;
 
+/// The same for uploads. Each attempt counts against the user's daily budget.
+const UPLOAD_RETRY_FIRST_MS: u64 = 2_000;
+const UPLOAD_RETRY_MAX_MS: u64 = 3_600_000;
+/// Maximum wait for a time of day. The uptime stands still while the device sleeps.
+const TIME_OF_DAY_WAIT_MAX_MS: u64 = 5_000;
+
 /// The time of a turn.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Now {
@@ -33,6 +39,15 @@ impl Clock {
             self.wake_at(at_ms);
         }
         at_ms <= self.now.uptime_ms
+    }
+
+    /// Like [`Clock::has_reached`], for milliseconds since the Unix epoch.
+    pub(super) fn has_reached_unix(&self, at_ms: i64) -> bool {
+        let wait_ms = at_ms
+            .saturating_sub(self.now.unix_ms)
+            .max(0)
+            .cast_unsigned();
+        self.has_reached(self.after(wait_ms.min(TIME_OF_DAY_WAIT_MAX_MS)))
     }
 
     pub(super) fn wake_at(&self, at_ms: u64) {
@@ -66,7 +81,15 @@ impl Retry {
     }
 
     pub(super) fn fail(&mut self, clock: &Clock, random: &mut impl Rng) {
-        let whole_ms = (RETRY_FIRST_MS << self.failures.min(16)).min(RETRY_MAX_MS);
+        self.wait(RETRY_FIRST_MS, RETRY_MAX_MS, clock, random);
+    }
+
+    pub(super) fn fail_upload(&mut self, clock: &Clock, random: &mut impl Rng) {
+        self.wait(UPLOAD_RETRY_FIRST_MS, UPLOAD_RETRY_MAX_MS, clock, random);
+    }
+
+    fn wait(&mut self, first_ms: u64, max_ms: u64, clock: &Clock, random: &mut impl Rng) {
+        let whole_ms = (first_ms << self.failures.min(16)).min(max_ms);
         self.failures = self.failures.saturating_add(1);
         self.at_ms = clock.after(random.random_range(whole_ms / 2..=whole_ms));
     }

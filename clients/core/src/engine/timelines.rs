@@ -9,14 +9,11 @@ use tokio::sync::oneshot;
 use super::render::{self, Expiry};
 use super::time::Retry;
 use super::window::{History, Page, Scroll, Window};
-use super::{Engine, PAGE_SIZE, Purpose, ViewId, change};
+use super::{Engine, PAGE_SIZE, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
 use crate::model::{Delivery, Status, TimelineItem, TimelineState, User};
 use crate::store::{Action, Span};
 use crate::updates::{Publisher, Reader};
-
-/// The longest id of the protocol: that of a direct conversation.
-const ID_BYTES_MAX: usize = "direct:,".len() + 2 * 128;
 
 pub(super) struct TimelineView {
     publisher: Publisher<TimelineItem, TimelineState>,
@@ -49,8 +46,8 @@ pub(super) struct OpenConversation {
     pub(super) receipts: BTreeMap<String, v1::Receipt>,
     pub(super) has_receipts: bool,
     error: Option<Error>,
-    /// The uptime at which the first shown message expires.
-    expires_at_ms: Option<u64>,
+    /// When the first shown message expires, since the Unix epoch.
+    expires_at_ms: Option<i64>,
     pub(super) is_dirty: bool,
     /// Whether `needed` of the views is older than the last page.
     pub(super) needs_settling: bool,
@@ -87,16 +84,6 @@ impl OpenConversation {
     }
 }
 
-/// Rejects an id for which the cluster would reject all watches. The cluster checks the rest.
-pub(super) fn check_id(id: &str) -> Result<()> {
-    let is_allowed = |byte: u8| byte.is_ascii_graphic() && byte != b'/';
-    if (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed) {
-        return Ok(());
-    }
-    let message = format!("the id {id:?} is invalid; use printable ASCII without spaces and '/'");
-    Err(Error::new("INVALID_ID", message))
-}
-
 pub(super) fn check_seq(seq: u64) -> Result<()> {
     match seq {
         1..=Span::SEQ_MAX => Ok(()),
@@ -113,7 +100,7 @@ impl Engine {
         id: String,
         around: Option<u64>,
     ) -> Result<Reader<TimelineItem, TimelineState>> {
-        check_id(&id)?;
+        ids::check_conversation(&id)?;
         around.map_or(Ok(()), check_seq)?;
         let row = self.store.row(&id)?.filter(|row| !row.state.hidden);
         let stored_seq = self.store.newest_span(&id)?.map_or(0, |span| span.to);
@@ -221,7 +208,7 @@ impl Engine {
                 .retain(|_, until_ms| !self.clock.has_reached(*until_ms));
             let has_expired = open
                 .expires_at_ms
-                .is_some_and(|at| self.clock.has_reached(at));
+                .is_some_and(|at| self.clock.has_reached_unix(at));
             open.is_dirty |= has_expired || open.typing.len() < typing;
         }
     }

@@ -101,7 +101,7 @@ impl Cluster {
             change: Some(Change::MessageEdited(edit.into())),
             size: 0,
         };
-        self.append("bob", "", Body::System(system));
+        self.append("bob", "", Body::System(system.into()));
     }
 
     /// Adds a reaction of bob.
