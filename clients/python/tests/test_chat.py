@@ -20,6 +20,7 @@ T = TypeVar("T")
 ENDPOINT = os.environ["CARILLON_ENDPOINT"]
 UNREACHABLE = "http://127.0.0.1:1"
 WAIT_SECONDS_MAX = 60
+SEARCH_INTERVAL_SECONDS = 0.5
 PACKAGE = Path(__file__).resolve().parents[1]
 
 
@@ -100,8 +101,11 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_token_callback_is_called_again_after_an_exception(self) -> None:
         is_backend_up = False
+        cancellations = [asyncio.CancelledError()]
 
         async def token() -> str:
+            if is_backend_up and cancellations:
+                raise cancellations.pop()
             if not is_backend_up:
                 raise ConnectionError("the backend is down")
             return "token"
@@ -134,6 +138,30 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         await self.open(self.ben)
         (ben,) = await until(presence, lambda users: users[0].online)
         self.assertEqual(ben.platforms, ["python"])
+
+    async def test_search_finds_a_message(self) -> None:
+        chat = await self.open(self.ann)
+        timeline = await chat.timeline(f"@{self.ben}")
+        await timeline.send("The bells ring")
+        (item,) = (await until(timeline, sent)).items
+        # The index has no event for a new message.
+        async with asyncio.timeout(WAIT_SECONDS_MAX):
+            while not (hits := (await chat.search("bells")).hits):  # noqa: ASYNC110
+                await asyncio.sleep(SEARCH_INTERVAL_SECONDS)
+        found = [(hit.conversation_id, hit.seq, hit.snippet) for hit in hits]
+        self.assertEqual(found, [(timeline.id, item.seq, "The bells ring")])
+
+    async def test_archived_conversation_moves_to_the_other_list(self) -> None:
+        chat = await self.open(self.ann)
+        active, archived = await chat.conversations(), await chat.conversations(archived=True)
+        timeline = await chat.timeline(f"@{self.ben}")
+        await timeline.send("one")
+        await until(timeline, sent)
+        await until(active, lambda now: now.rows)
+        await chat.call("UpdateConversationState", conversation_id=timeline.id, archived=True)
+        await until(active, lambda now: not now.rows)
+        (row,) = (await until(archived, lambda now: now.rows)).rows
+        self.assertEqual(json.loads(row.summary_json)["conversation_id"], timeline.id)
 
     async def test_example_replies_to_old_and_new_messages(self) -> None:
         timeline = await (await self.open(self.ann)).timeline("@echo")

@@ -22,8 +22,11 @@ async def _serve_tokens(handle: ffi.ChatHandle, token: TokenCallback) -> None:
     while request := await handle.next_token_request():
         try:
             request.succeed(await asyncio.wait_for(token(), TOKEN_SECONDS_MAX))
-        except Exception as error:
+        except (Exception, asyncio.CancelledError) as error:
             request.fail(repr(error))
+            # The callback may have awaited another task, which was cancelled.
+            if (task := asyncio.current_task()) and task.cancelling():
+                raise
 
 
 def _names(name: str, values: Sequence[str]) -> list[str]:
