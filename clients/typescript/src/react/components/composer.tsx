@@ -12,7 +12,7 @@ import { applyEdit, parseInput, summarize } from "./markup.ts";
 
 /** The key code of keys that an input method handles. Safari ends the composition before its Enter. */
 const INPUT_METHOD_KEY_CODE = 229;
-/** So many characters of three bytes leave room for styles in a content of 65,536 bytes. */
+/** At three bytes a character, the text and its styles still fit in a content of 65,536 bytes. */
 const TEXT_LENGTH_MAX = 16_000;
 
 /** The sent message that the composer replies to, or edits. */
