@@ -70,14 +70,14 @@ export function storeDelivery(records: Records, message: contract.Message) {
 }
 
 /** Stores an acknowledged message as it was sent. The cluster's copy replaces it. */
-export function storeSent(records: Records, message: StoredMessage, isDuplicate: boolean) {
+export function storeSent(records: Records, message: StoredMessage, mayDiffer: boolean) {
   const { seq } = message;
   return changeHistory(records, message.conversation_id!, async history => {
     history.lastSeq = Math.max(history.lastSeq, seq);
     if (await records.message(history.id, seq)) return;
     await putMessages(records, history, [message]);
-    // The message of a duplicate may have changed since.
-    const isNext = !isDuplicate && seq > history.pagedSeq && (seq === 1 || spanAt(history.spans, seq - 1));
+    // A review may have changed the content, or an edit that of a duplicate: then it waits for its copy.
+    const isNext = !mayDiffer && seq > history.pagedSeq && (seq === 1 || spanAt(history.spans, seq - 1));
     if (isNext) history.spans = addSpan(history.spans, seq, seq);
   });
 }

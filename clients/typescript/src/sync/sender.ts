@@ -222,7 +222,7 @@ export class Sender {
       ack = await this.#findSent(entry, error);
       if (!ack) return void (await save({ firstAttemptMs: undefined }));
     }
-    const { seq = 0, sent_at_ms, duplicate = false } = ack;
+    const { seq = 0, sent_at_ms = 0, duplicate = false } = ack;
     const message = {
       conversation_id,
       seq,
@@ -230,9 +230,14 @@ export class Sender {
       client_message_id,
       sent_at_ms,
       content,
+      expires_at_ms:
+        expiry?.after_seconds && !expiry.starts_on_read
+          ? sent_at_ms + expiry.after_seconds * 1_000
+          : undefined,
     };
+    const mayDiffer = duplicate || this.#context.status.features.includes("message_review");
     await this.#finish(entry, records =>
-      storeSent(records, { ...message, outboxPlace: entry.place }, duplicate),
+      storeSent(records, { ...message, outboxPlace: entry.place }, mayDiffer),
     );
   }
 
