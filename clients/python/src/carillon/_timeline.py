@@ -3,16 +3,14 @@
 import json
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import carillon_ffi as ffi
 from ._errors import checked
 from ._views import View, fold
 
 
-@dataclass(frozen=True)
-class TimelineSnapshot:
+class TimelineSnapshot(NamedTuple):
     """The content of a timeline at one time."""
 
     items: tuple[ffi.TimelineItem, ...]

@@ -2,8 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from dataclasses import dataclass
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Generic, NamedTuple, Self, TypeVar
 
 from . import carillon_ffi as ffi
 from ._errors import checked
@@ -65,8 +64,7 @@ class View(ABC, Generic[T]):
         self.close()
 
 
-@dataclass(frozen=True)
-class ListSnapshot:
+class ListSnapshot(NamedTuple):
     """The content of a conversation list at one time."""
 
     rows: tuple[ffi.ConversationRow, ...]
