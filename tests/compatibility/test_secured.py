@@ -1,13 +1,8 @@
 """Certificates and tokens, created with openssl as docs/security.md describes."""
 
-import base64
 import contextlib
-import hashlib
-import hmac
 import json
-import pathlib
 import ssl
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 
@@ -18,90 +13,14 @@ from carillon.admin.v1 import admin_pb2 as admin
 from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import chat_pb2_grpc
+from certificates import CertificateAuthority
 from client import rejected
 from cluster import Cluster
+from signers import Signers
 from websockets.exceptions import ConnectionClosed
 from websockets.sync import client as websocket
 
-SECRET = bytes(range(32))
 LIFETIME_SECONDS = 600
-
-
-def openssl(*arguments: str, data: bytes = b"") -> bytes:
-    run = subprocess.run(["openssl", *arguments], input=data, capture_output=True, check=True)
-    return run.stdout
-
-
-def base64url(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-class CertificateAuthority:
-    """Issues certificates into a directory."""
-
-    def __init__(self, directory: pathlib.Path) -> None:
-        self.directory = directory
-        self.certificate, self.key = directory / "ca.pem", directory / "ca.key"
-        subject = ["-subj", "/CN=carillon-ca", "-days", "30"]
-        key = ["-newkey", "ed25519", "-nodes", "-keyout", str(self.key)]
-        openssl("req", "-x509", *key, *subject, "-out", str(self.certificate))
-
-    def issue(self, owner: str, *hosts: str) -> tuple[pathlib.Path, pathlib.Path]:
-        """Issues a certificate for an owner's URI, and returns it with its key."""
-        name = owner.rsplit("/", 2)[-2] + "-" + owner.rsplit("/", 1)[-1]
-        key, request = self.directory / f"{name}.key", self.directory / f"{name}.csr"
-        certificate, extensions = self.directory / f"{name}.pem", self.directory / f"{name}.ext"
-        names = ",".join([f"URI:{owner}", *hosts])
-        extensions.write_text(
-            f"subjectAltName={names}\nextendedKeyUsage=serverAuth,clientAuth\n"
-        )
-        # All TLS libraries support this curve, unlike Ed25519.
-        curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-        openssl("req", "-new", *curve, "-subj", f"/CN={name}", "-keyout", str(key),
-                "-out", str(request))
-        openssl("x509", "-req", "-in", str(request), "-CA", str(self.certificate), "-CAkey",
-                str(self.key), "-days", "30", "-out", str(certificate), "-extfile",
-                str(extensions))
-        return certificate, key
-
-
-class Signers:
-    """Signs tokens with a key of each type, and publishes the keys that verify them."""
-
-    def __init__(self, directory: pathlib.Path) -> None:
-        self.rsa, self.ed25519 = directory / "rsa.pem", directory / "ed25519.pem"
-        openssl("genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048",
-                "-out", str(self.rsa))
-        openssl("genpkey", "-algorithm", "ED25519", "-out", str(self.ed25519))
-        self.scratch = directory / "message"
-
-    def jwks(self) -> str:
-        modulus = openssl("rsa", "-in", str(self.rsa), "-modulus", "-noout")
-        modulus = bytes.fromhex(modulus.decode().strip().removeprefix("Modulus="))
-        public = openssl("pkey", "-in", str(self.ed25519), "-pubout", "-outform", "DER")
-        keys = [
-            {"kty": "oct", "kid": "HS256", "k": base64url(SECRET)},
-            {"kty": "RSA", "kid": "RS256", "n": base64url(modulus), "e": "AQAB"},
-            {"kty": "OKP", "crv": "Ed25519", "kid": "EdDSA", "x": base64url(public[-32:])},
-        ]
-        return json.dumps({"keys": keys})
-
-    def token(self, kind: str, **claims: object) -> str:
-        header = {"alg": kind, "kid": kind, "typ": "JWT"}
-        parts = (base64url(json.dumps(part).encode()) for part in (header, claims))
-        message = ".".join(parts).encode()
-        match kind:
-            case "HS256":
-                signature = hmac.digest(SECRET, message, hashlib.sha256)
-            case "RS256":
-                signature = openssl("dgst", "-sha256", "-sign", str(self.rsa), data=message)
-            case "EdDSA":
-                self.scratch.write_bytes(message)
-                signature = openssl("pkeyutl", "-sign", "-rawin", "-inkey", str(self.ed25519),
-                                    "-in", str(self.scratch))
-            case _:
-                raise AssertionError(kind)
-        return f"{message.decode()}.{base64url(signature)}"
 
 
 @pytest.fixture(scope="module")

@@ -1,0 +1,50 @@
+// Adds changes to the outbox.
+import { CarillonError } from "../connection.ts";
+import type { Change } from "../core/model.ts";
+import type { Records } from "./records.ts";
+
+const DRAFT_BYTES_MAX = 4_096;
+
+/** Rejects what the cluster would reject later, when the user may have left. */
+function check(change: Change) {
+  const invalid = (reason: string, why: string) =>
+    new CarillonError("invalid_argument", `cannot queue the change: ${why}`, reason);
+  if ("seq" in change && !(Number.isSafeInteger(change.seq) && change.seq > 0))
+    throw invalid("MESSAGE_NOT_FOUND", "pass the seq of a sent message");
+  if ("content" in change && !change.content?.text && !change.content?.attachments?.length)
+    throw invalid("INVALID_CONTENT", "a message needs a text or an attachment");
+  if ("update" in change && new TextEncoder().encode(change.update.draft?.text).length > DRAFT_BYTES_MAX)
+    throw invalid("TOO_LARGE", `a draft has at most ${DRAFT_BYTES_MAX} bytes`);
+}
+
+/** Adds a change, or fails with `OUTBOX_FULL`. A conversation always has room for one draft and read position. */
+export async function enqueue(records: Records, conversation: string, change: Change, entriesMax: number) {
+  check(change);
+  if (change.kind === "read" || change.kind === "draft") {
+    const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
+    if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
+    if (previous) records.deleteOutboxEntry(previous);
+  } else if (records.device.outboxCount >= entriesMax) {
+    const message = `cannot write to ${conversation}: the outbox has ${entriesMax} unsent changes; wait for a network, or discard some`;
+    throw new CarillonError("resource_exhausted", message, "OUTBOX_FULL", { max: String(entriesMax) });
+  }
+  records.putOutboxEntry({ ...change, conversation, place: 0 }, true);
+}
+
+const findSend = async (records: Records, conversation: string, id: string) =>
+  (await records.outbox(conversation)).find(entry => entry.kind === "send" && entry.id === id);
+
+/** Moves a rejected message to the end of the outbox. Does nothing for other messages. */
+export async function retry(records: Records, conversation: string, id: string) {
+  const entry = await findSend(records, conversation, id);
+  if (entry?.kind !== "send" || !entry.rejection) return;
+  records.deleteOutboxEntry(entry, true);
+  const upload = entry.upload && "pending";
+  records.putOutboxEntry({ ...entry, upload, rejection: undefined, firstAttemptMs: undefined }, true);
+}
+
+/** Deletes an unsent message. Does nothing for other messages. */
+export async function discard(records: Records, conversation: string, id: string) {
+  const entry = await findSend(records, conversation, id);
+  if (entry) records.deleteOutboxEntry(entry);
+}
