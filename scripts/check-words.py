@@ -20,6 +20,8 @@ PROSE = ["*.md", "*.rs", "*.proto", "*.js", "*.py"]
 # This script and Vale's rules have the old names themselves.
 CODE = ["*.rs", "*.proto", "*.js", "*.mjs", "*.html", "*.py", "*.sh", "*.go", "*.yaml", "*.yml", "*.tpl"]
 CODE += ["*.toml", "*.json", "*.txt", ":!scripts/check-words.py", ":!styles"]
+# Generated from the contract, whose own names are checked.
+CODE += [":!*.pb.go"]
 # The built web chat has the code of other projects.
 BUNDLE = ":!node/gateway/src/web/generated"
 

@@ -42,7 +42,7 @@ def public_jwk(algorithm: str, key: str, key_id: str) -> dict:
     return scheme.to_jwk(public, as_dict=True) | {"kid": key_id}
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass
 class Post:
     """A webhook request."""
 
