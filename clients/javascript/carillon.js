@@ -153,6 +153,8 @@ export class Chat {
   #options;
   /** The endpoint in use. */
   #at = 0;
+  /** Whether a call has timed out. The next ones then give one node all their time, which a slow network needs. */
+  #isSlow = false;
   /** Sends a frame; set only while a stream is open and welcomed. */
   #sendFrame;
   /** How far the cluster's clock is ahead of this device's, in milliseconds. */
@@ -217,7 +219,7 @@ export class Chat {
     const isNumber = Number.isSafeInteger(cursor) && cursor >= 0;
     if (typeof cursor === "number" && !isNumber) throw new TypeError("invalid `cursor`: pass a number or \"now\"");
     this.#options = { endpoints, user, device, token, cursor, saveCursor, platform, app, callTimeoutMs, sendTimeoutMs,
-      catchUpEntriesMax, onTokenRejected, onEphemeralEvent };
+      stream, catchUpEntriesMax, onTokenRejected, onEphemeralEvent };
     if (Number.isInteger(cursor)) this.#inbox = new Line(cursor);
     if (stream) this.#run();
   }
@@ -258,19 +260,29 @@ export class Chat {
 
   /** Calls a method of carillon.v1.Chat: `call("ListMessages", { conversation_id })`. Retries transient errors. */
   async call(name, request = {}) {
-    const { endpoints, callTimeoutMs } = this.#options;
+    const { endpoints, callTimeoutMs, stream } = this.#options;
     const deadline = Date.now() + callTimeoutMs;
+    const first = this.#at, attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS;
     for (let tried = 1; ; tried++) {
       if (tried > 1 && this.#over) throw this.#over.error ?? closed();
-      const endpoint = endpoints[(this.#at + tried - 1) % endpoints.length];
+      const at = first + tried - 1, began = Date.now();
       try {
         // A late timer may have passed the deadline, and nodes reject a negative timeout.
-        return await this.#ask(endpoint, name, request, Math.max(1, Math.min(ATTEMPT_MS, deadline - Date.now())));
+        const timeoutMs = Math.max(1, Math.min(attemptMs, deadline - began));
+        const response = await this.#ask(endpoints[at % endpoints.length], name, request, timeoutMs);
+        if (Date.now() - began < ATTEMPT_MS) this.#isSlow = false;
+        return response;
       } catch (error) {
+        // Without a stream, only calls find a node that responds.
+        if (!stream && error.isTransient) this.#at = at + 1;
         // The other nodes are tried at once, a second round after a delay.
         const isRoundOver = tried % endpoints.length === 0;
         const waitMs = isRoundOver ? Math.max(retryMs(tried / endpoints.length - 1), error.retryDelayMs ?? 0) : 0;
-        if (!error.isTransient || Date.now() + waitMs >= deadline) throw error;
+        if (!error.isTransient) throw error;
+        if (Date.now() + waitMs >= deadline) {
+          this.#isSlow = error.code === "deadline_exceeded";
+          throw error;
+        }
         await pause(waitMs);
       }
     }

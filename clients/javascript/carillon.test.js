@@ -167,6 +167,19 @@ test("a device that is too far behind skips its inbox", async () => {
   chat.close();
 });
 
+test("without a stream, calls stay with the node that responds", async context => {
+  const hosts = [];
+  context.mock.method(globalThis, "fetch", async ({ host }) => {
+    hosts.push(host);
+    if (host === "a") throw new Error("connection refused");
+    return { ok: true, json: async () => ({}) };
+  });
+  const chat = new Chat({ endpoints: ["http://a", "http://b"], user: "alice", stream: false });
+  await chat.call("GetSettings");
+  await chat.call("GetSettings");
+  assert.deepEqual([hosts, streams], [["a", "b", "b"], []]);
+});
+
 test("an aborted send is not repeated after a reconnect", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);

@@ -160,8 +160,10 @@ export class Leader {
     if (type === "connected") {
       this.#setStatus("online", undefined, { endpoint: data.endpoint, features: data.features });
       // The list comes first: it is current after one call, however long the catch-up takes.
-      this.#readList();
-      await write(async records => void (records.device.cursor ??= data.inbox_cursor));
+      await write(async records => {
+        records.device.cursor ??= data.inbox_cursor;
+        return true;
+      });
     } else if (type === "disconnected") {
       this.#setStatus("offline", data);
     } else if (type === "message" || type === "state" || type === "contact") {
