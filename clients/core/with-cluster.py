@@ -11,10 +11,14 @@ import sys
 import tempfile
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "tests/compatibility"))
-from cluster import Cluster  # noqa: E402
+sys.path.insert(
+    0, str(pathlib.Path(__file__).resolve().parents[2] / "tests/compatibility")
+)
+from cluster import Cluster
 
-os.environ.setdefault("CARILLON_NODE_BIN", f"{os.environ['CARILLON_BIN_DIR']}/carillon-node")
+os.environ.setdefault(
+    "CARILLON_NODE_BIN", f"{os.environ['CARILLON_BIN_DIR']}/carillon-node"
+)
 with tempfile.TemporaryDirectory() as media:
     sections = f'[clients]\nload_shedding_delay = "0s"\n[media]\nstore = "file://{media}"\n[search]\n'
     with Cluster(nodes=1, shards=2, extra=sections) as cluster:

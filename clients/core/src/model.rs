@@ -85,7 +85,7 @@ pub enum ItemKind {
     Deleted,
 }
 
-/// How far a message is on its way to the cluster.
+/// The delivery state of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Delivery {
     /// Its file is not uploaded yet.
@@ -140,7 +140,7 @@ pub struct TimelineItem {
     pub edited: bool,
     /// The reactions, in the order in which each was first used.
     pub reactions: Vec<Reaction>,
-    /// How far it is on its way to the cluster.
+    /// The delivery state.
     pub delivery: Delivery,
     /// The SDK's copy of the file of an unsent item.
     pub local_path: Option<PathBuf>,

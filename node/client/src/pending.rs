@@ -186,7 +186,7 @@ impl PendingSends {
         }
     }
 
-    /// Lets the deferred messages of a conversation go together, because its outage is over. Under a
+    /// Lets the deferred messages of a conversation go together, because its outage has ended. Under a
     /// rate limit they go one at a time instead: the limit would accept only some of them.
     fn resume(&mut self, conversation: &ConversationId) {
         self.deferred

@@ -54,7 +54,7 @@ pub(super) struct OpenConversation {
 }
 
 impl OpenConversation {
-    /// Forgets what only held for the last connection.
+    /// Resets the state of the last connection.
     pub(super) fn check_again(&mut self) {
         (self.is_checked, self.has_receipts, self.is_blocked) = (false, false, false);
         self.retry = Retry::default();

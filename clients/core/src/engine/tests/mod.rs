@@ -121,7 +121,7 @@ impl Run {
         self.check();
     }
 
-    /// Kills the app, and starts it again, sometimes after the cluster has forgotten its ids.
+    /// Kills the app, and starts it again, sometimes so late that the cluster recognises no retry.
     fn restart(&mut self) {
         self.device = None;
         self.cluster.now_ms += if self.random.random_bool(0.3) {
