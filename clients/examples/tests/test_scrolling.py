@@ -76,7 +76,7 @@ def test_timeline_opens_at_first_unread_message(alice, bob, visit):
 def test_list_of_10000_conversations_scrolls_with_few_elements(alice, visit):
     alice.say_many((f"@user-{number}", "hello") for number in range(CONVERSATIONS))
     page = visit(f"{alice.url}#none")
-    page.sees(".carillon-row")
+    page.sees('[aria-posinset="1"]')
     page.run("""window.renderedMax = 0;
         (function scroll() {
             const list = document.querySelector("[role=listbox]");

@@ -92,6 +92,26 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
 
   const latest = useRef(timeline);
   useEffect(() => void (latest.current = timeline));
+
+  // The virtualizer follows only plain appends. A reader at the end must also follow when the window has
+  // a gap for a short time, because the list learned of a message before the timeline did.
+  const following = useRef(false);
+  useEffect(() => {
+    const element = scroller.current!;
+    const update = () => {
+      const distance = element.scrollHeight - element.scrollTop - element.clientHeight;
+      following.current = distance <= END_DISTANCE_PX_MAX && (following.current || !latest.current.hasNewer);
+    };
+    following.current = false;
+    if (target || moving) return;
+    update();
+    element.addEventListener("scroll", update);
+    return () => element.removeEventListener("scroll", update);
+  }, [target, moving]);
+  useLayoutEffect(() => {
+    if (following.current) virtualizer.scrollToEnd();
+  }, [lastId, virtualizer]);
+
   /** Scrolls to a message, or to the end. Moves the window if it lacks that place. */
   const scrollTo = useCallback(
     async (seq?: number) => {
