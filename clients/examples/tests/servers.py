@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator
 from unittest import mock
 
 import requests
+from websockets.exceptions import ConnectionClosed
 from websockets.sync import client as websocket
 
 import cluster as clusters
@@ -136,11 +137,27 @@ class User:
             assert time.monotonic() < deadline, f"no message has {query}"
             time.sleep(POLL_SECONDS)
 
+    @contextlib.contextmanager
+    def _open_stream(self) -> Iterator[tuple[websocket.ClientConnection, dict]]:
+        """Yields a stream and its limits. A busy node rejects streams for a while."""
+        url = f"ws://{self._address}/carillon.v1.Chat/Connect"
+        hello = {"hello": {"user_id": self.id, "device_id": "test", "platform": "test"}}
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while True:
+            with websocket.connect(url, subprotocols=["carillon.v1.json"], max_queue=None) as stream:
+                with contextlib.suppress(ConnectionClosed):
+                    stream.send(json.dumps(hello))
+                frame = json.loads(stream.recv(WAIT_SECONDS_MAX))
+                if "welcome" in frame:
+                    yield stream, frame["welcome"]["limits"]
+                    return
+            assert time.monotonic() < deadline, frame
+            time.sleep(POLL_SECONDS)
+
     def say_many(self, messages: Iterable[tuple[str, str]]) -> None:
         """Sends (conversation, text) pairs in order on a stream, which is faster than calls."""
-        url = f"ws://{self._address}/carillon.v1.Chat/Connect"
         in_flight: dict[int, dict] = {}
-        with websocket.connect(url, subprotocols=["carillon.v1.json"], max_queue=None) as stream:
+        with self._open_stream() as (stream, limits):
 
             def wait_for_answers(in_flight_max: int) -> None:
                 while len(in_flight) > in_flight_max:
@@ -151,8 +168,6 @@ class User:
                         assert "retry_delay_ms" in error, error
                         self.call("SendMessage", **in_flight.pop(error["request_id"]))
 
-            stream.send(json.dumps({"hello": {"user_id": self.id, "device_id": "test", "platform": "test"}}))
-            limits = json.loads(stream.recv(WAIT_SECONDS_MAX))["welcome"]["limits"]
             for number, (conversation, text) in enumerate(messages, 1):
                 wait_for_answers(limits["sends_in_flight_max"] - 1)
                 ids = {"conversation_id": conversation, "client_message_id": uuid.uuid4().hex}

@@ -50,6 +50,8 @@ def test_timeline_follows_at_its_end_and_else_keeps_its_place(alice, bob, visit)
         text, top = page.run(f"""(async () => {{
             {TIMELINE}.scrollTop = 150;
             await new Promise(done => {TIMELINE}.addEventListener("scroll", done, {{ once: true }}));
+            // Messages have estimated heights until they are measured.
+            for (let frame = 0; frame < 3; frame++) await new Promise(requestAnimationFrame);
             return [{first_visible}.textContent, {first_visible}.getBoundingClientRect().top];
         }})()""")
         page.wait_for(f"{TIMELINE}.scrollTop > 1000", True)

@@ -186,5 +186,6 @@ def test_reload_without_network_shows_messages_and_keeps_unsent_ones(site, alice
         page.shows(TEXTS, "stored", "written offline")
         page.shows(".carillon-row-title", "Bob")
         page.sees("#state", "Offline")
+    page.sees("#state", "Connected to")
     page.shows(f"[data-delivery=sent] {TEXTS}", "stored", "written offline")
     assert stored_texts(bob, f"@{alice.id}") == ["stored", "written offline"]
