@@ -51,6 +51,10 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
     followOnAppend: !hasNewer && !hadNewer.current,
     scrollEndThreshold: END_DISTANCE_PX_MAX,
   });
+  // An older page changes the height of the message after it. By default the virtualizer ignores that
+  // while the user scrolls up, and the screen jumps.
+  virtualizer.shouldAdjustScrollPositionOnItemSizeChange = (item, _, { scrollOffset }) =>
+    item.start < (scrollOffset ?? 0);
   useEffect(() => void (hadNewer.current = hasNewer));
 
   useLayoutEffect(() => {
