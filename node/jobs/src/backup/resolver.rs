@@ -44,7 +44,7 @@ pub async fn resolve_backup(
 }
 
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
-/// configured point in time. With `disk_bytes`, also checks that one such disk has room for the
+/// configured point in time. With `disk_bytes`, also checks that one such disk is as large as the
 /// backup's state. Writes nothing, and does not read the data.
 ///
 /// # Errors
