@@ -5,4 +5,4 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 cargo build --locked --release --package carillon-sdk --example sdk-benchmark
-clients/core/with-cluster.py "$CARGO_TARGET_DIR/release/examples/sdk-benchmark" "$@"
+clients/with-cluster.py "$CARGO_TARGET_DIR/release/examples/sdk-benchmark" "$@"

@@ -6,4 +6,4 @@ cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 # With the packages of `make build`, cargo compiles nothing again.
 read -ra packages <<<"$CARILLON_TESTED"
-clients/core/with-cluster.py cargo test "${packages[@]}" --locked --test sdk_online -- --ignored
+clients/with-cluster.py cargo test "${packages[@]}" --locked --test sdk_online -- --ignored

@@ -5,6 +5,6 @@ cd "$(dirname "$0")/../.."
 . clients/ffi/environment.sh
 . clients/kotlin/environment.sh
 clients/kotlin/build.sh --debug >/dev/null
-clients/ffi/with-cluster.py bash -c \
+clients/with-cluster.py bash -c \
     '. clients/kotlin/environment.sh && run_maven "$KOTLIN_DEBUG" surefire:test'
 grep -h '^Tests run' "$KOTLIN_DEBUG"/target/surefire-reports/*.txt

@@ -22,4 +22,4 @@ awk -v to="$out/page" '/^```/ {file = ""} file {print >file} /^```python$/ {file
 "${mypy[@]}" --python-executable "$python" clients/python/{examples,tests} "$out/page"
 rm -r "$out/page"
 
-clients/ffi/with-cluster.py "$python" -m unittest discover --start-directory clients/python/tests
+clients/with-cluster.py "$python" -m unittest discover --start-directory clients/python/tests

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs a command while a node runs, whose URL is in $CARILLON_ENDPOINT.
 
-clients/ffi/with-cluster.py COMMAND [ARGUMENT...]
+clients/with-cluster.py COMMAND [ARGUMENT...]
 """
 
 import os
@@ -10,13 +10,17 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/compatibility"))
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/compatibility"))
 from cluster import Cluster
+
+# The machine may be busy, and these tests are not about overload.
+CLIENTS = '[clients]\nload_shedding_delay = "0s"\n'
 
 os.environ.setdefault("CARILLON_NODE_BIN", f"{os.environ['CARILLON_BIN_DIR']}/carillon-node")
 with (
     tempfile.TemporaryDirectory() as media,
-    Cluster(nodes=1, shards=2, extra=f'[media]\nstore = "file://{media}"\n[search]\n') as cluster,
+    Cluster(nodes=1, shards=2, extra=f'{CLIENTS}[media]\nstore = "file://{media}"\n[search]\n') as cluster,
 ):
     os.environ["CARILLON_ENDPOINT"] = f"http://{cluster.nodes[0].client}"
     status = subprocess.call(sys.argv[1:])
