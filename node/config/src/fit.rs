@@ -23,13 +23,11 @@ const HOT_PARTS: u64 = 2;
 /// None of the sizes above becomes smaller than this.
 const BYTES_MIN: u64 = 1 << 20;
 
-/// Maximum size of the block cache, and of the log entries in memory: the memory limit divided by
-/// this.
+/// Maximum size of the block cache, of the shards' caches, and of the log entries in memory: the
+/// memory limit divided by this.
 const LARGE_CACHE_PARTS: u64 = 8;
-/// The same for the memtable, the buffer of the search index and the cache of the cold tier,
+/// The same for the memtable, the buffer of the search index and the cache of the cold tier.
 const SMALL_CACHE_PARTS: u64 = 32;
-/// and for the record cache of each shard.
-const SHARD_CACHE_PARTS: u64 = 128;
 /// Streams get half of the memory, less this many bytes for the program and its work.
 const PROGRAM_BYTES: u64 = 128 << 20;
 /// The memory of a connection with a stream, from docs/sizing.md.
@@ -49,7 +47,7 @@ pub fn fit_memory(config: &mut Config, memory_bytes: u64) {
         (&mut log.memory_bytes_max, large),
         (&mut store.block_cache_bytes, large),
         (&mut store.memtable_bytes, small),
-        (&mut store.shard_cache_bytes, part(SHARD_CACHE_PARTS)),
+        (&mut store.shard_cache_bytes, large),
         (&mut clients.connections_max, streams),
         (&mut clients.sessions_max, streams),
     ];

@@ -68,7 +68,8 @@ pub struct StoreConfig {
     pub memtable_bytes: usize,
     /// Size of the block cache, in bytes. Default: 268435456.
     pub block_cache_bytes: usize,
-    /// Size of the cache of recently used records of each shard, in bytes. Default: 16777216.
+    /// Size of the caches of recently used records and conversation lists, for all shards together,
+    /// in bytes. Default: 201326592.
     pub shard_cache_bytes: usize,
     /// Maximum write rate of flushes and compactions together, in bytes per second; a twentieth of
     /// it under light load. Default: 320000000.
@@ -82,12 +83,20 @@ pub struct StoreConfig {
     pub hot_bytes: u64,
 }
 
+impl StoreConfig {
+    /// The part of `shard_cache_bytes` for conversation lists: a quarter.
+    #[must_use]
+    pub fn list_cache_bytes(&self) -> usize {
+        self.shard_cache_bytes / 4
+    }
+}
+
 impl Default for StoreConfig {
     fn default() -> Self {
         Self {
             memtable_bytes: 32 << 20,
             block_cache_bytes: 256 << 20,
-            shard_cache_bytes: 16 << 20,
+            shard_cache_bytes: 192 << 20,
             compaction_rate_bytes_per_s: 320_000_000,
             warm_dir: None,
             hot_bytes: 64 << 30,

@@ -252,7 +252,7 @@ fn caches_and_streams_fit_under_memory_limit() {
         let bytes = log.memory_bytes_max
             + store.block_cache_bytes
             + 3 * store.memtable_bytes
-            + 6 * store.shard_cache_bytes
+            + store.shard_cache_bytes
             + search.expect("configured").memory_bytes
             + clients.sessions_max * (27 << 10);
         // An idle node takes 72 MiB.

@@ -1,11 +1,12 @@
-//! A cache of recently read conversation lists of a shard's users. A later read only applies what
-//! has changed.
+//! A cache of recently read conversation lists. A later read only applies what has changed. All
+//! replicas of a node use the same memory, so that a long list fits however many replicas there are.
 //!
 //! Owner of the state: the cache. A list is removed from it while in use; a concurrent reader reads
 //! the list from the state instead. Invariant: a cached list is reused only if the user's inbox
 //! contains all changes since. Other changes invalidate all lists: see
 //! [`ConversationListCache::end`].
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use carillon_core::UserId;
@@ -14,8 +15,10 @@ use carillon_core::view::ReadView;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
 
-/// Maximum number of cached conversations in all lists, 300 bytes each.
-const CACHED_ROWS_MAX: u64 = 20_000;
+/// Memory of one conversation in a list.
+const ROW_BYTES: usize = 300;
+/// Size of a cache that no replica shares.
+const BYTES_DEFAULT: usize = 20_000 * ROW_BYTES;
 /// Shorter lists are not cached, since reading them is as fast.
 const ROWS_MIN: usize = 20;
 /// Initial capacity, in lists.
@@ -23,8 +26,8 @@ const LISTS_EXPECTED: usize = 100;
 
 #[derive(Clone)]
 struct CachedList {
-    /// The number of invalidations when the list was read.
-    ends: u64,
+    /// The reader's epoch when the list was read.
+    epoch: u64,
     rows: UserRows,
 }
 
@@ -37,29 +40,58 @@ impl Weighter<UserId, CachedList> for Rows {
     }
 }
 
+struct Lists {
+    cached: Cache<UserId, CachedList, Rows>,
+    next_epoch: AtomicU64,
+}
+
+impl Lists {
+    fn new_epoch(&self) -> u64 {
+        self.next_epoch.fetch_add(1, Ordering::Relaxed)
+    }
+}
+
 /// A cache of the conversation lists of a shard's users.
 pub struct ConversationListCache {
-    cached: Cache<UserId, CachedList, Rows>,
-    ends: AtomicU64,
+    lists: Arc<Lists>,
+    /// Only lists of this epoch are valid. No epoch is used twice, in any replica.
+    epoch: AtomicU64,
 }
 
 impl Default for ConversationListCache {
     fn default() -> Self {
-        // Each shard of the cache has a part of the capacity, and admits no list that is longer.
-        let options = OptionsBuilder::new()
-            .shards(1)
-            .estimated_items_capacity(LISTS_EXPECTED)
-            .weight_capacity(CACHED_ROWS_MAX)
-            .build();
-        let options = options.expect("the capacities are set");
-        Self {
-            cached: Cache::with_options(options, Rows, Default::default(), Default::default()),
-            ends: AtomicU64::new(0),
-        }
+        Self::new(BYTES_DEFAULT)
     }
 }
 
 impl ConversationListCache {
+    /// Creates a cache of this size.
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
+        // Each shard of the cache has a part of the capacity, and admits no list that is longer.
+        let options = OptionsBuilder::new()
+            .shards(1)
+            .estimated_items_capacity(LISTS_EXPECTED)
+            .weight_capacity((bytes / ROW_BYTES) as u64)
+            .build();
+        let options = options.expect("the capacities are set");
+        let lists = Arc::new(Lists {
+            cached: Cache::with_options(options, Rows, Default::default(), Default::default()),
+            next_epoch: AtomicU64::new(0),
+        });
+        let epoch = AtomicU64::new(lists.new_epoch());
+        Self { lists, epoch }
+    }
+
+    /// Returns an empty cache for another replica, in the memory of this one.
+    #[must_use]
+    pub fn for_replica(&self) -> Self {
+        Self {
+            lists: Arc::clone(&self.lists),
+            epoch: AtomicU64::new(self.lists.new_epoch()),
+        }
+    }
+
     /// Calls `read` with the current conversation list of a user.
     pub fn with_rows<T>(
         &self,
@@ -69,22 +101,23 @@ impl ConversationListCache {
     ) -> T {
         // Load this before reading, so that an invalidation during the read applies to this list,
         // too.
-        let ends = self.ends.load(Ordering::Acquire);
-        let cached = self.cached.remove(user).map(|(_, cached)| cached);
-        let rows = match cached.filter(|cached| cached.ends == ends) {
+        let epoch = self.epoch.load(Ordering::Acquire);
+        let cached = self.lists.cached.remove(user).map(|(_, cached)| cached);
+        let rows = match cached.filter(|cached| cached.epoch == epoch) {
             Some(cached) => cached.rows.refreshed(view, user),
             None => UserRows::read(view, user),
         };
         let result = read(&rows);
         if rows.len() >= ROWS_MIN {
-            self.cached.insert(user.clone(), CachedList { ends, rows });
+            let list = CachedList { epoch, rows };
+            self.lists.cached.insert(user.clone(), list);
         }
         result
     }
 
     /// Invalidates all lists, because rows have changed without an inbox entry.
     pub fn end(&self) {
-        self.ends.fetch_add(1, Ordering::Release);
+        self.epoch.store(self.lists.new_epoch(), Ordering::Release);
     }
 }
 
@@ -113,7 +146,7 @@ mod tests {
             view.put(&keys.row(&group(number)), &unread(0).encoded());
         }
         let lists = ConversationListCache::default();
-        let count = |view: &MemoryView| {
+        let count_in = |lists: &ConversationListCache, view: &MemoryView| {
             let query = RowsQuery {
                 filter: RowFilter::All,
                 after: None,
@@ -126,6 +159,7 @@ mod tests {
                 page_of(view, &user, rows, &query).unread_total
             })
         };
+        let count = |view: &MemoryView| count_in(&lists, view);
         assert_eq!(count(&view), 0);
         view.put(&keys.row(&group(3)), &unread(1).encoded());
         view.put(
@@ -137,5 +171,8 @@ mod tests {
         assert_eq!(count(&view), 1, "the inbox does not have the change");
         lists.end();
         assert_eq!(count(&view), 2);
+        view.put(&keys.row(&group(5)), &unread(1).encoded());
+        let other = lists.for_replica();
+        assert_eq!(count_in(&other, &view), 3, "the list of another replica");
     }
 }

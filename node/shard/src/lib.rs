@@ -107,6 +107,8 @@ pub struct Services {
     pub fanout: Arc<Fanout>,
     /// Decides when waiting commands are proposed.
     pub batcher: Arc<ProposalBatcher>,
+    /// The memory for the conversation lists of all replicas.
+    pub lists: Arc<ConversationListCache>,
     /// Counters of proposed entries.
     pub metrics: Arc<NodeMetrics>,
     /// Decides whether the disk has space for commands.

@@ -9,6 +9,8 @@
 use carillon_core::keys;
 use hashbrown::HashTable;
 
+use crate::cache_budget::CacheBudget;
+
 /// Memory of one record in addition to its key and value: its slot, its table entry and the two
 /// allocations.
 const RECORD_OVERHEAD_BYTES: usize = size_of::<Record>() + 8 + 32;
@@ -62,20 +64,20 @@ pub(crate) struct RecordCache {
     free: Vec<u32>,
     hand: usize,
     bytes: usize,
-    bytes_max: usize,
+    budget: CacheBudget,
     hits: u64,
     misses: u64,
 }
 
 impl RecordCache {
-    pub(crate) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(budget: CacheBudget) -> Self {
         Self {
             table: HashTable::new(),
             records: Vec::new(),
             free: Vec::new(),
             hand: 0,
             bytes: 0,
-            bytes_max,
+            budget,
             hits: 0,
             misses: 0,
         }
@@ -138,9 +140,9 @@ impl RecordCache {
 
     /// Removes all records.
     pub(crate) fn clear(&mut self) {
-        self.table.clear();
-        self.records.clear();
-        self.free.clear();
+        self.table = HashTable::new();
+        self.records = Vec::new();
+        self.free = Vec::new();
         self.hand = 0;
         self.bytes = 0;
     }
@@ -165,8 +167,9 @@ impl RecordCache {
 
     /// Evicts records until the cache is within its memory limit. Terminates, because a round that
     /// frees nothing marks every record as unused, and the next round frees the first of them.
-    fn evict(&mut self) {
-        while self.bytes > self.bytes_max && !self.table.is_empty() {
+    pub(crate) fn evict(&mut self) {
+        let bytes_max = self.budget.record_bytes_max();
+        while self.bytes > bytes_max && !self.table.is_empty() {
             self.hand = if self.hand + 1 < self.records.len() {
                 self.hand + 1
             } else {
@@ -193,6 +196,22 @@ impl RecordCache {
             let (at, _) = entry.remove();
             self.free.push(at);
         }
+        if self.free.len() > self.table.len() {
+            self.compact();
+        }
+    }
+
+    /// Releases the memory of free slots, of which there are many after the limit has fallen.
+    fn compact(&mut self) {
+        self.records.retain(|record| record.live);
+        self.records.shrink_to_fit();
+        (self.free, self.hand) = (Vec::new(), 0);
+        let records = &self.records;
+        self.table = HashTable::with_capacity(records.len());
+        for (at, record) in (0..).zip(records) {
+            self.table
+                .insert_unique(record.hash, at, |&at| records[at as usize].hash);
+        }
     }
 }
 
@@ -204,6 +223,12 @@ fn cost(record: &Record) -> usize {
 mod tests {
     use super::*;
 
+    fn with_limit(bytes: usize) -> RecordCache {
+        let budget = CacheBudget::new(bytes / 2 * 3);
+        assert_eq!(budget.record_bytes_max(), bytes);
+        RecordCache::new(budget)
+    }
+
     fn hash(key: &[u8]) -> u64 {
         // Few hash values, so that collisions are common.
         u64::from(key[0] % 4)
@@ -211,7 +236,7 @@ mod tests {
 
     #[test]
     fn record_cache_stores_values_and_absent_keys() {
-        let mut cache = RecordCache::new(1 << 20);
+        let mut cache = with_limit(1 << 20);
         assert_eq!(cache.get(hash(b"a"), b"a"), None);
         cache.put(hash(b"a"), b"a", Some(b"1"));
         cache.put(hash(b"e"), b"e", None);
@@ -228,7 +253,7 @@ mod tests {
     #[test]
     fn record_cache_stays_within_limit_and_keeps_used_records() {
         let bound = 64 * (RECORD_OVERHEAD_BYTES + 8);
-        let mut cache = RecordCache::new(bound);
+        let mut cache = with_limit(bound);
         let hot = 0_u32.to_be_bytes();
         cache.put(hash(&hot), &hot, Some(b"hot!"));
         for i in 1..10_000_u32 {
@@ -246,9 +271,21 @@ mod tests {
     }
 
     #[test]
+    fn record_cache_releases_slots_when_its_limit_falls() {
+        let mut cache = with_limit(1 << 20);
+        let keys = || (0..5_000_u32).map(u32::to_be_bytes);
+        keys().for_each(|key| cache.put(u64::from(key[3]), &key, Some(&key)));
+        cache.budget.divide(64);
+        cache.evict();
+        assert!(cache.records.capacity() * size_of::<Record>() <= (1 << 20) / 64);
+        let found = keys().filter(|key| cache.get(u64::from(key[3]), key) == Some(Some(key)));
+        assert_eq!(found.count(), cache.stats().records);
+    }
+
+    #[test]
     fn record_cache_counts_growing_values() {
         let bound = 4 * RECORD_OVERHEAD_BYTES;
-        let mut cache = RecordCache::new(bound);
+        let mut cache = with_limit(bound);
         cache.put(1, b"a", Some(b"x"));
         cache.put(2, b"b", Some(b"x"));
         cache.put(1, b"a", Some(&vec![0; bound]));

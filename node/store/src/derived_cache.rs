@@ -3,12 +3,12 @@
 //!
 //! Each value is a number that is stored next to its key in one table slot, so a lookup costs one
 //! CPU cache miss. The cache may drop values at any time; callers then derive them from the state
-//! again. Owned by the shard's `PendingWrites`. Invariant: entries ≤ `ENTRIES_MAX`.
+//! again. Owned by the shard's `PendingWrites`. It is cleared when it is full.
 
 use hashbrown::HashTable;
 
-/// Maximum number of entries. The cache is cleared when it is full.
-const ENTRIES_MAX: usize = 65_536;
+use crate::cache_budget::CacheBudget;
+
 /// The longest key that is cached: that of a user id of 67 bytes. Values of longer ids, which are
 /// rare, are derived each time.
 const KEY_BYTES_MAX: usize = 71;
@@ -27,12 +27,17 @@ impl Entry {
 }
 
 /// A cache of numbers that are derived from the state of one shard.
-#[derive(Default)]
 pub(crate) struct DerivedCache {
     table: HashTable<Entry>,
+    budget: CacheBudget,
 }
 
 impl DerivedCache {
+    pub(crate) fn new(budget: CacheBudget) -> Self {
+        let table = HashTable::new();
+        Self { table, budget }
+    }
+
     pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<u64> {
         let entry = self.table.find(hash, |entry| entry.is(hash, key))?;
         Some(entry.value)
@@ -46,7 +51,9 @@ impl DerivedCache {
         if key.len() > KEY_BYTES_MAX {
             return;
         }
-        if self.table.len() >= ENTRIES_MAX {
+        // A full table would double its size.
+        let is_full = self.table.len() == self.table.capacity();
+        if is_full && 2 * self.table.allocation_size() > self.budget.derived_bytes_max() {
             self.table.clear();
         }
         let mut entry = Entry {
@@ -60,7 +67,14 @@ impl DerivedCache {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.table.clear();
+        self.table = HashTable::new();
+    }
+
+    /// Releases the table if the limit has fallen below its size.
+    pub(crate) fn evict(&mut self) {
+        if self.table.allocation_size() > self.budget.derived_bytes_max() {
+            self.clear();
+        }
     }
 }
 
@@ -70,7 +84,9 @@ mod tests {
 
     #[test]
     fn derived_cache_keeps_last_value_within_limit() {
-        let mut cache = DerivedCache::default();
+        const ENTRIES: u64 = 100_000;
+        let budget = CacheBudget::new(3 << 20);
+        let mut cache = DerivedCache::new(budget.clone());
         assert_eq!(cache.get(1, b"a"), None);
         cache.put(1, b"a", 7);
         cache.put(1, b"b", 8);
@@ -79,13 +95,14 @@ mod tests {
         assert_eq!(cache.get(1, b"b"), Some(8));
         cache.put(1, &[b'l'; KEY_BYTES_MAX + 1], 1);
         assert_eq!(cache.get(1, &[b'l'; KEY_BYTES_MAX + 1]), None);
-        for n in 0..2 * ENTRIES_MAX as u64 {
+        for n in 0..ENTRIES {
             cache.put(n, &n.to_be_bytes(), n);
-            assert!(cache.table.len() <= ENTRIES_MAX);
+            assert!(cache.table.allocation_size() <= 1 << 20);
         }
-        let last = 2 * ENTRIES_MAX as u64 - 1;
+        let last = ENTRIES - 1;
         assert_eq!(cache.get(last, &last.to_be_bytes()), Some(last));
-        cache.clear();
+        budget.divide(2);
+        cache.evict();
         assert_eq!(cache.get(last, &last.to_be_bytes()), None);
     }
 }

@@ -32,6 +32,7 @@
 
 mod batch;
 mod cache;
+mod cache_budget;
 mod claims;
 mod derived_cache;
 mod engine;

@@ -107,8 +107,8 @@ pub struct StoreOptions {
     pub memtable_bytes: usize,
     /// Size in bytes of the cache of uncompressed blocks, shared by all shards. Default 256 MiB.
     pub block_cache_bytes: usize,
-    /// Size in bytes of each open shard's cache of frequently read records (heads, rows, members,
-    /// markers). Default 16 MiB.
+    /// Size in bytes of the caches of frequently read records (heads, rows, members, markers) of
+    /// all open shards together. Each has an equal part. Default 144 MiB.
     pub shard_cache_bytes: usize,
     /// Bytes of keys and values that each open shard collects before it writes them to the engine.
     /// Records that change often are then written once for many changes, but a single write takes
@@ -138,7 +138,7 @@ impl StoreOptions {
             path: path.into(),
             memtable_bytes: 32 * 1024 * 1024,
             block_cache_bytes: 256 * 1024 * 1024,
-            shard_cache_bytes: 16 * 1024 * 1024,
+            shard_cache_bytes: 144 * 1024 * 1024,
             pending_bytes_max: 512 * 1024,
             compaction_rate_bytes_per_second: 320_000_000,
             warm: None,

@@ -150,6 +150,8 @@ impl Drop for ShardStore {
             tracing::error!(shard = self.shared.id.0, %error, "cannot write pending state; it will \
                 be replayed from the Raft log");
         }
-        self.claims.lock().remove(&self.shared.id);
+        let mut claims = self.claims.lock();
+        claims.remove(&self.shared.id);
+        self.shared.cache_budget.divide(claims.len());
     }
 }

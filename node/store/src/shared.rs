@@ -19,6 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{WriteBatch, WriteOptions};
 
 use crate::cache::{self, RecordCache};
+use crate::cache_budget::CacheBudget;
 use crate::derived_cache::DerivedCache;
 use crate::engine::{self, Engine};
 use crate::error::StoreError;
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     /// Locked while a batch is open, and while pending writes go to the engine.
     pending: Mutex<PendingWrites>,
     pending_bytes_max: usize,
+    pub(crate) cache_budget: CacheBudget,
     /// Seed of the key hash. It differs between processes, so that no client can choose ids that
     /// collide.
     pub(crate) hash_seed: u64,
@@ -76,6 +78,11 @@ impl PendingWrites {
         self.cache.get_mut().clear();
         self.derived_cache.clear();
     }
+
+    fn fit_caches(&mut self) {
+        self.cache.get_mut().evict();
+        self.derived_cache.evict();
+    }
 }
 
 impl Shared {
@@ -83,7 +90,7 @@ impl Shared {
         engine: Arc<Engine>,
         id: ShardId,
         slots: SlotRange,
-        cache: RecordCache,
+        budget: &CacheBudget,
         pending_bytes_max: usize,
         hash_seed: u64,
     ) -> Self {
@@ -96,12 +103,13 @@ impl Shared {
             has_pending: AtomicBool::new(false),
             pending: Mutex::new(PendingWrites {
                 overlay: Overlay::default(),
-                cache: RefCell::new(cache),
-                derived_cache: DerivedCache::default(),
+                cache: RefCell::new(RecordCache::new(budget.clone())),
+                derived_cache: DerivedCache::new(budget.clone()),
                 record: BytesMut::new(),
                 write_options: engine::state_write_options(),
             }),
             pending_bytes_max,
+            cache_budget: budget.clone(),
             hash_seed,
         }
     }
@@ -134,9 +142,17 @@ impl Shared {
         self.pending.lock()
     }
 
+    /// Reduces the caches to their limits. Does not wait for an open batch: its commit does that.
+    pub(crate) fn fit_caches(&self) {
+        if let Some(mut pending) = self.pending.try_lock() {
+            pending.fit_caches();
+        }
+    }
+
     /// Writes the pending writes if they have reached their limit. Must be called after a commit.
     pub(crate) fn committed(&self, pending: &mut PendingWrites) -> Result<(), StoreError> {
         self.has_pending.store(true, Ordering::Release);
+        pending.fit_caches();
         if pending.overlay.bytes_len() < self.pending_bytes_max {
             return Ok(());
         }

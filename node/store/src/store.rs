@@ -8,7 +8,7 @@ use bytes::Bytes;
 use carillon_core::ids::{ShardId, SlotRange};
 use carillon_core::merge::MergeState;
 
-use crate::cache::RecordCache;
+use crate::cache_budget::CacheBudget;
 use crate::claims::{Claim, Claims, read_records, records};
 use crate::engine::{Engine, WriteStallCause};
 use crate::error::StoreError;
@@ -45,7 +45,7 @@ pub struct StoreStats {
 pub struct Store {
     engine: Arc<Engine>,
     claims: Claims,
-    shard_cache_bytes: usize,
+    cache_budget: CacheBudget,
     pending_bytes_max: usize,
     hash_seed: u64,
     interrupted_installs: Arc<[ShardId]>,
@@ -70,7 +70,7 @@ impl Store {
         Ok(Self {
             engine,
             claims: Claims::default(),
-            shard_cache_bytes: options.shard_cache_bytes,
+            cache_budget: CacheBudget::new(options.shard_cache_bytes),
             pending_bytes_max: options.pending_bytes(),
             hash_seed: RandomState::new().hash_one(0_u8),
             interrupted_installs: interrupted_installs.into(),
@@ -114,7 +114,7 @@ impl Store {
             Arc::clone(&self.engine),
             id,
             slots,
-            RecordCache::new(self.shard_cache_bytes),
+            &self.cache_budget,
             self.pending_bytes_max,
             self.hash_seed,
         ));
@@ -122,6 +122,8 @@ impl Store {
             shared: Arc::clone(&shared),
         };
         claims.insert(id, claim);
+        self.cache_budget.divide(claims.len());
+        claims.values().for_each(|open| open.shared.fit_caches());
         drop(claims);
         Ok(ShardStore::claimed(
             shared,

@@ -65,6 +65,7 @@ use carillon_services::cold::ColdTier;
 use carillon_services::media::Media;
 use carillon_services::search::Search;
 use carillon_shard::Services;
+use carillon_shard::conversation_list_cache::ConversationListCache;
 use carillon_shard::events::ShardObserver;
 use carillon_shard::fanout::Fanout;
 use carillon_shard::flush::{self, Flusher, NodeLog};
@@ -405,6 +406,7 @@ impl Node {
                 sessions: gateway.clone(),
                 fanout,
                 batcher,
+                lists: Arc::new(ConversationListCache::new(config.store.list_cache_bytes())),
                 metrics: node_metrics,
                 disk_monitor: disk_monitor.clone(),
                 tracer,
@@ -516,7 +518,7 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
     let mut options = StoreOptions::new(data.join("state"));
     options.memtable_bytes = config.store.memtable_bytes;
     options.block_cache_bytes = config.store.block_cache_bytes;
-    options.shard_cache_bytes = config.store.shard_cache_bytes;
+    options.shard_cache_bytes = config.store.shard_cache_bytes - config.store.list_cache_bytes();
     options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
     options.warm = match &config.store.warm_dir {
         None => None,

@@ -291,6 +291,7 @@ impl Node {
         let state = self.restore(meta, shard, state).await?;
         let reader = state.reader();
         let shared = Shared {
+            lists: Arc::new(self.services.lists.for_replica()),
             slots_changed: self.slots_changed.clone(),
             searched: self
                 .services

@@ -65,3 +65,28 @@ fn absent_keys_need_no_large_reads() {
     let per_read = (bytes_read() - before) / READS;
     assert!(per_read <= BYTES_PER_READ_MAX, "{per_read} bytes a read");
 }
+
+#[test]
+fn caches_of_all_shards_stay_within_one_limit() {
+    const CACHE_BYTES: usize = 256 << 10;
+    let dir = tempfile::tempdir().unwrap();
+    let options = StoreOptions {
+        shard_cache_bytes: CACHE_BYTES,
+        ..states::options(dir.path())
+    };
+    let store = Store::open(&options).unwrap();
+    let mut shards = Vec::new();
+    // Each shard fills its cache, and is idle from then on.
+    for slot in 1..=40 {
+        let id = ShardId(slot.into());
+        let mut shard = store.shard(id, slots(slot, slot)).unwrap();
+        let batch = shard.begin();
+        for id in 0..5_000 {
+            batch.get(&states::key(slot, keys::CONVERSATION_HEAD, id));
+        }
+        drop(batch);
+        shards.push(shard);
+        let bytes: usize = shards.iter().map(|one| one.cache_stats().bytes).sum();
+        assert!((CACHE_BYTES / 2..=CACHE_BYTES).contains(&bytes), "{bytes}");
+    }
+}
