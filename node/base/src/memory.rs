@@ -1,9 +1,18 @@
-//! The memory limit of this process, as a container runtime or systemd sets it.
+//! The memory of this process, and its limit as a container runtime or systemd sets it.
 
 use std::path::Path;
 
 /// Cgroups v1 shows "no limit" as a number near 2^63.
 const UNLIMITED_BYTES_MIN: u64 = 1 << 62;
+
+/// The resident memory of this process without the pages of files, which the kernel can reclaim, in
+/// bytes; `None` without `/proc`.
+pub fn used_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mut lines = status.lines();
+    let kib = lines.find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"))?;
+    Some(kib.trim().parse::<u64>().ok()? << 10)
+}
 
 /// The lowest memory limit of this process's cgroup and its parents, in bytes; `None` without one.
 pub fn limit_bytes() -> Option<u64> {
@@ -42,6 +51,13 @@ mod tests {
             std::fs::write(path, text).expect("written");
         }
         lowest_limit(cgroups, mount.path())
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn used_memory_includes_written_pages() {
+        let pages = std::hint::black_box(vec![1_u8; 32 << 20]);
+        assert!(used_bytes().expect("readable") >= pages.len() as u64);
     }
 
     #[test]

@@ -24,10 +24,15 @@ pub fn plan(
         .filter(|member| member.up() && usable(member.node_state()))
         .count();
     let makes_room = makes_room(desired, observed, members, useful);
+    // The cluster moves replicas only to active nodes, and rejects a drain without enough of them.
+    let active = members
+        .staying()
+        .filter(|member| member.up() && member.node_state() == Some(NodeState::Active))
+        .count();
     for member in members.leaving() {
         // If it makes room, other leaving members take its replicas.
         let may_drain =
-            useful >= desired.replication_factor as usize || makes_room == Some(&member.name);
+            active >= desired.replication_factor as usize || makes_room == Some(&member.name);
         match member.node {
             None => remove(member, observed, plan),
             Some(node) if gone(node) && !node.up => withdraw(member, node, observed, plan),
@@ -40,7 +45,7 @@ pub fn plan(
                 plan.operation(kind(member), name, "waiting for its successor", None);
                 plan.blocker(blocker, name, reason);
             }
-            Some(node) => empty(desired, member, node, (!may_drain).then_some(useful), plan),
+            Some(node) => empty(desired, member, node, (!may_drain).then_some(active), plan),
         }
     }
 }
@@ -137,13 +142,13 @@ fn empty(
                 force: true,
             });
         }
-        _ if let Some(useful) = too_few => {
+        _ if let Some(active) = too_few => {
             plan.operation(kind(member), name, "waiting for other members", None);
             plan.blocker(
                 BlockerKind::DisruptionNotAllowed,
                 name,
                 format!(
-                    "its replicas need {} other available members, and there are {useful}",
+                    "its replicas need {} other active members, and there are {active}",
                     desired.replication_factor
                 ),
             );

@@ -195,6 +195,10 @@ pub struct NodeObservation {
     pub disk: Disk,
     /// The second disk, if there is one.
     pub warm_disk: Disk,
+    /// Memory of the process that the kernel cannot reclaim.
+    pub memory_bytes: u64,
+    /// The memory limit of its container.
+    pub memory_limit_bytes: Option<u64>,
     /// Client requests since the process started.
     pub requests: u64,
     /// Client requests that failed because of the server.

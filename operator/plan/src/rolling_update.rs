@@ -1,5 +1,6 @@
 //! Rolling restarts. Each member whose Pod does not match the spec is drained, recreated, awaited
-//! and returned to service, one at a time.
+//! and returned to service, one at a time. So is a member that is about to run out of memory: all
+//! members have a similar load, and the kernel would kill them together.
 //!
 //! Invariants:
 //! * The operator deletes a Pod with a running process only if every other member with replicas is
@@ -22,6 +23,12 @@ const SOLE_DRAIN_S: u64 = 30;
 const CANARY_FAILED_MIN: u64 = 20;
 /// Minimum percentage of failed client requests.
 const CANARY_FAILED_PERCENT: u64 = 5;
+
+/// A member restarts when it uses this much of its memory limit.
+const MEMORY_PERCENT_MAX: u128 = 90;
+/// Minimum time that a member is ready before it restarts for its memory, in seconds. Under a limit
+/// that is too low for any process, members would otherwise restart without a pause.
+const MEMORY_READY_S_MIN: u64 = 120;
 
 /// Why a running member is not restarted: it could not start again.
 pub const NO_WARM: &str = "its second volume does not exist yet";
@@ -77,6 +84,17 @@ fn broken(member: &Member<'_>, pod: &Pod, observed: &ObservedState) -> bool {
     !pod.terminating && pod.ready_since_s.is_none() && (!pod.started || silent)
 }
 
+fn is_low_on_memory(member: &Member<'_>, observed: &ObservedState) -> bool {
+    let ready_since_s = member.pod.and_then(|pod| pod.ready_since_s);
+    let is_low = |node: &NodeObservation| {
+        node.memory_limit_bytes.is_some_and(|limit| {
+            u128::from(node.memory_bytes) * 100 >= u128::from(limit) * MEMORY_PERCENT_MAX
+        })
+    };
+    member.node.is_some_and(is_low)
+        && ready_since_s.is_some_and(|since| observed.now_s >= since + MEMORY_READY_S_MIN)
+}
+
 pub fn plan(
     desired: &DesiredState,
     observed: &ObservedState,
@@ -89,27 +107,34 @@ pub fn plan(
         .filter(|member| {
             let pod = member.pod.filter(|pod| !pod.terminating && !pod.ended);
             // A superseded member may be unable to start with the new spec. It moves instead.
-            member.outdated(desired)
+            (member.outdated(desired) || is_low_on_memory(member, observed))
                 && !member.is_superseded()
                 && pod.is_some_and(|pod| !broken(member, pod, observed))
         })
         .collect();
     if desired.preflight != Preflight::Passed {
-        return release(desired, members, None, plan);
+        return release(members, None, plan);
     }
     let turn = match desired.update_strategy.paused || members.leaving().next().is_some() {
         true => None,
         false => next_restart(&due, cluster),
     };
-    release(desired, members, turn, plan);
+    release(members, turn, plan);
     if due.is_empty() {
         return;
     }
-    let updated = members.staying().count() - due.len();
+    let outdated = due.iter().filter(|one| one.outdated(desired)).count();
+    let step = match members.staying().count() - outdated {
+        _ if outdated == 0 => format!(
+            "restarting members that use {MEMORY_PERCENT_MAX} % of their memory; raise \
+             spec.resources.limits.memory"
+        ),
+        updated => format!("{updated} of {} members are up to date", desired.nodes),
+    };
     plan.operation(
         OperationKind::RollingUpdate,
         turn.map(|member| &member.name),
-        format!("{updated} of {} members are up to date", desired.nodes),
+        step,
         None,
     );
     match turn {
@@ -148,19 +173,13 @@ fn next_restart<'a, 'b>(
 
 /// Makes drained members active again when they have no reason to be drained: after their restart,
 /// when it is no longer their turn, or when their removal was cancelled.
-fn release(
-    desired: &DesiredState,
-    members: &Members<'_>,
-    turn: Option<&Member<'_>>,
-    plan: &mut Plan,
-) {
+fn release(members: &Members<'_>, turn: Option<&Member<'_>>, plan: &mut Plan) {
     for member in members.staying() {
         let Some(node) = member.node else { continue };
         let its_turn = turn.is_some_and(|turn| turn.name == member.name);
         let again = match node.state {
             NodeState::Decommissioning => true,
             // Nothing returns to the node until it serves clients again.
-            NodeState::Draining if !member.outdated(desired) => member.whole(),
             NodeState::Draining => !its_turn && member.whole(),
             NodeState::Active | NodeState::Cordoned | NodeState::Lost => false,
         };
@@ -206,18 +225,24 @@ fn advance(
     if node.state == NodeState::Draining {
         let drain = node.drain.as_ref();
         if drain.is_some_and(|drain| may_stop(desired, observed, drain)) {
+            let why = match member.outdated(desired) {
+                true => "the member is drained, and restarts with the new spec",
+                false => "the member is drained, and restarts before it runs out of memory",
+            };
             plan.step(Step::DeletePod {
                 member: member.name.clone(),
                 uid: pod.uid.clone(),
                 force: false,
-                why: "the member is drained, and restarts with the new spec".to_owned(),
+                why: why.to_owned(),
             });
         } else {
             plan.blocker(BlockerKind::Draining, name, progress(drain));
         }
         return;
     }
-    if let Some((kind, reason)) = soaking(desired, observed, members) {
+    if member.outdated(desired)
+        && let Some((kind, reason)) = soaking(desired, observed, members)
+    {
         plan.blocker(kind, name, reason);
         return;
     }

@@ -142,6 +142,8 @@ fn observe_node(
             bytes: node.warm_disk_bytes,
             free_bytes: node.warm_disk_free_bytes,
         },
+        memory_bytes: node.memory_bytes,
+        memory_limit_bytes: Some(node.memory_limit_bytes).filter(|bytes| *bytes > 0),
         requests: node.requests,
         requests_failed: node.requests_failed,
         drain: drain.filter(|_| drained).map(|drain| Drain {

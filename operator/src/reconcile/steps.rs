@@ -128,7 +128,8 @@ impl<C: Connect> Reconciler<C> {
                         .warning(cluster, "StepFailed", &error.to_string())
                         .await;
                     // These steps do not affect others: for example, the storage class may not
-                    // support expansion.
+                    // support expansion. A later step may be what the cluster needs before it
+                    // accepts a state.
                     let is_alone = matches!(
                         step,
                         Step::GrowVolume { .. }
@@ -136,6 +137,12 @@ impl<C: Connect> Reconciler<C> {
                                 volume: Volume::Warm,
                                 ..
                             }
+                    ) || matches!(
+                        (step, &error),
+                        (
+                            Step::SetNodeState { .. },
+                            ReconcileError::Admin(AdminError::Rejected(_))
+                        )
                     );
                     if !is_alone || error.is_name_conflict() {
                         return Err(error);

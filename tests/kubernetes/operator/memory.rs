@@ -38,6 +38,14 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
                 .await?;
             let members = chat.ready().await?.status.context("no status")?.members;
             ensure!(members.iter().all(|one| one.restarts == 0), "{members:?}");
+            // The operator restarts members by these figures.
+            let nodes = printed(trial, &["admin", NAME, "nodes", "-o", "json"]).await?;
+            let node = &serde_json::from_str::<serde_json::Value>(&nodes)?["nodes"][0];
+            let used_mib = node["memory_bytes"].as_u64().unwrap_or(0) >> 20;
+            ensure!(
+                node["memory_limit_bytes"] == 512 << 20 && (16..512).contains(&used_mib),
+                "{node}"
+            );
 
             let Some(bed) = &trial.bed else {
                 println!("SKIPPED: a killed container: this needs the test bed");

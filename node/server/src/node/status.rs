@@ -285,6 +285,8 @@ impl Node {
             clock_offset_ms: clock::offset_ms(),
             requests: self.gateway.metrics().requests(),
             requests_failed: self.gateway.metrics().server_errors(),
+            memory_bytes: carillon_base::memory::used_bytes().unwrap_or(0),
+            memory_limit_bytes: carillon_base::memory::limit_bytes().unwrap_or(0),
         };
         let replicas = replicas
             .iter()

@@ -94,6 +94,8 @@ fn node(index: u32) -> NodeObservation {
             free_bytes: 9 << 30,
         },
         warm_disk: Disk::default(),
+        memory_bytes: 100 << 20,
+        memory_limit_bytes: Some(512 << 20),
         requests: 10_000,
         requests_failed: 0,
         drain: None,
@@ -387,6 +389,41 @@ fn single_node_restarts_despite_violations() {
         [&member(0)],
         "the leaders cannot move, so the Pod is deleted without a complete drain"
     );
+}
+
+#[test]
+fn members_that_run_out_of_memory_restart_one_at_a_time() {
+    let mut seen = observed(3);
+    for index in 0..3 {
+        of(&mut seen, index).memory_bytes = 470 << 20;
+    }
+    let steps = |seen: &ObservedState| plan(&desired(3), seen).steps;
+    assert_eq!(steps(&seen), [set_state(1, NodeState::Draining)]);
+    of(&mut seen, 1).state = NodeState::Draining;
+    of(&mut seen, 1).drain = drained(true, 100);
+    assert!(matches!(
+        &steps(&seen)[..],
+        [Step::DeletePod { member: name, why, .. }] if *name == member(1) && why.contains("memory")
+    ));
+    // The new process needs as much at once. It serves for a while, and the next member restarts.
+    seen.pods.get_mut(&member(1)).expect("a Pod").ready_since_s = Some(NOW_S - 1);
+    assert_eq!(steps(&seen), [set_state(1, NodeState::Active)]);
+    of(&mut seen, 1).state = NodeState::Active;
+    assert_eq!(steps(&seen), [set_state(2, NodeState::Draining)]);
+}
+
+#[test]
+fn scale_in_waits_until_enough_members_are_active() {
+    let mut seen = observed(4);
+    of(&mut seen, 1).state = NodeState::Draining;
+    assert_eq!(
+        plan(&desired(3), &seen).steps,
+        [set_state(1, NodeState::Active)]
+    );
+    of(&mut seen, 1).state = NodeState::Cordoned;
+    let waits = plan(&desired(3), &seen);
+    assert_eq!(waits.steps, []);
+    assert_eq!(waits.blockers[0].kind, BlockerKind::DisruptionNotAllowed);
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub struct Cluster {
     pub last_id: u64,
     pub after_s: u32,
     pub lost_max: u32,
+    /// Processes that started before this time have nearly reached their memory limit.
+    pub memory_full_before_s: u64,
 }
 
 pub struct Node {
@@ -371,6 +373,10 @@ impl World {
             caught_up: self.wrong_plan == WrongPlan::IgnoresLag || self.serves(id),
             disk: Disk::default(),
             warm_disk: Disk::default(),
+            memory_bytes: node.up_since_s.map_or(0, |since| {
+                u64::from(since < self.cluster.memory_full_before_s)
+            }),
+            memory_limit_bytes: Some(1),
             requests: 0,
             requests_failed: 0,
             drain: drained.then(|| Drain {

@@ -25,6 +25,7 @@ pub fn happen(world: &mut World) {
         29..=31 => container_is_started_again(world),
         32 => drained_by_hand(world),
         33 => change_pool(world),
+        34 => world.cluster.memory_full_before_s = world.now_s,
         _ => {}
     }
 }

@@ -33,7 +33,16 @@ pub fn reconcile(world: &mut World) {
                 continue;
             }
         }
+        let request = match step {
+            Step::SetNodeState { node, state, .. } => Some((node, state)),
+            _ => None,
+        };
         execute(world, (&desired, &observed), step);
+        // Stricter than the real operator: no plan may need its later steps to get one accepted.
+        let state_of = |node| world.cluster.nodes.get(&node).map(|node| node.state);
+        if request.is_some_and(|(node, state)| state_of(node) != Some(state)) {
+            return;
+        }
     }
 }
 
