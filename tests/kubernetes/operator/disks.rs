@@ -22,7 +22,7 @@ const SIZES: [&str; 4] = ["2Gi", "3Gi", "4Gi", "5Gi"];
 const SMALL: &str = "300Mi";
 /// Free space that messages fill up, so that the test does not depend on how fast the machine is.
 /// The volumes grow below about 48 MiB.
-const MESSAGES_BYTES: u64 = 64 << 20;
+const MESSAGES_BYTES: u64 = 58 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 const GONE_LIMIT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const SOME_MESSAGES: u64 = 150;
+const SOME_MESSAGES: u64 = 60;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
 
 /// Creates a Service that is not the operator's, so it stays when the cluster is deleted.

@@ -25,7 +25,7 @@ const ROLLING_UPDATE_SHORTEST: Duration = Duration::from_secs(10);
 const RESTORE_LIMIT: Duration = Duration::from_secs(90);
 /// Twice the time that kubelets need to copy a Secret to its Pods, and a reserve.
 const ROTATION_LIMIT: Duration = Duration::from_secs(420);
-const SOME_MESSAGES: u64 = 150;
+const SOME_MESSAGES: u64 = 60;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit until a node uses a renewed certificate. A kubelet checks Secrets once a minute.
 const RELOAD_LIMIT: Duration = Duration::from_secs(180);
@@ -54,6 +54,8 @@ async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
     let test = "an upgrade";
     Test::new(test, json!({}), Kind::Planned)
         .long(3)
+        // Twenty messages a second, so that some are in flight at each restart.
+        .with_load(|load| load.send_interval = Duration::from_millis(500))
         .run(async |trial| {
             let chat = &trial.chat;
             let begins = async {
@@ -228,6 +230,7 @@ async fn call_until_success(chat: &ChatCluster, image: &str) -> anyhow::Result<(
 async fn settings_resources_and_certificates_can_change() -> anyhow::Result<()> {
     let test = "settings, resources and certificates";
     Test::new(test, json!({}), Kind::Planned)
+        .long(3)
         .run(async |trial| {
             let chat = &trial.chat;
             let change = json!({

@@ -35,13 +35,13 @@ const PREPARED_LIMIT: Duration = Duration::from_secs(480);
 const MAKING_SHORTEST: Duration = Duration::from_secs(6);
 /// Time over which a draining node disconnects its clients.
 const DRAIN_TIME: &str = "2s";
-/// Average time between two sends of a device. Ten devices send twenty messages a second, which
+/// Average time between two sends of a device. Ten devices send eight messages a second, which
 /// leaves the CPU to four clusters at a time and to Kubernetes.
-const SEND_INTERVAL: Duration = Duration::from_millis(500);
+const SEND_INTERVAL: Duration = Duration::from_millis(1_250);
 /// Time between two other calls of a device.
-const CALL_INTERVAL: Duration = Duration::from_secs(1);
+const CALL_INTERVAL: Duration = Duration::from_secs(4);
 /// Acknowledged messages that count as progress.
-const SOME_MESSAGES: u64 = 60;
+const SOME_MESSAGES: u64 = 24;
 /// Time limit for `SOME_MESSAGES`.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
 const CLIENT_PORT: u16 = 7400;

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard, Semaphore, SemaphorePermit};
 
-/// Maximum number of members of all running tests. This many keep two cores busy. With 14,
-/// elections time out as soon as another program needs the CPU.
-const MEMBERS_MAX: usize = 10;
+/// Maximum number of members of all running tests. This many keep two cores busy.
+const MEMBERS_MAX: usize = 13;
 /// Time in which the harness has started all tests. It has no event for that.
 const START_TIME: Duration = Duration::from_millis(500);
 

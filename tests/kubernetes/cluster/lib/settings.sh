@@ -13,6 +13,9 @@ IMAGES=$STATE/images
 RUN=$STATE/run
 ADMIN=$RUN/admin.kubeconfig
 
+# The programs of Kubernetes collect garbage less often: the tests lack CPU time, not memory.
+export GOGC=400
+
 BRIDGE=ckube
 # The bridge has this address with all IP families, for servers of tests.
 HOST_IP=10.99.0.1
