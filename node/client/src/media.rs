@@ -46,15 +46,7 @@ impl Api {
             size_bytes,
         };
         let upload = chat::create_upload(&self.caller, request).await?;
-        let method: Method = upload.method.parse().map_err(unusable)?;
-        let mut request = Request::builder().method(method).uri(upload.upload_url);
-        for (name, value) in upload.headers {
-            request = request.header(name, value);
-        }
-        let left = size_bytes;
-        let body = Body::new(Upload { data, left });
-        let request = request.header(CONTENT_LENGTH, size_bytes).body(body);
-        ask("upload", request.map_err(unusable)?).await?;
+        send_file(&upload, size_bytes, data).await??;
         Ok(v1::Media {
             url: upload.url,
             name: name.to_owned(),
@@ -83,7 +75,17 @@ impl Api {
         let urls = self.media_urls(&[url]).await?;
         let url = crate::api::present(urls.into_iter().next(), "get_media_urls")?;
         let request = Request::get(url).body(Body::empty()).map_err(unusable)?;
-        let (host, mut body) = ask("download", request).await?;
+        let (host, status, mut body) = ask("download", request).await?;
+        if status == StatusCode::NOT_FOUND {
+            return Err(ClientError::from_api_error(ApiError {
+                code: Code::FailedPrecondition,
+                reason: Reason::MediaNotFound.name().to_owned(),
+                message: format!("the store at {host} does not have the file"),
+                metadata: BTreeMap::new(),
+                retry_delay: None,
+            }));
+        }
+        check("download", &host, status)?;
         let pieces = stream::poll_fn(move |cx| {
             loop {
                 let frame = ready!(Pin::new(&mut body).poll_frame(cx));
@@ -102,9 +104,39 @@ impl Api {
     }
 }
 
-/// Sends a request to the object store. Returns its host and the body of a successful response.
-async fn ask(what: &'static str, request: Request<Body>) -> Result<(String, Body), ClientError> {
-    let (uri, is_download) = (request.uri(), request.method() == Method::GET);
+/// Sends a file to the signed URL of an upload.
+///
+/// # Errors
+/// After the outer error the same `upload` can be tried again, which costs none of the user's
+/// budget. The inner one means that the store has rejected the URL, such as after its expiry.
+pub async fn send_file(
+    upload: &v1::CreateUploadResponse,
+    size_bytes: u64,
+    data: impl AsyncRead + Send + Unpin + 'static,
+) -> Result<Result<(), ClientError>, ClientError> {
+    let method: Method = upload.method.parse().map_err(unusable)?;
+    let mut request = Request::builder().method(method).uri(&upload.upload_url);
+    for (name, value) in &upload.headers {
+        request = request.header(name, value);
+    }
+    let left = size_bytes;
+    let body = Body::new(Upload { data, left });
+    let request = request.header(CONTENT_LENGTH, size_bytes).body(body);
+    let (host, status, _) = ask("upload", request.map_err(unusable)?).await?;
+    let is_transient = status.is_server_error()
+        || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+    match check("upload", &host, status) {
+        Err(error) if is_transient => Err(error),
+        outcome => Ok(outcome),
+    }
+}
+
+/// Sends a request to the object store. Returns its host and its response.
+async fn ask(
+    what: &'static str,
+    request: Request<Body>,
+) -> Result<(String, StatusCode, Body), ClientError> {
+    let uri = request.uri();
     let host = uri.authority().map(ToString::to_string).unwrap_or_default();
     let client = Client::builder(TokioExecutor::new());
     let answer = match uri.scheme_str() {
@@ -119,24 +151,18 @@ async fn ask(what: &'static str, request: Request<Body>) -> Result<(String, Body
         _ => client.build_http().request(request).await,
     };
     let answer = answer.map_err(|error| failed(what, &host, &error))?;
-    let status = answer.status();
-    if is_download && status == StatusCode::NOT_FOUND {
-        return Err(ClientError::from_api_error(ApiError {
-            code: Code::FailedPrecondition,
-            reason: Reason::MediaNotFound.name().to_owned(),
-            message: format!("the store at {host} does not have the file"),
-            metadata: BTreeMap::new(),
-            retry_delay: None,
-        }));
-    }
-    if !status.is_success() {
-        return Err(ClientError::Unavailable {
+    Ok((host, answer.status(), Body::new(answer.into_body())))
+}
+
+fn check(what: &'static str, host: &str, status: StatusCode) -> Result<(), ClientError> {
+    match status.is_success() {
+        true => Ok(()),
+        false => Err(ClientError::Unavailable {
             what,
-            endpoint: host,
+            endpoint: host.to_owned(),
             message: format!("the store returned {status}"),
-        });
+        }),
     }
-    Ok((host, Body::new(answer.into_body())))
 }
 
 /// Converts an error together with its causes, which have more details.

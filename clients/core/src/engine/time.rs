@@ -9,7 +9,7 @@ const RETRY_FIRST_MS: u64 = 100;
 /// Maximum wait between two attempts.
 const RETRY_MAX_MS: u64 = 5_000;
 
-/// The same for uploads. Each attempt counts against the user's daily budget.
+/// The same for uploads. An attempt that the store rejects counts against the user's daily budget.
 const UPLOAD_RETRY_FIRST_MS: u64 = 2_000;
 const UPLOAD_RETRY_MAX_MS: u64 = 3_600_000;
 /// Maximum wait for a time of day. The uptime stands still while the device sleeps.

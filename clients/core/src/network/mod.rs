@@ -30,6 +30,7 @@ pub(crate) type Deliver = Arc<dyn Fn(Input, Option<OwnedSemaphorePermit>) + Send
 struct Context {
     cluster: Arc<Cluster>,
     files: Files,
+    uploads: transfer::Uploads,
     deliver: Deliver,
     client: Arc<OnceLock<Client>>,
 }
@@ -63,6 +64,7 @@ impl Network {
             context: Context {
                 cluster,
                 files,
+                uploads: transfer::Uploads::default(),
                 deliver,
                 client,
             },
@@ -116,7 +118,10 @@ impl Network {
                     }
                 });
             }
-            Effect::ReleaseFile { name, url } => context.files.release(&name, url.as_deref()),
+            Effect::ReleaseFile { name, url } => {
+                context.uploads.forget(&context.files.outbox_path(&name));
+                context.files.release(&name, url.as_deref());
+            }
         }
     }
 }
@@ -187,8 +192,8 @@ impl Context {
                         None,
                     )
                 };
-                let url = transfer::upload(cluster, &self.files.outbox_path(&name), &media, report)
-                    .await?;
+                let path = self.files.outbox_path(&name);
+                let url = transfer::upload(cluster, &self.uploads, &path, &media, report).await?;
                 Response::Uploaded { url }
             }
             Request::Outbox {

@@ -1,5 +1,6 @@
 //! Uploads and downloads.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
@@ -8,9 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use carillon_client::{Api, ClientError};
+use carillon_client::send_file;
 use carillon_proto::v1;
 use futures_util::StreamExt as _;
+use parking_lot::Mutex;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWriteExt as _, ReadBuf};
 use tokio::time::{Instant, timeout};
@@ -51,32 +53,60 @@ fn stalled(what: &str) -> Error {
     )
 }
 
+/// The signed URLs of unfinished uploads, by file. A retry uses its URL again, because each new one
+/// counts against the user's daily budget. The outbox limits their number.
+#[derive(Clone, Default)]
+pub(super) struct Uploads(Arc<Mutex<HashMap<PathBuf, v1::CreateUploadResponse>>>);
+
+impl Uploads {
+    pub(super) fn forget(&self, path: &Path) {
+        self.0.lock().remove(path);
+    }
+
+    async fn target(
+        &self,
+        cluster: &Cluster,
+        path: &Path,
+        media: &v1::Media,
+    ) -> Result<v1::CreateUploadResponse> {
+        if let Some(known) = self.0.lock().get(path) {
+            return Ok(known.clone());
+        }
+        let request = v1::CreateUploadRequest {
+            mime_type: media.mime_type.clone(),
+            size_bytes: media.size_bytes,
+        };
+        let created = cluster.call(request).await?;
+        self.0.lock().insert(path.to_owned(), created.clone());
+        Ok(created)
+    }
+}
+
 /// Uploads a file, and returns its address.
 pub(super) async fn upload(
     cluster: &Cluster,
+    uploads: &Uploads,
     path: &Path,
     media: &v1::Media,
     report: impl Fn(u64),
 ) -> Result<String> {
     let read_bytes = Arc::new(AtomicU64::new(0));
-    let attempt = |api: Api| {
-        let read_bytes = read_bytes.clone();
-        async move {
-            let file = match File::open(path).await {
-                Ok(file) => CountedFile { file, read_bytes },
-                Err(error) => return Ok(Err(Error::file("read", path, error))),
-            };
-            let uploaded = api
-                .upload(&media.name, &media.mime_type, media.size_bytes, file)
-                .await?;
-            Ok::<_, ClientError>(Ok(uploaded.url))
-        }
-    };
-    let mut uploading = pin!(cluster.with_api(attempt));
+    let mut uploading = pin!(async {
+        let opened = File::open(path).await;
+        let file = CountedFile {
+            file: opened.map_err(|error| Error::file("read", path, error))?,
+            read_bytes: read_bytes.clone(),
+        };
+        let target = uploads.target(cluster, path, media).await?;
+        let outcome = send_file(&target, media.size_bytes, file).await?;
+        uploads.forget(path);
+        outcome?;
+        Ok(target.url)
+    });
     let (mut reported_bytes, mut progressed_at) = (0, Instant::now());
     while progressed_at.elapsed() < STALL_TIMEOUT {
         if let Ok(result) = timeout(PROGRESS_INTERVAL, &mut uploading).await {
-            return result?;
+            return result;
         }
         let bytes = read_bytes.load(Ordering::Relaxed);
         if bytes != reported_bytes {
