@@ -7,7 +7,7 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable
 
-from . import Failure, files, patterns, truth
+from . import Failure, files, patterns, truth, wire
 from .checker import Written, describe, require
 from .device import RUNNERS, Device
 from .final_checks import FinalChecks
@@ -96,7 +96,10 @@ class Play:
         if device not in self._devices:
             port = RUNNERS[self._runner]
             nodes = [getattr(node, port) for node in self._site.cluster.nodes]
-            proxy = Proxy(nodes, self._site.tls(port))
+            frames = {"client": wire.Grpc, "web": wire.WebSocket}[port]
+            has_faults = any(step.name == "fault" for step in self._scenario.steps)
+            stores = [node.http for node in self._site.cluster.nodes]
+            proxy = Proxy(nodes, self._site.tls(port), frames if has_faults else None, stores)
             await proxy.listen()
             directory = self._directory / device
             self._devices[device] = Device(self._runner, directory, proxy, self._wait_seconds)
@@ -143,7 +146,7 @@ class Play:
             endpoints=one.proxy.endpoints,
             user=user,
             directory=str(one.directory),
-            **({"token": token} if token else {}),
+            **({"token": token, "ca_pem": self._site.ca_pem()} if token else {}),
             **limits,
         )
 
@@ -228,6 +231,18 @@ class Play:
 
     async def step_cut(self, **device: str) -> None:
         (await self._device(**device)).proxy.cut()
+
+    async def step_fault(self, fault: str, **device: str) -> None:
+        (await self._device(**device)).proxy.faults.begin(fault)
+
+    async def step_fault_happened(self, **device: str) -> None:
+        faults = (await self._device(**device)).proxy.faults
+
+        async def has_happened() -> bool:
+            return faults.has_happened()
+
+        await self._poll(has_happened, bool, f"the fault {faults.name} to happen")
+        faults.begin(None)
 
     async def _call(self, method: str, user: str = "bob", **request: object) -> None:
         fields = calls()[method].fields

@@ -4,21 +4,43 @@ import asyncio
 import contextlib
 import socket
 import ssl
+from collections.abc import Callable
+from typing import NamedTuple
+
+from . import wire
+from .faults import Faults
 
 CHUNK_BYTES = 65_536
 # Small, so that a node soon has to queue what a stalled device does not read.
 RECEIVE_BUFFER_BYTES = 32_768
 
 
-class Proxy:
-    """Forwards plain connections to the nodes, with TLS if `tls` is given.
+class Tls(NamedTuple):
+    """The settings of the proxy's two sides."""
 
-    The modes are those of the step `network`, which README.md describes.
+    to_device: ssl.SSLContext
+    to_node: ssl.SSLContext
+
+
+class Proxy:
+    """Forwards connections to the nodes. With `tls`, it decrypts and encrypts them again.
+
+    The modes are those of the step `network`, which README.md describes. With `frames`, the proxy
+    can make `faults`, and also forwards to the media stores at the addresses `stores`.
     """
 
-    def __init__(self, nodes: list[str], tls: ssl.SSLContext | None) -> None:
+    def __init__(
+        self,
+        nodes: list[str],
+        tls: Tls | None,
+        frames: type[wire.Grpc | wire.WebSocket] | None,
+        stores: list[str],
+    ) -> None:
         self.endpoints: list[str] = []
-        self._nodes, self._tls = nodes, tls
+        self.faults = Faults()
+        self._nodes, self._tls, self._frames = nodes, tls, frames
+        # The proxy's address for each store.
+        self._stores = dict.fromkeys(stores if frames else [], "")
         self._mode = "online"
         self._mode_changed = asyncio.Event()
         self._servers: list[asyncio.Server] = []
@@ -26,17 +48,22 @@ class Proxy:
         self._connections: set[asyncio.Task] = set()
 
     async def listen(self) -> None:
-        for node in self._nodes:
+        scheme = "https" if self._tls else "http"
+        self.endpoints = [f"{scheme}://{await self._listen_for(node)}" for node in self._nodes]
+        for store in self._stores:
+            self._stores[store] = await self._listen_for(store)
+            assert len(self._stores[store]) == len(store), "URLs must keep their length"
 
-            def accept(reader, writer, node=node) -> None:
-                self._writers.add(writer)
-                connection = asyncio.create_task(self._forward(node, reader, writer))
-                self._connections.add(connection)
-                connection.add_done_callback(self._connections.discard)
+    async def _listen_for(self, node: str) -> str:
+        def accept(reader, writer) -> None:
+            self._writers.add(writer)
+            connection = asyncio.create_task(self._forward(node, reader, writer))
+            self._connections.add(connection)
+            connection.add_done_callback(self._connections.discard)
 
-            server = await asyncio.start_server(accept, "127.0.0.1", 0)
-            self._servers.append(server)
-            self.endpoints.append(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        tls = self._tls and self._tls.to_device
+        self._servers.append(await asyncio.start_server(accept, "127.0.0.1", 0, ssl=tls))
+        return f"127.0.0.1:{self._servers[-1].sockets[0].getsockname()[1]}"
 
     def set_mode(self, mode: str) -> None:
         # A connection that has lost bytes cannot continue.
@@ -72,8 +99,8 @@ class Proxy:
                 writers.append(to_node)
                 self._writers.add(to_node)
                 copies = [
-                    asyncio.create_task(self._copy(from_device, to_node, "requests")),
-                    asyncio.create_task(self._copy(from_node, to_device, "responses")),
+                    asyncio.create_task(self._copy(from_device, to_node, node, "requests")),
+                    asyncio.create_task(self._copy(from_node, to_device, node, "responses")),
                 ]
                 await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
         except OSError:
@@ -95,14 +122,31 @@ class Proxy:
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
             await asyncio.get_running_loop().sock_connect(raw, (host, int(port)))
             on_error.pop_all()
-        name = host if self._tls else None
-        return await asyncio.open_connection(sock=raw, ssl=self._tls, server_hostname=name)
+        tls, name = (self._tls.to_node, host) if self._tls else (None, None)
+        return await asyncio.open_connection(sock=raw, ssl=tls, server_hostname=name)
 
-    async def _copy(self, reader, writer, direction: str) -> None:
+    def _editor(self, node: str, direction: str) -> Callable[[bytes], bytes]:
+        """Returns the function that turns the bytes of one connection into those to forward."""
+        frames = self._frames and self._frames(direction, self.faults.edit)
+
+        def edit(chunk: bytes) -> bytes:
+            if node in self._stores:
+                if self.faults.breaks(chunk):
+                    raise ConnectionResetError
+                return chunk
+            chunk = frames.feed(chunk)
+            for store, own in self._stores.items():
+                chunk = chunk.replace(f"//{store}/".encode(), f"//{own}/".encode())
+            return chunk
+
+        return edit if frames else bytes
+
+    async def _copy(self, reader, writer, node: str, direction: str) -> None:
+        edit = self._editor(node, direction)
         with contextlib.suppress(OSError):
             while chunk := await reader.read(CHUNK_BYTES):
                 while self._mode == f"stall_{direction}":
                     await self._mode_changed.wait()
                 if self._mode != f"lose_{direction}":
-                    writer.write(chunk)
+                    writer.write(edit(chunk))
                     await writer.drain()

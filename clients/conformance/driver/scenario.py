@@ -24,6 +24,7 @@ NETWORKS = (
     "stall_responses",
     "stall_requests",
 )
+FAULTS = ("lose_pushes", "resync_pushes", "second_hello", "forget_send", "break_uploads")
 ITEM_FIELDS = set("sender kind text edited attachments reactions delivery reason".split())
 ROW_FIELDS = set("id title preview unread mentions pinned draft".split())
 RANGE = re.compile(r"([a-z]+)(\d+)\.\.\1(\d+)")
@@ -59,6 +60,8 @@ STEPS = {
     "type_until_seen": "device! by! conversation",
     "network": "mode! device",
     "cut": "device",
+    "fault": "fault! device",
+    "fault_happened": "device",
     "say": "text! user conversation mentions expiry_seconds padding_bytes",
     "edit_repeatedly": "message! text!",
     "create_groups": "names!",
@@ -159,7 +162,8 @@ def parse_step(source: object) -> Step:
     if missing := [one[:-1] for one in declared if one[-1] == "!" and one[:-1] not in arguments]:
         raise ScenarioError(f"{name}: missing {missing}")
     check_keys(arguments.get("limits", {}), LIMITS, name)
-    for key, allowed in {"device": DEVICES, "by": DEVICES, "user": USERS, "mode": NETWORKS}.items():
+    values = {"device": DEVICES, "by": DEVICES, "user": USERS, "mode": NETWORKS, "fault": FAULTS}
+    for key, allowed in values.items():
         if key in arguments:
             check_keys({arguments[key]: None}, allowed, name)
     for key, fields in PATTERN_FIELDS.items():

@@ -18,6 +18,7 @@ from websockets.asyncio import client as websocket
 from websockets.exceptions import WebSocketException
 
 from . import Failure
+from .proxy import Tls
 from .scenario import calls
 
 SHARDS = 3
@@ -65,6 +66,8 @@ class Site:
         else:
             self._ca, self._signers = CertificateAuthority(directory), Signers(directory)
             certificate, key = self._ca.issue("carillon://compatibility/node/n1", "IP:127.0.0.1")
+            self._chain, self._key = directory / "chain.pem", key
+            self._chain.write_text(certificate.read_text() + self.ca_pem())
             (directory / "jwks.json").write_text(self._signers.jwks())
             sections = (
                 f'[tls]\nca = "{self._ca.certificate}"\n'
@@ -74,19 +77,26 @@ class Site:
             )
             extra = SETTINGS + SECURED_CLIENTS + sections
             self.cluster = Cluster(nodes=1, shards=1, extra=extra, dev=False)
+        tls = self.tls("web")
         self.http = httpx.AsyncClient(
-            verify=self.tls("web") or False, timeout=CALL_SECONDS_MAX, trust_env=False
+            verify=tls.to_node if tls else False, timeout=CALL_SECONDS_MAX, trust_env=False
         )
         self._paused: set[int] = set()
 
-    def tls(self, port: str) -> ssl.SSLContext | None:
+    def ca_pem(self) -> str | None:
+        return self._ca and self._ca.certificate.read_text()
+
+    def tls(self, port: str) -> Tls | None:
         """Returns the TLS settings for a node's `client` or `web` port, if it has TLS."""
         if self._ca is None:
             return None
-        context = ssl.create_default_context(cafile=self._ca.certificate)
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-        context.set_alpn_protocols(["h2" if port == "client" else "http/1.1"])
-        return context
+        to_node = ssl.create_default_context(cafile=self._ca.certificate)
+        to_node.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        to_device = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        to_device.load_cert_chain(self._chain, self._key)
+        for context in to_device, to_node:
+            context.set_alpn_protocols(["h2" if port == "client" else "http/1.1"])
+        return Tls(to_device, to_node)
 
     def token(self, user: str, seconds: int = TOKEN_SECONDS) -> str | None:
         if self._signers is None:

@@ -65,6 +65,21 @@ token_expires:
     - set_token: 3600
     - timeline: [one, two]
 
+protocol_error:
+  about: A device does not reconnect after `PROTOCOL_ERROR`, and keeps its outbox for the next start.
+  steps:
+    - start
+    - open
+    - status: online
+    - fault: second_hello
+    - send: one
+    - status: closed
+    - counted: {metric: disconnects, label: protocol_error}
+    - kill
+    - start
+    - open
+    - timeline: [one]
+
 hello_rejected:
   about: A device does not retry a hello that the cluster rejects permanently.
   steps:

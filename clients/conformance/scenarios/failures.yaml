@@ -53,6 +53,7 @@ leader_changes:
     - delivered: [{unread: 3}]
     - resume_node: 1
     # No `counted`: after a long pause, a device may have reconnected before the `resync`.
+    # gaps.resync_after_gap has one in each run.
     - timeline: [one, two, three]
     - say: four
     - timeline: [one, two, three, four]

@@ -33,6 +33,48 @@ slow_consumer:
     - timeline: [one, m1..m45, last]
     - list: [{preview: last, unread: 47}]
 
+resync_after_gap:
+  about: A device reads the entries that a `resync` with `GAP` names.
+  steps:
+    - start
+    - open
+    - say: one
+    - timeline: [one]
+    - status: online
+    - fault: resync_pushes
+    - say: [two, three]
+    - fault_happened
+    - timeline: [one, two, three]
+    - list: [{preview: three, unread: 3}]
+
+entry_beyond_the_next:
+  about: A device notices a skipped entry by the next one. It ignores a frame that it does not know.
+  steps:
+    - start
+    - open
+    - say: one
+    - timeline: [one]
+    - status: online
+    - fault: lose_pushes
+    - say: {user: carol, conversation: carol, text: hello}
+    - fault_happened
+    - say: two
+    - timeline: [one, two]
+    - list: [{id: bob, unread: 2}, {id: carol, preview: hello, unread: 1}]
+
+heartbeat_beyond_the_last:
+  about: A device notices a skipped entry by the inbox head of a heartbeat.
+  cluster: secured
+  steps:
+    - start
+    - say: one
+    - list: [{preview: one}]
+    - status: online
+    - fault: lose_pushes
+    - say: two
+    - fault_happened
+    - list: [{preview: two, unread: 2}]
+
 far_behind:
   about: A device that is too far behind skips its inbox, and never shows both sides of the gap.
   steps:

@@ -116,6 +116,44 @@ preparing_survives_a_kill:
     - network: online
     - timeline: [{text: picture, attachments: [image], delivery: sent}, after]
 
+broken_upload:
+  about: A broken upload is repeated with the same URL, and later messages wait for it.
+  steps:
+    - start
+    - open
+    - fault: break_uploads
+    - send_file: {text: report, mime_type: application/pdf}
+    - send: after
+    - fault_happened
+    - timeline: [{text: report, attachments: [file], delivery: sent}, after]
+
+retry_too_old_and_not_stored:
+  about: After `RETRY_TOO_OLD`, a device sends a message that the conversation does not have.
+  steps:
+    - say: one
+    - start
+    - open
+    - timeline: [one]
+    - fault: forget_send
+    - send: [two, three]
+    - fault_happened
+    - timeline: [one, two, three]
+
+retry_too_old_and_stored:
+  about: After `RETRY_TOO_OLD`, a device finds its message, and does not send it again.
+  steps:
+    - start
+    - open
+    - send: one
+    - timeline: [one]
+    - network: lose_responses
+    - send: two
+    - stored: [one, two]
+    # No `fault_happened`: the inbox may bring the message before the device repeats it.
+    - fault: forget_send
+    - network: online
+    - timeline: [one, two]
+
 changes_survive_a_kill:
   about: Changes made offline show at once, survive a kill, and reach the cluster.
   steps:

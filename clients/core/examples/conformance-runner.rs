@@ -77,6 +77,7 @@ impl Runner {
         let endpoints = endpoints.filter_map(Value::as_str);
         let mut options =
             Options::new(endpoints, text(command, "user"), text(command, "directory"));
+        options.ca_pem = command["ca_pem"].as_str().map(str::to_owned);
         if let Some(first) = command["token"].as_str() {
             first.clone_into(&mut self.token.lock());
             let token = self.token.clone();

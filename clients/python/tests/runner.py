@@ -85,6 +85,7 @@ class Runner:
             command["user"],
             command["directory"],
             token=token if self.token else None,
+            ca_pem=command.get("ca_pem"),
             limits=carillon.Limits(**command.get("limits", {})),
         )
         self.conversations = await self.chat.conversations()

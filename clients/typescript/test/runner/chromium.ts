@@ -1,6 +1,7 @@
 // The runner `chromium`: a page with its profile in the device's directory. It uses the DevTools protocol
 // directly, because Playwright starts the browser outside of the process group that the driver kills.
 import { spawn } from "node:child_process";
+import { hash, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync, readlinkSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
@@ -41,11 +42,18 @@ function removeLock(profile: string) {
   rmSync(`${profile}/SingletonLock`, { force: true });
 }
 
-async function openPage(profile: string) {
+/** The flags with which Chromium accepts the certificates of a CA. */
+function trust(caPem?: string) {
+  if (!caPem) return [];
+  const key = new X509Certificate(caPem).publicKey.export({ type: "spki", format: "der" });
+  return [`--ignore-certificate-errors-spki-list=${hash("sha256", key, "base64")}`];
+}
+
+async function openPage(profile: string, caPem?: string) {
   removeLock(profile);
   const browser = spawn(
     process.env.CHROMIUM ?? "chromium",
-    [...FLAGS, `--user-data-dir=${profile}`, "about:blank"],
+    [...FLAGS, ...trust(caPem), `--user-data-dir=${profile}`, "about:blank"],
     {
       stdio: ["ignore", "ignore", "inherit", "pipe", "pipe"],
     },
@@ -112,7 +120,7 @@ async function openPage(profile: string) {
 
 let page: Awaited<ReturnType<typeof openPage>> | undefined;
 for await (const command of input()) {
-  if (command.op === "start") page = await openPage(`${command.directory}/profile`);
+  if (command.op === "start") page = await openPage(`${command.directory}/profile`, command.ca_pem);
   await page?.evaluate(`run(${JSON.stringify(command)})`);
 }
 await page?.close();

@@ -97,6 +97,7 @@ private class Runner(private val scope: CoroutineScope) {
                 command.getValue("endpoints").jsonArray.map { it.jsonPrimitive.content },
                 command.text("user")!!,
                 File(command.text("directory")!!),
+                caPem = command.text("ca_pem"),
                 limits =
                     Limits(
                         syncEntriesMax = limits?.number("sync_entries_max")?.toInt(),
