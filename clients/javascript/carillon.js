@@ -324,6 +324,11 @@ export class Chat {
     this.#end();
   }
 
+  /** True after `close`, and after the cluster has rejected the device permanently. */
+  get isClosed() {
+    return Boolean(this.#over);
+  }
+
   /**
    * Iterates over events, `{ type, data }`, for one reader. Asking for the next event marks the last one as processed.
    *

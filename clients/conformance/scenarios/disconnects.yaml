@@ -73,7 +73,8 @@ protocol_error:
     - status: online
     - fault: second_hello
     - send: one
-    - status: closed
+    - status: {state: closed, reason: PROTOCOL_ERROR}
+    - timeline: [{text: one, delivery: queued}]
     - counted: {metric: disconnects, label: protocol_error}
     - kill
     - start

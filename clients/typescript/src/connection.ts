@@ -54,6 +54,7 @@ export interface Connection extends AsyncIterable<ConnectionEvent> {
   watch(lists: contract.Watch): void;
   sendFrame(frame: contract.ClientFrame): boolean;
   close(): void;
+  readonly isClosed: boolean;
 }
 
 export interface ConnectionOptions {

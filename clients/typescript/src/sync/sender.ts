@@ -121,10 +121,14 @@ export class Sender {
     });
   }
 
+  /** A rejected token or the end of the stream says nothing about an entry, which waits for the next login. */
+  #isRejection(error: unknown): error is CarillonError {
+    return isRejection(error) && error.code !== "unauthenticated" && !this.#connection.isClosed;
+  }
+
   /** Ends an entry after a rejection. Throws the errors after which it is tried again. */
   async #onError(entry: OutboxEntry, error: unknown, tried: number) {
-    // A rejected token or user ends the stream, too. The entry then waits for the next login.
-    if (!isRejection(error) || error.code === "unauthenticated") throw error;
+    if (!this.#isRejection(error)) throw error;
     const { reason, message } = error;
     // The user's list has a conversation only a moment after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
@@ -217,7 +221,7 @@ export class Sender {
         retriesErrors: false,
       });
     } catch (error) {
-      if (!isRejection(error)) show("queued");
+      if (!this.#isRejection(error)) show("queued");
       if (!isRejection(error) || error.reason !== "RETRY_TOO_OLD") throw error;
       ack = await this.#findSent(entry, error);
       if (!ack) return void (await save({ firstAttemptMs: undefined }));
@@ -265,7 +269,6 @@ export class Sender {
     if (!target || !isRetry) {
       target = {
         id,
-
         created: await call("CreateUpload", { mime_type, size_bytes }),
       };
       this.#uploads.set(conversation, target);
