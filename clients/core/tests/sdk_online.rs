@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use carillon_sdk::proto::attachment::Kind;
-use carillon_sdk::{Chat, Keyed, NewFile, Options, Status, Timeline, Updates, proto};
+use carillon_sdk::{Chat, Delivery, Keyed, NewFile, Options, Status, Timeline, Updates, proto};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -186,4 +186,54 @@ async fn store_ahead_of_cluster_starts_over_and_keeps_its_outbox() {
         rows.iter().any(|row| row.preview == "unsent")
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/core/test.sh"]
+async fn item_shows_progress_of_its_upload() {
+    // The SDK reports progress every 100 ms, and no node stores this much in that time.
+    const SIZE_BYTES: u64 = 100 << 20;
+    let (chat, directory) = online("uploader").await;
+    let source = directory.path().join("large.bin");
+    let file = std::fs::File::create(&source).expect("created");
+    file.set_len(SIZE_BYTES).expect("extended");
+    let timeline = chat.timeline("@receiver").await.expect("opened");
+    let file = NewFile::new(source, "application/zip");
+    timeline.send_file(file, "").await.expect("queued");
+    until(timeline.updates(), |items, _| {
+        let delivery = items.first().map(|item| &item.delivery);
+        matches!(
+            delivery,
+            Some(Delivery::Preparing {
+                uploaded_bytes: 1..,
+                total_bytes: SIZE_BYTES
+            })
+        )
+    })
+    .await;
+    until_sent(&timeline, 1).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/core/test.sh"]
+async fn full_database_keeps_only_the_newest_messages() {
+    let (writer, directory) = online("diarist").await;
+    let timeline = writer.timeline("@reader").await.expect("opened");
+    for number in 1..=12 {
+        timeline.send(format!("{number}")).await.expect("queued");
+    }
+    until_sent(&timeline, 12).await;
+    writer.close().await;
+
+    // Without a node, the timeline shows only what the database has.
+    let mut small = Options::new(["http://127.0.0.1:1"], "diarist", directory.path());
+    small.limits.database_bytes_max = 1;
+    small.limits.kept_messages_min = 3;
+    let chat = Chat::open(small).await.expect("opened");
+    // The chat prunes in its first turn, which has ended when this call returns.
+    chat.conversations().await.expect("opened");
+    let timeline = chat.timeline("@reader").await.expect("opened");
+    let seqs: Vec<_> = timeline.items().iter().map(|item| item.seq).collect();
+    assert_eq!(seqs, [10, 11, 12].map(Some));
+    assert!(timeline.state().has_older);
 }

@@ -217,6 +217,27 @@ describe("outbox", () => {
     expect(urls).toEqual([urls[0], urls[0]]);
   });
 
+  test("an item shows the progress of its upload", async () => {
+    const { alice, id } = users();
+    const timeline = (await open(alice)).timeline(id);
+    const send = globalThis.fetch;
+    const isUnderWay = until(timeline, ({ items: [item] }) => {
+      const delivery = item?.delivery;
+      return delivery?.state === "preparing" && delivery.progress > 0 && delivery.progress < 1;
+    });
+    // The network takes no further bytes until the view has shown some.
+    vi.spyOn(globalThis, "fetch").mockImplementation((url, request) => {
+      if (request?.method !== "PUT") return send(url, request);
+      const slow = new TransformStream({
+        transform: async (chunk, next) => (await isUnderWay, next.enqueue(chunk)),
+      });
+      return send(url, { ...request, body: (request.body as ReadableStream).pipeThrough(slow) });
+    });
+    await timeline.sendFile(new File([new Uint8Array(2_000_000)], "zeros"));
+    await isUnderWay;
+    await until(timeline, isSent(1));
+  });
+
   test("a signed URL is renewed before it expires", async () => {
     const chat = await open(users().alice);
     const { url } = await chat.upload(new Blob(["one"]));
