@@ -97,6 +97,7 @@ def test_two_people_chat_in_tutorial_app(site, projects, alice, bob, visit, tmp_
         (tmp_path / "view.png").write_bytes(png(240, 120))
         right.choose_file("[type=file]", tmp_path / "view.png")
         left.wait_for(f"{element('article img')}?.naturalWidth", 240)
+        left.shows("nav small", "view.png")
 
 
 def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob, visit):

@@ -36,6 +36,15 @@ def test_search_jumps_to_old_message_and_button_returns(alice, bob, visit):
     page.sees(TEXTS, "back at the end")
 
 
+def test_search_finds_conversation_by_its_name(alice, bob, visit):
+    bob.say(bob.create_group("Lighthouse keepers", alice), "Good evening")
+    page = visit(f"{alice.url}#none")
+    page.sees(".carillon-row", "Lighthouse keepers")
+    page.type(labelled("Search"), "keep")
+    page.click(".match", "Lighthouse keepers")
+    page.sees(TEXTS, "Good evening")
+
+
 def test_timeline_follows_at_its_end_and_else_keeps_its_place(alice, bob, visit):
     alice.say_many((f"@{bob.id}", f"message {number}.") for number in range(700))
     page = visit(f"{alice.url}&with={bob.id}")

@@ -1,16 +1,22 @@
 import type { contract } from "@carillon/client";
-import { useProfile, useSearch } from "@carillon/client/react";
+import { useConversationSearch, useProfile, useSearch } from "@carillon/client/react";
 import { Avatar, useChat } from "@carillon/client/react/components";
 import { ErrorLine } from "./errors.tsx";
 import { navigate } from "./route.ts";
 
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
+/** The contract's limit for a search by name. */
+const NAME_LENGTH_MAX = 100;
 
 export function SearchResults({ query }: { query: string }) {
   const { items, loading, error, hasMore, loadMore } = useSearch(useChat(), query);
+  const conversations = useConversationSearch(useChat(), query.length <= NAME_LENGTH_MAX ? query : "");
   const isEmpty = !items.length && !hasMore && !error;
   return (
     <div className="results">
+      {conversations.items.map(match => (
+        <Match key={match.conversation?.conversation_id} match={match} />
+      ))}
       {items.map(hit => (
         <Hit key={`${hit.message?.conversation_id} ${hit.message?.seq}`} hit={hit} />
       ))}
@@ -22,6 +28,17 @@ export function SearchResults({ query }: { query: string }) {
         </button>
       )}
     </div>
+  );
+}
+
+function Match({ match: { conversation, other } }: { match: contract.ConversationMatch }) {
+  const id = conversation?.conversation_id;
+  const name = conversation?.name || other?.name || other?.user_id || id || "";
+  return (
+    <button className="match" onClick={() => navigate({ id })}>
+      <Avatar name={name} picture={conversation?.avatar_url || other?.avatar_url} />
+      <bdi className="carillon-row-title carillon-ellipsis">{name}</bdi>
+    </button>
   );
 }
 

@@ -1,7 +1,7 @@
 // Hooks for calls that return pages. They need a network, and do not update themselves.
 import { useEffect, useMemo, useState } from "react";
 import type { Chat } from "../api.ts";
-import type { Member, Profile, SearchHit } from "../contract.ts";
+import type { ConversationMatch, Member, Profile, SearchHit } from "../contract.ts";
 
 /** A search starts when the query has not changed for this time. */
 const SEARCH_DELAY_MS = 200;
@@ -86,6 +86,19 @@ export function useSearch(
       return { items: page.hits ?? [], next: page.next_page_token };
     };
   }, [chat, words, conversationId]);
+  return usePages(read, SEARCH_DELAY_MS);
+}
+
+/** Searches the user's conversations by the beginnings of the words in their names, while the user types. */
+export function useConversationSearch(chat: Chat, query: string): Pages<ConversationMatch> {
+  const words = query.trim();
+  const read = useMemo((): ReadPage<ConversationMatch> | undefined => {
+    if (!words) return;
+    return async page_token => {
+      const page = await chat.call("SearchConversations", { query: words, page_token });
+      return { items: page.conversations ?? [], next: page.next_page_token };
+    };
+  }, [chat, words]);
   return usePages(read, SEARCH_DELAY_MS);
 }
 

@@ -178,7 +178,9 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
         ...options,
       };
       const stored = { ...media, url: OUTBOX_SCHEME + id, thumbnail };
-      const attachment = isImage ? { image: { media: stored, width, height } } : { file: { media: stored } };
+      const kind = isImage ? { image: { media: stored, width, height } } : { file: { media: stored } };
+      // Lists show the fallback as the preview of a message without a text.
+      const attachment = { ...kind, fallback: media.name };
       return this.#send(id, { text: options.text, attachments: [attachment] }, options, bytes);
     });
   }
