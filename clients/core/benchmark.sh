@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Measures an optimized build of the Rust SDK against one node. Needs `make build`.
+# Measures the Rust SDK, compiled as apps ship it, against one node. Needs `make build`.
 #   clients/core/benchmark.sh [CONVERSATIONS [MESSAGES]]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
-cargo build --locked --release --package carillon-sdk --example sdk-benchmark
-clients/with-cluster.py "$CARGO_TARGET_DIR/release/examples/sdk-benchmark" "$@"
+cargo build --locked --profile sdk --package carillon-sdk --package carillon-ffi --example sdk-benchmark
+clients/with-cluster.py "$CARGO_TARGET_DIR/sdk/examples/sdk-benchmark" "$@"

@@ -31,8 +31,8 @@ install_ffi_tools() (
 select_library() {
     case ${1:-} in
     "")
-        cargo build --release --locked --package carillon-ffi >&2
-        LIBRARY=$CARGO_TARGET_DIR/release/$LIBRARY_NAME
+        cargo build --profile sdk --locked --package carillon-ffi >&2
+        LIBRARY=$CARGO_TARGET_DIR/sdk/$LIBRARY_NAME
         ;;
     --debug)
         LIBRARY=$CARILLON_SDK_BIN_DIR/$LIBRARY_NAME
