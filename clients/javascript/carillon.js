@@ -467,8 +467,8 @@ export class Chat {
   /** Makes one attempt of a call. */
   async #ask(endpoint, name, request, timeoutMs) {
     const token = await this.#token();
-    const { user } = this.#options;
-    const whom = token ? { authorization: `Bearer ${token}` } : { "carillon-user": user };
+    // After another user has signed in, `token` may return theirs. With the name, the node rejects it.
+    const whom = { "carillon-user": this.#options.user, ...(token && { authorization: `Bearer ${token}` }) };
     const said = toJson(request);
     let answer, body;
     try {

@@ -306,6 +306,14 @@ test("client retries until it gets a valid token", async () => {
   chat.close();
 });
 
+test("call names its user beside the token, so that a node rejects the token of another user", async t => {
+  const fetched = t.mock.method(globalThis, "fetch");
+  answer = () => [200, {}];
+  await new Chat({ endpoints: ["http://a"], user: "alice", token: () => "of.bob", stream: false }).call("GetSettings");
+  const { headers } = fetched.mock.calls[0].arguments[1];
+  assert.deepEqual([headers.authorization, headers["carillon-user"]], ["Bearer of.bob", "alice"]);
+});
+
 test("late reader gets the latest presence of each user and the number of skipped room messages", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);
