@@ -335,8 +335,8 @@ export class Chat {
    * - `message`, `state`, `contact`: the next inbox entry, by its content;
    * - `timeline_head`, `timeline_message`: the last entry of a large group, and each later one that the user may see;
    * - `messages_updated`: edits, deletions, reactions and pins in a watched conversation. `Timeline` applies them;
-   * - `connected` (`{ endpoint, session_id, features, inbox_cursor }`), `disconnected` (an error): the client
-   *   reconnects automatically;
+   * - `connected` (`{ endpoint, session_id, features, inbox_cursor, clock_offset_ms }`), `disconnected` (an error):
+   *   the client reconnects automatically. `clock_offset_ms` is how far the cluster's clock is ahead of this device's;
    * - `caught_up`: all entries that existed when the client connected have been read;
    * - `inbox_expired` (`{ after, through }`): entries expired while the device was offline. ListConversations returns
    *   the changed conversations;
@@ -634,7 +634,8 @@ export class Chat {
     this.#watching.clear();
     this.#sendWatch();
     const { session_id, features = [] } = welcome;
-    this.#queueEvent("connected", { endpoint, session_id, features, inbox_cursor: this.#options.cursor });
+    const inbox_cursor = this.#options.cursor, clock_offset_ms = this.#clockOffsetMs;
+    this.#queueEvent("connected", { endpoint, session_id, features, inbox_cursor, clock_offset_ms });
     this.#sendMore();
   }
 

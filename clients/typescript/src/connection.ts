@@ -41,7 +41,10 @@ export type ConnectionEvent =
   | { type: "watch_ack"; data: contract.WatchAck }
   | { type: "presence"; data: contract.Presence }
   | { type: "inbox_expired"; data: { through: number } }
-  | { type: "connected"; data: { endpoint: string; features: string[]; inbox_cursor: number } }
+  | {
+      type: "connected";
+      data: { endpoint: string; features: string[]; inbox_cursor: number; clock_offset_ms: number };
+    }
   | { type: "disconnected" | "error"; data: CarillonError };
 
 export interface Connection extends AsyncIterable<ConnectionEvent> {

@@ -134,6 +134,24 @@ describe("views", () => {
     );
   });
 
+  test("a message does not expire early on a device whose clock is ahead", async () => {
+    const { alice, bob, id } = users();
+    const message = { conversation_id: id, client_message_id: "m", content: { text: "for an hour" } };
+    await cluster.as(bob)("SendMessage", { ...message, expiry: { after_seconds: 3_600 } });
+    const { now } = Date;
+    vi.spyOn(Date, "now").mockImplementation(() => now() + DAY_MS);
+    const chat = await open(alice);
+    await until(chat.timeline(id), snapshot => texts(snapshot) === "for an hour");
+    await until(chat.conversations(), ({ rows }) => rows[0]?.preview === "for an hour");
+  });
+
+  test("a position that is no seq shows the newest messages", async () => {
+    const { alice, id, say } = users();
+    await say("one");
+    const chat = await open(alice);
+    for (const around of [NaN, -1, 0.5]) await until(chat.timeline(id, { around }), isSent(1));
+  });
+
   test("search finds a message, and the timeline jumps to it", async () => {
     const { alice, id, say } = users();
     for (const text of ["one", "needle", "three", "four", "five"]) await say(text);

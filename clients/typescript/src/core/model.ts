@@ -22,6 +22,8 @@ export interface DeviceRecord {
   outboxPlace: number;
   /** The messages that were stored since the store was last pruned. */
   storedSincePrune: number;
+  /** How far the cluster's clock was ahead of this device's at the last connection. Messages expire by it. */
+  clockOffsetMs?: number;
 }
 
 /** What the store knows of a conversation's timeline. It may have messages outside of the spans, too. */

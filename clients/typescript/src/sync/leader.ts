@@ -22,6 +22,8 @@ const NAMES_DELAY_MS = 500;
 /** The store is pruned each time that this part of its limit was written. */
 const PRUNE_FRACTION = 0.1;
 const PRUNE_PAGE_HISTORIES = 500;
+/** A smaller change of the clock's offset may come from the network's delay. */
+const CLOCK_NOISE_MS = 3_000;
 
 /** The store's cursor or token belongs to another cluster, or to one that was restored from a backup. */
 const isOtherCluster = (error: unknown) => isRejection(error) && error.reason === "CURSOR_BEYOND_HEAD";
@@ -160,8 +162,12 @@ export class Leader {
     if (type === "connected") {
       this.#setStatus("online", undefined, { endpoint: data.endpoint, features: data.features });
       // The list comes first: it is current after one call, however long the catch-up takes.
-      await write(async records => {
-        records.device.cursor ??= data.inbox_cursor;
+      await write(async ({ device, changes }) => {
+        device.cursor ??= data.inbox_cursor;
+        if (Math.abs(data.clock_offset_ms - (device.clockOffsetMs ?? 0)) > CLOCK_NOISE_MS) {
+          device.clockOffsetMs = data.clock_offset_ms;
+          changes.all = true;
+        }
         return true;
       });
     } else if (type === "disconnected") {

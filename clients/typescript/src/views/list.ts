@@ -87,9 +87,13 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
       if (partOf(summary) === this.#part) entries.push(toEntry(summary));
     }
     const shown = entries.sort(byKey).slice(0, size);
-    const nowMs = Date.now();
+    const { clockOffsetMs = 0 } = device;
+    const nowMs = Date.now() + clockOffsetMs;
     const expiries = shown.map(entry => entry.summary.last_message?.expires_at_ms);
-    this.refreshAt(expiries, nowMs);
+    this.refreshAt(
+      expiries.map(ms => ms && ms - clockOffsetMs),
+      nowMs - clockOffsetMs,
+    );
     const next = shown.map((entry, index) => (!expiries[index] && entry.row) || toRow(entry.summary, nowMs));
     const rows = reuse(previous.rows, next);
     shown.forEach((entry, index) => (entry.row = rows[index]));

@@ -242,6 +242,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const missingSeqs = outside.filter(seq => !bySeq.get(seq));
     return {
       epoch: records.device.epoch,
+      clockOffsetMs: records.device.clockOffsetMs ?? 0,
       history,
       summary,
       outbox,
@@ -270,7 +271,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const wasRunning = this.#pages.running;
     const position = this.#moves.splice(0).reduce((moved, move) => move(moved), this.#position);
     const stored = await context.read(records => this.#read(records, position));
-    const { history, summary, outbox, window, bySeq, profiles, epoch } = stored;
+    const { history, summary, outbox, window, bySeq, profiles, epoch, clockOffsetMs } = stored;
     const isOnline = context.status.state === "online";
     const nowMs = Date.now();
     this.#position = window.position;
@@ -301,7 +302,8 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     }
 
     const changes = outbox.filter(entry => entry.kind !== "send");
-    const present = (message: StoredMessage) => changes.reduce(withChange, atTime(message, nowMs));
+    const present = (message: StoredMessage) =>
+      changes.reduce(withChange, atTime(message, nowMs + clockOffsetMs));
     const profileOf = ({ sender_id: sender = "" }: contract.Message) =>
       profiles.get(sender) ?? (summary?.other_user?.user_id === sender ? summary.other_user : undefined);
     const item = (message: contract.Message, delivery: Delivery): TimelineItem => {
@@ -327,7 +329,9 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     ];
 
     const typing = this.#members.typing(window.messages, nowMs);
-    const expiries = [...bySeq.values()].map(message => message?.expires_at_ms);
+    const expiries = [...bySeq.values()].map(
+      message => message?.expires_at_ms && message.expires_at_ms - clockOffsetMs,
+    );
     const retryAtMs = request && isOnline && !this.#pages.running ? this.#pages.retryAtMs : 0;
     this.refreshAt([...expiries, ...this.#members.typingEndsMs, retryAtMs], nowMs);
     // A conversation without a row shows the draft that the cluster could not store.
@@ -343,7 +347,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       receipts: this.#members.receipts,
       readSeq: current.state?.read_seq ?? 0,
       draft: current.state?.draft,
-      row: summary && toRow(current, nowMs),
+      row: summary && toRow(current, nowMs + clockOffsetMs),
       loading: Boolean(request && mayLoad && !error && !window.messages.length),
       error,
     });
