@@ -21,8 +21,14 @@ const GROUP = "[\\w.-]{1,64}";
 const USER_ID = new RegExp(`^${USER}$`);
 const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|broadcast:${USER})$`);
 
+/** A direct conversation has its users in byte order. */
+function isInOrder(id: string) {
+  const [, one = "", other = ""] = /^direct:(.*),(.*)/.exec(id) ?? [];
+  return one <= other;
+}
+
 function checked(id: string, form: RegExp) {
-  if (typeof id === "string" && form.test(id)) return id;
+  if (typeof id === "string" && form.test(id) && isInOrder(id)) return id;
   throw new CarillonError(
     "invalid_argument",
     `invalid id "${id}": see "Ids" in docs/protocol.md`,

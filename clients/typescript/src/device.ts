@@ -138,7 +138,12 @@ export class Device implements Context {
     this.status.state === "online" && this.#fetchProfile(userId).catch(() => {});
 
   report = (error: unknown) => {
-    if (!this.#closing) this.#onError(error as Error);
+    try {
+      if (!this.#closing) this.#onError(error as Error);
+    } catch (thrown) {
+      // The callers are loops that must continue.
+      console.error(thrown);
+    }
   };
 
   suspend = async () => {

@@ -92,6 +92,49 @@ test("tabs are one device with one stream, which another tab takes when the firs
   await context.close();
 });
 
+test("a message is sent also if its tab closes before it can tell the leading one", async () => {
+  const context = await browser.newContext();
+  const first = await openTab(context, "dave");
+  const second = await openTab(context, "dave");
+  await second.evaluate(async () => {
+    const sent = timeline.send("last words");
+    // The transaction has begun after this time, and is not committed.
+    for (let step = 0; step < 100; step++) await 0;
+    await Promise.all([chat.close(), sent]);
+  });
+  await shows(first, "last words");
+  await context.close();
+});
+
+test("a content that is no JSON does not block the outbox", async () => {
+  const tab = await openTab(await browser.newContext(), "erin");
+  await tab.evaluate(async () => {
+    const media = { url: "https://example.com/a", size_bytes: 1n as never };
+    await timeline.send({ attachments: [{ file: { media } }] }).catch(() => {});
+    await timeline.send("next");
+  });
+  await shows(tab, "next");
+});
+
+test("a full store fails with an error that says so", async () => {
+  const context = await browser.newContext();
+  const tab = await site.openTab(context);
+  const session = await context.newCDPSession(tab);
+  await session.send("Storage.overrideQuotaForOrigin", {
+    origin: new URL(tab.url()).origin,
+    quotaSize: 100_000,
+  });
+  const message = await tab.evaluate(() =>
+    sdk
+      .indexedDbStore("full")
+      .transaction("write", async ({ put }) => {
+        for (let key = 0; key < 10; key++) put(String(key), crypto.getRandomValues(new Uint8Array(60_000)));
+      })
+      .catch(error => error.message),
+  );
+  expect(message).toContain("QuotaExceededError");
+});
+
 test("a picture shows before its upload, and is sent with its size and a thumbnail", async () => {
   const tab = await openTab(await browser.newContext(), "carol");
   const result = await tab.evaluate(async () => {

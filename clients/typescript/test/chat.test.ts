@@ -57,6 +57,15 @@ const isSent =
 const tamper = <Result>(store: Store, work: (records: Records) => Promise<Result>) =>
   store.transaction("write", transaction => Records.run(transaction, undefined!, work, true));
 
+/** A store that fails as many reads and writes as `failing` says. */
+function failingStore() {
+  const store = memoryStore();
+  const failing = { read: 0, write: 0, durable: 0 };
+  const transaction: Store["transaction"] = (mode, work) =>
+    failing[mode]-- > 0 ? Promise.reject(new Error("the disk fails")) : store.transaction(mode, work);
+  return { store: { ...store, transaction }, failing };
+}
+
 describe("views", () => {
   test("unchanged items and rows keep their identity", async () => {
     const { alice, bob, id, say } = users();
@@ -180,6 +189,14 @@ describe("outbox", () => {
     await until(timeline, snapshot => texts(snapshot) === "one");
     await expect.poll(() => errors, POLL).toMatchObject([{ reason: "NOT_SENDER" }]);
     errors.pop();
+  });
+
+  test("a change of the wrong type is not queued", async () => {
+    const timeline = (await open(users().alice)).timeline("@bob");
+    await expect(timeline.react(1, undefined!)).rejects.toMatchObject({ reason: "INVALID_REACTION" });
+    for (const content of [{ text: 5 }, { attachments: "a" }, { text: "a", reply_to_seq: 1.5 }]) {
+      await expect(timeline.send(content as never)).rejects.toMatchObject({ reason: "INVALID_CONTENT" });
+    }
   });
 
   test("a message that was first tried long ago is stored once", async () => {
@@ -334,10 +351,48 @@ describe("store", () => {
     await until(timeline, ({ items }) => items[0]?.seq === 1);
   });
 
+  test("views and the outbox continue after failed reads", async () => {
+    const { alice, id, say } = users();
+    const { store, failing } = failingStore();
+    await say("one");
+    const chat = await open(alice, { store, onError() {} });
+    const timeline = chat.timeline(id);
+    await until(timeline, isSent(1));
+    timeline.close();
+    await chat.suspend();
+    await timeline.send("two");
+    failing.read = 1;
+    await until(timeline, snapshot => texts(snapshot) === "one,two");
+    timeline.close();
+
+    // The reads after the stream has opened fail.
+    const { send } = WebSocket.prototype;
+    vi.spyOn(WebSocket.prototype, "send").mockImplementationOnce(function (this: WebSocket, frame) {
+      failing.read = 3;
+      send.call(this, frame);
+    });
+    chat.resume();
+    await expect
+      .poll(async () => (await chat.call("ListMessages", { conversation_id: id })).last_seq, POLL)
+      .toBe(2);
+  });
+
+  test("the chat continues after a failed write, also if `onError` throws", async () => {
+    const { alice, id, say } = users();
+    const { store, failing } = failingStore();
+    vi.spyOn(console, "error").mockImplementation(() => {});
+    failing.write = 1;
+    const onError = (error: Error) => expect.fail(error.message);
+    const list = (await open(alice, { store, onError })).conversations();
+    await say("one");
+    await until(list, ({ rows }) => rows[0]?.id === id);
+  });
+
   test("a store of another user, an invalid id, an empty message and a closed chat are rejected", async () => {
     const store = memoryStore();
     const chat = await open("carol", { store });
-    expect(() => chat.timeline("two words")).toThrow("invalid id");
+    for (const id of ["two words", "direct:dave,carol"])
+      expect(() => chat.timeline(id)).toThrow("invalid id");
     await expect(chat.timeline("@dave").send("")).rejects.toMatchObject({ reason: "INVALID_CONTENT" });
     await chat.close();
     await expect(chat.timeline("@dave").send("late")).rejects.toMatchObject({ reason: "CLOSED" });

@@ -2,10 +2,16 @@ import type { KeyRange, Store, Transaction } from "./store.ts";
 
 const TABLE = "records";
 
+/** Chromium's error for a full disk has no text, so an application would show nothing. */
+const described = (error: DOMException | null) =>
+  error && !error.message
+    ? new DOMException(`cannot use the browser's storage: ${error.name}`, error.name)
+    : error;
+
 const result = <Value>(request: IDBRequest<Value>) =>
   new Promise<Value>((resolve, reject) => {
     request.onsuccess = () => resolve(request.result);
-    request.onerror = () => reject(request.error);
+    request.onerror = () => reject(described(request.error));
   });
 
 const bound = (range: KeyRange) => IDBKeyRange.bound(...range);
@@ -57,7 +63,7 @@ export function indexedDbStore(name: string): Store {
       );
       const committed = new Promise((resolve, reject) => {
         transaction.oncomplete = resolve;
-        transaction.onabort = () => reject(transaction.error);
+        transaction.onabort = () => reject(described(transaction.error));
       });
       const working = work(wrap(transaction.objectStore(TABLE)));
       working.catch(() => transaction.abort()).catch(() => {});

@@ -1,9 +1,16 @@
 // Adds changes to the outbox.
 import { CarillonError } from "../connection.ts";
+import type { Content } from "../contract.ts";
 import type { Change } from "../core/model.ts";
 import type { Records } from "./records.ts";
 
 const DRAFT_BYTES_MAX = 4_096;
+
+/** Views show a content before the cluster has checked it, and also after a rejection. */
+const isShowable = ({ text, attachments, reply_to_seq }: Content) =>
+  typeof (text ?? "") === "string" &&
+  Array.isArray(attachments ?? []) &&
+  Number.isSafeInteger(reply_to_seq ?? 0);
 
 /** Rejects what the cluster would reject later, when the user may have left. */
 function check(change: Change) {
@@ -13,6 +20,11 @@ function check(change: Change) {
     throw invalid("MESSAGE_NOT_FOUND", "pass the seq of a sent message");
   if ("content" in change && !change.content?.text && !change.content?.attachments?.length)
     throw invalid("INVALID_CONTENT", "a message needs a text or an attachment");
+  if ("content" in change && !isShowable(change.content))
+    throw invalid("INVALID_CONTENT", "a text is a string, attachments are an array, and a reply names a seq");
+  // Without its reaction, a stored entry would look like a deletion.
+  if ("reaction" in change && typeof change.reaction !== "string")
+    throw invalid("INVALID_REACTION", "a reaction is a string");
   if ("update" in change && new TextEncoder().encode(change.update.draft?.text).length > DRAFT_BYTES_MAX)
     throw invalid("TOO_LARGE", `a draft has at most ${DRAFT_BYTES_MAX} bytes`);
 }
@@ -20,6 +32,8 @@ function check(change: Change) {
 /** Adds a change, or fails with `OUTBOX_FULL`. A conversation always has room for one draft and read position. */
 export async function enqueue(records: Records, conversation: string, change: Change, entriesMax: number) {
   check(change);
+  // IndexedDB stores more than JSON. Such an entry could never be sent, and would block the later ones.
+  change = JSON.parse(JSON.stringify(change));
   if (change.kind === "read" || change.kind === "draft") {
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;

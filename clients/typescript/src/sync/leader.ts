@@ -9,7 +9,7 @@ import {
 import type { Context, PlainStatus, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { changeHistory, KEPT_MESSAGES, prune, sizeOf, storeDelivery, storeUpdate } from "../store/history.ts";
-import type { Records } from "../store/records.ts";
+import { noChanges, type Records } from "../store/records.ts";
 import { isRejection, pause, serial } from "../tasks.ts";
 import { applyInboxEntry, applyTimelineMessage, readList, readNames } from "./list.ts";
 import { Sender } from "./sender.ts";
@@ -142,6 +142,8 @@ export class Leader {
         this.#onTabClosed(signal.tab, () => {
           this.#watches.delete(signal.tab);
           send();
+          // The tab may have ended between a transaction and its signal.
+          this.#context.post({ type: "changed", changes: { ...noChanges(), all: true } });
         });
       }
       send();

@@ -34,30 +34,37 @@ export class Sender {
   readonly #running = new Map<string, { entry?: OutboxEntry; abort: AbortController }>();
   /** The unfinished upload of each conversation. A retry uses it again, because each new one costs budget. */
   readonly #uploads = new Map<string, { id: string; created: contract.CreateUploadResponse }>();
-  #isStopped = false;
+  readonly #stopped = new AbortController();
 
   constructor(context: Context, connection: Connection) {
     this.#context = context;
     this.#connection = connection;
     this.#unlisten = context.listen(signal => {
       if (signal.type === "changed") for (const id of signal.changes.outboxes) this.#wake(id);
-      if (signal.type !== "statusChanged" || context.status.state !== "online") return;
-      const all = context.read(records => records.outbox());
-      all.then(
-        entries => new Set(entries.map(entry => entry.conversation)).forEach(id => this.#wake(id)),
-        context.report,
-      );
+      if (signal.type === "changed" ? signal.changes.all : signal.type === "statusChanged") this.#wakeAll();
     });
   }
 
   stop() {
-    this.#isStopped = true;
+    this.#stopped.abort();
     this.#unlisten();
     for (const { abort } of this.#running.values()) abort.abort();
   }
 
   get #isOnline() {
-    return !this.#isStopped && this.#context.status.state === "online";
+    return !this.#stopped.signal.aborted && this.#context.status.state === "online";
+  }
+
+  async #wakeAll() {
+    for (let tried = 0; this.#isOnline; tried++) {
+      try {
+        const entries = await this.#context.read(records => records.outbox());
+        return new Set(entries.map(entry => entry.conversation)).forEach(id => this.#wake(id));
+      } catch (error) {
+        this.#context.report(error);
+        await pause(retryMs(tried), this.#stopped.signal);
+      }
+    }
   }
 
   #wake(id: string) {

@@ -70,13 +70,16 @@ export class ListView extends LiveView<ConversationListSnapshot> implements Conv
     const changed = this.isOpen ? this.#changed : undefined;
     const size = this.#size;
     this.#changed = new Set();
-    const { device, outbox, pending } = await this.context.read(async records => {
+    const reading = this.context.read(async records => {
       const outbox = (await records.outbox()).filter(entry => entry.kind !== "send");
       const ids = [...new Set(outbox.map(entry => entry.conversation))];
       const pending = (await Promise.all(ids.map(id => records.row(id)))).filter(row => row !== undefined);
       this.#entries = await this.#readEntries(records, changed, size + 1 + pending.length);
       return { device: records.device, outbox, pending };
     });
+    // After a failure, the entries lack the changes.
+    reading.catch(() => (this.#changed = undefined));
+    const { device, outbox, pending } = await reading;
     // Unsent changes can move a row into the window, or out of it.
     const pendingIds = new Set(pending.map(summary => summary.conversation_id));
     const entries = this.#entries.filter(entry => !pendingIds.has(entry.summary.conversation_id));

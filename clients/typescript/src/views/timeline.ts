@@ -124,7 +124,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   }
 
   #positionAt(seq?: number) {
-    return typeof seq === "number" ? around(seq, this.context.limits.windowItemsMax) : AT_END;
+    return Number.isSafeInteger(seq) && seq! >= 0 ? around(seq!, this.context.limits.windowItemsMax) : AT_END;
   }
 
   async #move(move: (position: Position) => Position) {

@@ -1,4 +1,5 @@
 import type { View } from "../api.ts";
+import { CarillonError, retryMs } from "../connection.ts";
 import type { Context, Signal } from "../context.ts";
 import { serial, type Timer } from "../tasks.ts";
 
@@ -40,6 +41,8 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
   #next: Promise<void> | undefined;
   #publishedAtMs = -Infinity;
   #timer: Timer;
+  /** The failed refreshes in a row. Only the first one is reported. */
+  #failures = 0;
 
   constructor(context: Context, initial: Snapshot) {
     this.context = context;
@@ -85,6 +88,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
       this.#next = undefined;
       clearTimeout(this.#timer);
       const snapshot = await this.compute(this.#snapshot);
+      this.#failures = 0;
       if (isEqual(snapshot, this.#snapshot)) return;
       this.#snapshot = snapshot;
       this.#publishedAtMs = performance.now();
@@ -95,7 +99,13 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
           this.context.report(error);
         }
       }
-    }).catch(this.context.report));
+    }).catch(error => this.#onFailure(error)));
+  }
+
+  /** Tries again after an error of the store, because no further signal may come. */
+  #onFailure(error: unknown) {
+    if (!this.#failures) this.context.report(error);
+    if (!(error instanceof CarillonError)) this.refreshAt([Date.now() + retryMs(this.#failures++)], 0);
   }
 
   /** For `compute`: refreshes at the first of these times that is after `nowMs`. */
