@@ -156,6 +156,26 @@ def test_unsafe_urls_are_not_rendered(alice, bob, visit):
     assert urls == ["https://example.com/a_b_c"]
 
 
+def test_long_texts_are_cut_until_the_user_asks(alice, bob, visit):
+    for text in ("word " * 1_000 + "the end", "a" + "\n" * 65_000 + "b", "a" + "\u0301\u0316" * 16_000):
+        bob.say(f"@{alice.id}", text)
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.resize(1000, 3000)
+    page.shows(".carillon-message .carillon-link-button", *["Show more"] * 3)
+    page.sees(".carillon-row-preview")
+    assert page.run("document.querySelector('main').textContent.length") < 10_000
+    page.click_on(element(".carillon-message .carillon-link-button"))
+    page.wait_for(f"{element(TEXTS)}.textContent.endsWith('the end')", True)
+
+
+def test_invalid_conversation_id_leaves_the_page_usable(alice, bob, visit):
+    bob.say(f"@{alice.id}", "hello")
+    page = visit(f"{alice.url}&with=jürgen")
+    page.sees("section [role=alert]", "invalid id")
+    page.click(".carillon-row", "Bob")
+    page.shows(TEXTS, "hello")
+
+
 def test_chat_continues_when_its_node_is_killed(visit, tmp_path):
     with Site(3, tmp_path / "media").running() as site:
         alice, bob = User(site, "Alice"), User(site, "Bob")

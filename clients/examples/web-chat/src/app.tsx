@@ -1,7 +1,7 @@
 import { useConversations } from "@carillon/client/react";
 import { ConversationView, useChat } from "@carillon/client/react/components";
 import { useEffect, useRef } from "react";
-import { ErrorToast } from "./errors.tsx";
+import { ErrorBoundary, ErrorToast } from "./errors.tsx";
 import { Header } from "./header.tsx";
 import { navigate, useRoute } from "./route.ts";
 import { Sidebar } from "./sidebar.tsx";
@@ -16,7 +16,13 @@ export function App() {
       <Sidebar selectedId={id} />
       <section aria-label="Conversation">
         {id ? (
-          <ConversationView id={id} around={seq} renderHeader={timeline => <Header timeline={timeline} />} />
+          <ErrorBoundary key={id}>
+            <ConversationView
+              id={id}
+              around={seq}
+              renderHeader={timeline => <Header timeline={timeline} />}
+            />
+          </ErrorBoundary>
         ) : (
           <p className="carillon-empty">Choose a conversation, or start a new one.</p>
         )}

@@ -1,5 +1,5 @@
 import { IconButton } from "@carillon/client/react/components";
-import { useEffect, useState } from "react";
+import { Component, useEffect, useState, type ReactNode } from "react";
 import { ICONS } from "./icons.ts";
 
 const listeners = new Set<(error: Error) => void>();
@@ -23,6 +23,22 @@ export function ErrorToast() {
       <IconButton path={ICONS.close} label="Dismiss" onClick={() => setError(undefined)} />
     </div>
   );
+}
+
+/** Shows the error of its children, such as an invalid id in the address. Else React empties the page. */
+export class ErrorBoundary extends Component<{ children: ReactNode }, { error?: Error }> {
+  override state: { error?: Error } = {};
+  static getDerivedStateFromError = (error: Error) => ({ error });
+
+  override render() {
+    if (!this.state.error) return this.props.children;
+    return (
+      <div className="carillon-empty">
+        <ErrorLine error={this.state.error} />
+        <a href="#">Back</a>
+      </div>
+    );
+  }
 }
 
 export function ErrorLine({ error }: { error: Error | undefined }) {

@@ -67,6 +67,11 @@ test("a preview hides spoilers", () => {
   expect(summarize(parseInput("it was ||Tom||!", []), ENGLISH)).toBe("it was ░░░!");
 });
 
+test("a preview is short, and splits no character", () => {
+  const preview = summarize(parseInput(`||a||${"😀".repeat(5_000)}`, []), ENGLISH);
+  expect(preview).toMatch(/^░😀{10,500}$/u);
+});
+
 test.each(["javascript:alert(1)", "\tjavascript:https://a", "data:text/html,a", "blob:https://a/b", "//a"])(
   "rejects the link %j",
   url => expect(safeLink(url)).toBeUndefined(),

@@ -11,6 +11,8 @@ const EMPHASES: Record<string, Emphasis> = {
 const LINK = /https?:\/\/[^\s<>]*[^\s<>.,:;!?"')\]]/giu;
 /** Further URLs in a text are no links, because the time to nest spans grows with their square. */
 const LINKS_MAX = 100;
+/** A browser lays out all of a preview, also what it does not show. That takes seconds for some long texts. */
+const SUMMARY_LENGTH_MAX = 500;
 /** A link, which stays as it is, a block of code, code within a line, or an emphasis. */
 const MARKUP = new RegExp(
   [
@@ -121,11 +123,16 @@ export function spansOf({ text = "", styles }: Content): Span[] {
   return spans;
 }
 
-/** Returns a content as plain text, for previews. Spoilers stay hidden. */
+/** Returns the first `lengthMax` code units of a text, without half of a character. */
+export const cut = (text: string, lengthMax: number) =>
+  text.slice(0, lengthMax).replace(/[\ud800-\udbff]$/, "");
+
+/** Returns the start of a content as plain text, for previews. Spoilers stay hidden. */
 export function summarize(content: Content, texts: Texts): string {
-  let text = content.text ?? "";
+  let text = cut(content.text ?? "", SUMMARY_LENGTH_MAX);
   for (const { start, end, emphasis } of toSpans(content.styles)) {
-    if (emphasis === "EMPHASIS_SPOILER") text = text.slice(0, start).padEnd(end, "░") + text.slice(end);
+    if (emphasis !== "EMPHASIS_SPOILER") continue;
+    text = text.slice(0, start).padEnd(Math.min(end, text.length), "░") + text.slice(end);
   }
   const first = content.attachments?.[0];
   if (text || !first) return text;

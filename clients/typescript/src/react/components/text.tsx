@@ -1,7 +1,7 @@
 import { Fragment, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
-import { safeLink, spansOf, type Span } from "./markup.ts";
+import { cut, safeLink, spansOf, type Span } from "./markup.ts";
 
 const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> = {
   EMPHASIS_BOLD: "strong",
@@ -11,13 +11,30 @@ const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> 
   EMPHASIS_CODE: "code",
 };
 
+/**
+ * The rest of a text waits for a click. The time to lay out combining marks or changes of direction grows
+ * with their square, so a sender could freeze the page.
+ */
+const SHOWN_LENGTH_MAX = 2_000;
+const SHOWN_LINES_MAX = 50;
+
 /** The text of a message with its styles and links. */
 export function StyledText({ content }: { content: Content }) {
+  const { texts } = useEnvironment();
+  const [expanded, setExpanded] = useState(false);
   const text = content.text ?? "";
+  const shown = expanded ? text : cut(text, SHOWN_LENGTH_MAX).split("\n", SHOWN_LINES_MAX).join("\n");
   return (
-    <div className="carillon-text" dir="auto">
-      {renderRange(text, 0, text.length, spansOf(content))}
-    </div>
+    <>
+      <div className="carillon-text" dir="auto">
+        {renderRange(text, 0, shown.length, spansOf(content))}
+      </div>
+      {shown !== text && (
+        <button type="button" className="carillon-link-button" onClick={() => setExpanded(true)}>
+          {texts.showMore}
+        </button>
+      )}
+    </>
   );
 }
 

@@ -21,6 +21,7 @@ export const ENGLISH = {
   file: "File",
   attachment: "Attachment",
   spoiler: "Show the hidden text",
+  showMore: "Show more",
   earlierMessage: "An earlier message",
   preparing: "Uploading",
   queued: "Waiting to be sent",
