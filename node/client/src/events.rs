@@ -65,6 +65,8 @@ pub enum Event {
         session_id: String,
         /// The features of the cluster, as in [`crate::Api::server_info`].
         features: Vec<String>,
+        /// How far the cluster's clock is ahead of this device's.
+        clock_offset_ms: i64,
     },
     /// The connection was lost. Unacknowledged sends are kept and sent again.
     Disconnected {

@@ -475,6 +475,7 @@ impl Session {
             endpoint: connection.endpoint.clone(),
             session_id: connection.welcome.session_id.clone(),
             features: connection.welcome.features.clone(),
+            clock_offset_ms: connection.clock_offset_ms,
         });
         self.inbox.connected(connection.welcome.inbox_head);
         // If the inbox ends before the position, either this information is outdated, or the inbox

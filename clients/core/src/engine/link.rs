@@ -149,7 +149,12 @@ impl Engine {
             return Ok(());
         };
         match event {
-            Event::Connected { .. } => {
+            Event::Connected {
+                clock_offset_ms, ..
+            } => {
+                (self.account.clock_offset_ms, self.clock.offset_ms) =
+                    (clock_offset_ms, clock_offset_ms);
+                self.touch_all();
                 self.link = Link::Connected(session);
                 self.link_retry = Retry::default();
                 self.status = Status::Online;

@@ -157,6 +157,7 @@ impl Engine {
         if !self.store.is_open() {
             self.load()?;
         }
+        self.clock.offset_ms = self.account.clock_offset_ms;
         if has_commands {
             self.refresh_at_ms = 0;
         }

@@ -23,7 +23,7 @@ impl<'a> Expiry<'a> {
     /// Removes the content of a message that has expired.
     pub(super) fn apply(&mut self, message: &mut v1::Message) {
         if message.content().is_some()
-            && (1..=self.clock.now.unix_ms).contains(&message.expires_at_ms)
+            && (1..=self.clock.cluster_ms()).contains(&message.expires_at_ms)
         {
             message.annotations = None;
             message.body = Some(Body::Deletion(v1::Deletion {

@@ -29,6 +29,8 @@ pub(crate) struct Now {
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     pub(super) now: Now,
+    /// How far the cluster's clock is ahead of the device's.
+    pub(super) offset_ms: i64,
     pub(super) wake_at_ms: Cell<Option<u64>>,
 }
 
@@ -41,10 +43,15 @@ impl Clock {
         at_ms <= self.now.uptime_ms
     }
 
-    /// Like [`Clock::has_reached`], for milliseconds since the Unix epoch.
+    /// The cluster's time, in milliseconds since the Unix epoch. Messages expire by it.
+    pub(super) fn cluster_ms(&self) -> i64 {
+        self.now.unix_ms.saturating_add(self.offset_ms)
+    }
+
+    /// Like [`Clock::has_reached`], for a time of the cluster.
     pub(super) fn has_reached_unix(&self, at_ms: i64) -> bool {
         let wait_ms = at_ms
-            .saturating_sub(self.now.unix_ms)
+            .saturating_sub(self.cluster_ms())
             .max(0)
             .cast_unsigned();
         self.has_reached(self.after(wait_ms.min(TIME_OF_DAY_WAIT_MAX_MS)))

@@ -31,6 +31,8 @@ pub(crate) struct Account {
     pub(crate) is_list_complete: bool,
     /// How often the device has missed inbox entries.
     pub(crate) inbox_skips: u64,
+    /// How far the cluster's clock was ahead of the device's at the last connection.
+    pub(crate) clock_offset_ms: i64,
 }
 
 /// The database, which is open or released.
@@ -125,8 +127,8 @@ impl Store {
     }
 
     pub(crate) fn account(&self) -> Result<Account> {
-        let select = "SELECT device, inbox_cursor, change_token, is_list_complete, inbox_skips
-            FROM account";
+        let select = "SELECT device, inbox_cursor, change_token, is_list_complete, inbox_skips,
+            clock_offset_ms FROM account";
         let account = self.first(select, [], |row| {
             Ok(Account {
                 device: row.get(0)?,
@@ -134,6 +136,7 @@ impl Store {
                 change_token: row.get(2)?,
                 is_list_complete: row.get(3)?,
                 inbox_skips: row.get(4)?,
+                clock_offset_ms: row.get(5)?,
             })
         })?;
         account.ok_or_else(|| Error::store("it has no account"))
@@ -142,12 +145,13 @@ impl Store {
     pub(crate) fn save_account(&self, account: &Account) -> Result<()> {
         self.execute(
             "UPDATE account SET inbox_cursor = ?, change_token = ?, is_list_complete = ?,
-                inbox_skips = ?",
+                inbox_skips = ?, clock_offset_ms = ?",
             params![
                 account.inbox_cursor,
                 account.change_token,
                 account.is_list_complete,
-                account.inbox_skips
+                account.inbox_skips,
+                account.clock_offset_ms
             ],
         )
     }

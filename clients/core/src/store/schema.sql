@@ -8,6 +8,7 @@ CREATE TABLE account (
     change_token TEXT NOT NULL DEFAULT '',
     is_list_complete INTEGER NOT NULL DEFAULT 0,
     inbox_skips INTEGER NOT NULL DEFAULT 0,
+    clock_offset_ms INTEGER NOT NULL DEFAULT 0,
     unread_total INTEGER NOT NULL DEFAULT 0
 );
 

@@ -20,6 +20,8 @@ pub(super) const RETRY_AGE_MAX_MS: i64 = 7 * 24 * 3_600_000;
 pub(super) struct Cluster {
     pub(super) is_large: bool,
     pub(super) now_ms: i64,
+    /// How far that is ahead of the device's clock.
+    pub(super) clock_offset_ms: i64,
     pub(super) entries: Vec<v1::Message>,
     pub(super) inbox: Vec<v1::InboxEntry>,
     /// The changed message of each revision, as it was then.

@@ -236,6 +236,7 @@ impl Session {
                 endpoint,
                 session_id,
                 features,
+                clock_offset_ms: cluster.clock_offset_ms,
             });
         };
         let conversation_id = TEAM.to_owned();

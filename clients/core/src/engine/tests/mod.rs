@@ -239,3 +239,27 @@ fn device_converges_with_cluster_despite_delays_losses_and_kills() {
         run.check_outcome();
     }
 }
+
+#[test]
+fn messages_expire_by_the_clock_of_the_cluster() {
+    const HOUR_MS: i64 = 3_600_000;
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::new(0, directory.path());
+    let content = v1::message::Body::Content(v1::Content::plain("for an hour"));
+    run.cluster.append("bob", "m", content);
+    run.cluster.entries[0].expires_at_ms = HOUR_MS;
+    run.cluster.clock_offset_ms = -24 * HOUR_MS;
+    let start_at = |run: &mut Run, device_hours: i64| {
+        run.device = None;
+        let device = Device::start(&run.options, device_hours * HOUR_MS, &mut run.random);
+        run.device = Some(device);
+    };
+    start_at(&mut run, 24);
+    run.settle();
+    assert_eq!(run.device().items[0].text, "for an hour");
+    // Also without a network.
+    start_at(&mut run, 24);
+    assert_eq!(run.device().items[0].text, "for an hour");
+    start_at(&mut run, 26);
+    assert_eq!(run.device().items[0].text, "");
+}
