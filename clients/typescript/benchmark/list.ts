@@ -1,4 +1,5 @@
 // The conversation list of a user with 10,000 conversations: first login, start from disk, and catch-up.
+import type { Page } from "playwright-core";
 import { benchmark, median } from "./site.ts";
 
 const CONVERSATIONS = 10_000;
@@ -42,13 +43,17 @@ await benchmark(async (cluster, inBrowser) => {
   }
   const { endpoint } = cluster;
 
-  await inBrowser(async tab => {
-    await tab.waitForTimeout(BROWSER_START_MS);
-    const { firstMs, currentMs, calls } = await tab.evaluate(start, { endpoint, unreadTotal: CONVERSATIONS });
-    console.log(
-      `first login: first rows ${firstMs} ms, all ${CONVERSATIONS} rows ${currentMs} ms, ${calls} calls`,
-    );
-  });
+  const logins = [];
+  for (let round = 0; round < STARTS; round++) {
+    const logIn = async (tab: Page) => {
+      await tab.waitForTimeout(BROWSER_START_MS);
+      return tab.evaluate(start, { endpoint, unreadTotal: CONVERSATIONS });
+    };
+    logins.push(await inBrowser(logIn, true));
+  }
+  const range = (times: number[]) => `${median(times)} ms (${Math.min(...times)} to ${Math.max(...times)})`;
+  const [first, all] = [range(logins.map(one => one.firstMs)), range(logins.map(one => one.currentMs))];
+  console.log(`first login, median of ${STARTS} new browsers: first rows ${first}, all rows ${all}`);
   await inBrowser(async tab => {
     await tab.waitForTimeout(BROWSER_START_MS);
     const fromDisk = [];

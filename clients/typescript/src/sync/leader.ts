@@ -11,7 +11,14 @@ import type * as contract from "../contract.ts";
 import { changeHistory, KEPT_MESSAGES, prune, sizeOf, storeDelivery, storeUpdate } from "../store/history.ts";
 import { noChanges, type Records } from "../store/records.ts";
 import { isRejection, pause, serial } from "../tasks.ts";
-import { applyInboxEntry, applyTimelineMessage, readList, readNames } from "./list.ts";
+import {
+  applyInboxEntry,
+  applyTimelineMessage,
+  readFirstPage,
+  readList,
+  readNames,
+  type FirstPage,
+} from "./list.ts";
 import { Sender } from "./sender.ts";
 import { Watches } from "./watches.ts";
 
@@ -42,6 +49,8 @@ export class Leader {
   #status: PlainStatus;
   /** Watched conversations that did not exist for the user. */
   #notFound: string[] = [];
+  /** The call that a new device makes before its stream is open. The first read of the list takes it. */
+  #firstPage: FirstPage | undefined;
   #isListStale = false;
   #isReadingList = false;
   #isPruning = false;
@@ -94,9 +103,10 @@ export class Leader {
 
   async #connect() {
     const context = this.#context;
-    const { cursor, changeToken } = await context.read(async records => records.device);
+    const { cursor, changeToken, listHead } = await context.read(async records => records.device);
     if (this.#signal.aborted) return;
     this.#needsNames = changeToken !== undefined;
+    this.#firstPage = listHead === undefined ? readFirstPage(context, this.#signal) : undefined;
     const connection = (this.#connection = new Connection({
       ...this.#options,
       cursor: cursor ?? "now",
@@ -173,6 +183,8 @@ export class Leader {
         return true;
       });
     } else if (type === "disconnected") {
+      // That call may wait for the broken network for long.
+      this.#firstPage = undefined;
       this.#setStatus("offline", data);
     } else if (type === "message" || type === "state" || type === "contact") {
       await write(records => this.#storeInboxEntry(records, data));
@@ -240,7 +252,9 @@ export class Leader {
       try {
         await this.#inTurn(() => {
           this.#isListStale = false;
-          return readList(context, this.#signal);
+          const firstPage = this.#firstPage;
+          this.#firstPage = undefined;
+          return readList(context, this.#signal, firstPage);
         });
         failed = 0;
         if (this.#needsNames) this.#readNames();

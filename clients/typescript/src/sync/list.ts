@@ -8,6 +8,7 @@ import type { Records } from "../store/records.ts";
 /** A small first page fills the screen soon. Each page costs the cluster a scan, so the others are large. */
 const FIRST_PAGE_ROWS = 50;
 const PAGE_ROWS = 500;
+const ALL_ROWS = { filter: "CONVERSATION_FILTER_ALL" } as const;
 
 async function storeRows(records: Records, page: contract.ListConversationsResponse) {
   const rows = (page.conversations ?? []) as Summary[];
@@ -18,32 +19,52 @@ async function storeRows(records: Records, page: contract.ListConversationsRespo
   records.device.listHead ??= 0;
 }
 
+export type FirstPage = Promise<contract.ListConversationsResponse | undefined>;
+
+/** Fills the screen of a new device while its stream opens. After a failure, `readList` reads the page. */
+export async function readFirstPage(context: Context, signal: AbortSignal): FirstPage {
+  try {
+    const page = await context.call("ListConversations", { ...ALL_ROWS, page_size: FIRST_PAGE_ROWS });
+    if (signal.aborted) return;
+    await context.write(async records => {
+      // Otherwise the store has a newer page.
+      if (records.device.listHead === undefined) await storeRows(records, page);
+    });
+    return page;
+  } catch {
+    return;
+  }
+}
+
 /**
  * Reads the rows that have changed, or all rows on a new device. No entry may be applied meanwhile, so that
  * a page is never older than the rows that it replaces.
  */
-export async function readList(context: Context, signal: AbortSignal): Promise<void> {
+export async function readList(context: Context, signal: AbortSignal, firstPage?: FirstPage): Promise<void> {
+  const early = await firstPage;
   const changed_after = await context.read(async records => records.device.changeToken);
-  const which = changed_after ? { changed_after } : { filter: "CONVERSATION_FILTER_ALL" as const };
+  const which = changed_after ? { changed_after } : ALL_ROWS;
   const list = (page_size: number, page_token?: string) =>
     context.call("ListConversations", { ...which, page_size, page_token });
-  const first = await list(changed_after ? PAGE_ROWS : FIRST_PAGE_ROWS);
+  const first = early ?? (await list(changed_after ? PAGE_ROWS : FIRST_PAGE_ROWS));
   for (let page: typeof first | undefined = first; page && !signal.aborted;) {
     const current: typeof first = page;
     const stored = context.write(async records => {
-      await storeRows(records, current);
+      if (current !== early) await storeRows(records, current);
       if (changed_after)
         await records.putProfiles(current.conversations?.flatMap(row => row.last_sender ?? []) ?? []);
       if (current.next_page_token) return;
       Object.assign(records.device, { changeToken: first.change_token, listHead: first.inbox_head ?? 0 });
     });
+    // The views read the first rows before a large page takes the store and the processor.
+    if (current === first && !changed_after) await stored;
     [page] = await Promise.all([
       current.next_page_token ? list(PAGE_ROWS, current.next_page_token) : undefined,
       stored,
     ]);
   }
-  // The pages miss a row that has moved to the front between them.
-  if (first.next_page_token && !changed_after && !signal.aborted) await readList(context, signal);
+  // The pages miss a row that has moved to the front between them. An early page is older than the stream.
+  if ((early || first.next_page_token) && !changed_after && !signal.aborted) await readList(context, signal);
 }
 
 /** Reads the first rows again: a changed name or picture of a user is no change of a row. */
