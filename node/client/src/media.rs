@@ -107,7 +107,7 @@ impl Api {
 /// Sends a file to the signed URL of an upload.
 ///
 /// # Errors
-/// After the outer error the same `upload` can be tried again, which costs none of the user's
+/// After the outer error the same `upload` can be retried, which costs none of the user's
 /// budget. The inner one means that the store has rejected the URL, such as after its expiry.
 pub async fn send_file(
     upload: &v1::CreateUploadResponse,
