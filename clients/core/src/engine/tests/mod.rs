@@ -255,7 +255,13 @@ fn messages_expire_by_the_clock_of_the_cluster() {
         run.device = Some(device);
     };
     start_at(&mut run, 24);
-    run.settle();
+    // `settle` would wait for the expiry.
+    let device = run.device.as_mut().expect("running");
+    for source in (0..3).cycle().take(100) {
+        device.advance_call(&mut run.cluster, false, &mut run.random);
+        device.advance_stream(&run.cluster, source);
+        device.wait(5);
+    }
     assert_eq!(run.device().items[0].text, "for an hour");
     // Also without a network.
     start_at(&mut run, 24);
