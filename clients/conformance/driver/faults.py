@@ -1,5 +1,7 @@
 """Faults that no node makes on demand. The device's proxy makes them by changing frames."""
 
+import time
+
 from .checker import require
 
 DAY_MS = 86_400_000
@@ -15,9 +17,14 @@ class Faults:
         self.name: str | None = None
         self._count = 0
         self._upload_urls: set[bytes] = set()
+        # The id of the stored message that the cluster no longer seems to recognise.
+        self._forgotten_id: str | None = None
+        self._forgotten_at_ms = 0.0
 
     def begin(self, name: str | None) -> None:
         self.name, self._count = name, 0
+        if name == "forget_stored_send":
+            self._forgotten_at_ms = time.time() * 1_000
 
     def has_happened(self) -> bool:
         if self.name != "break_uploads":
@@ -34,10 +41,20 @@ class Faults:
             case "resync_pushes", {"inbox_entry": {"inbox_seq": seq}}:
                 resync = {"after_inbox_seq": seq - 1, "to_inbox_seq": seq, "reason": "GAP"}
                 edited = {"resync": resync}
+            case "resync_pushes", {"heartbeat_ack": ack}:
+                # Its head would repair the gap, too.
+                return {"heartbeat_ack": {**ack, "inbox_head": 0}}
+            case _, {"send": send} if send["client_message_id"] == self._forgotten_id:
+                # Only a new attempt passes, and is stored a second time.
+                send = {**send, "client_message_id": "x" * len(self._forgotten_id)}
+                if send["first_attempt_ms"] < self._forgotten_at_ms:
+                    send["first_attempt_ms"] -= FORGOTTEN_MS
+                return {**frame, "send": send}
             case "second_hello", {"send": _} if not self._count:
                 edited = {"hello": {}}
-            case "forget_send", {"send": send} if not self._count:
+            case "forget_send" | "forget_stored_send", {"send": send} if not self._count:
                 id_ = send["client_message_id"]
+                self._forgotten_id = id_ if self.name == "forget_stored_send" else None
                 forgotten = {
                     "client_message_id": "x" * len(id_),
                     "first_attempt_ms": send["first_attempt_ms"] - FORGOTTEN_MS,

@@ -24,7 +24,14 @@ NETWORKS = (
     "stall_responses",
     "stall_requests",
 )
-FAULTS = ("lose_pushes", "resync_pushes", "second_hello", "forget_send", "break_uploads")
+FAULTS = (
+    "lose_pushes",
+    "resync_pushes",
+    "second_hello",
+    "forget_send",
+    "forget_stored_send",
+    "break_uploads",
+)
 ITEM_FIELDS = set("sender kind text edited attachments reactions delivery reason".split())
 ROW_FIELDS = set("id title preview unread mentions pinned draft".split())
 RANGE = re.compile(r"([a-z]+)(\d+)\.\.\1(\d+)")

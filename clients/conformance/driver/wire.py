@@ -20,6 +20,7 @@ FIELDS = {
     },
     "responses": {
         "inbox_entry": (3, {"inbox_seq": (1, int)}),
+        "heartbeat_ack": (4, {"inbox_head": (3, int)}),
         "resync": (
             5,
             {"after_inbox_seq": (1, int), "to_inbox_seq": (2, int), "reason": (3, {"GAP": 2})},

@@ -37,15 +37,16 @@ resync_after_gap:
   about: A device reads the entries that a `resync` with `GAP` names.
   steps:
     - start
-    - open
     - say: one
-    - timeline: [one]
+    - list: [{preview: one}]
     - status: online
     - fault: resync_pushes
-    - say: [two, three]
-    - fault_happened
-    - timeline: [one, two, three]
+    # No timeline is open, because it would read the messages, too.
+    - say: two
+    - list: [{preview: two, unread: 2}]
+    - say: three
     - list: [{preview: three, unread: 3}]
+    - fault_happened
 
 entry_beyond_the_next:
   about: A device notices a skipped entry by the next one. It ignores a frame that it does not know.

@@ -149,10 +149,18 @@ retry_too_old_and_stored:
     - network: lose_responses
     - send: two
     - stored: [one, two]
-    # No `fault_happened`: the inbox may bring the message before the device repeats it.
-    - fault: forget_send
+    - kill
+    # The device skips its inbox and opens no timeline, so only the retry can find the message.
+    - say: m1..m5
+    - delivered: [{unread: 5}]
+    - fault: forget_stored_send
     - network: online
-    - timeline: [one, two]
+    - start: {limits: {sync_entries_max: 2}}
+    - fault_happened
+    - open
+    # This message waits until the earlier one has left the outbox.
+    - send: three
+    - timeline: [one, two, m1..m5, three]
 
 changes_survive_a_kill:
   about: Changes made offline show at once, survive a kill, and reach the cluster.
