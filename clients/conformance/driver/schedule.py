@@ -1,11 +1,13 @@
-"""Runs many plays on shared clusters, in a thread beside pytest."""
+"""Runs many plays on shared clusters, while pytest waits for one of them.
+
+The plays have no thread of their own. pytest changes the environment between tests, and a process
+that another thread starts at that moment fails with `EFAULT`.
+"""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import itertools
 import pathlib
-import threading
 import time
 
 from .play import Play
@@ -58,33 +60,28 @@ class Schedule:
     ) -> None:
         self._plays, self._directory = plays, directory
         self._plays_max, self._wait_seconds = plays_max, wait_seconds
-        self._results = {(one.name, runner): concurrent.futures.Future() for one, runner in plays}
-        self._numbers = itertools.count(1)
         self._loop = asyncio.new_event_loop()
+        self._results = {(one.name, runner): self._loop.create_future() for one, runner in plays}
+        self._numbers = itertools.count(1)
         self._task = self._loop.create_task(self._run())
-        self._thread = threading.Thread(target=self._work)
 
     def __enter__(self) -> "Schedule":
-        self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         if not all(result.done() for result in self._results.values()):
-            self._loop.call_soon_threadsafe(self._task.cancel)
-        self._thread.join()
+            self._task.cancel()
+        self._loop.run_until_complete(asyncio.wait([self._task]))
         self._loop.close()
 
     def wait(self, scenario: Scenario, runner: str) -> float:
-        """Returns the seconds that a play took, or raises its failure."""
-        return self._results[scenario.name, runner].result()
-
-    def _work(self) -> None:
-        try:
-            self._loop.run_until_complete(self._task)
-        except BaseException as error:
-            for result in self._results.values():
-                if not result.done():
-                    result.set_exception(error)
+        """Returns the seconds that a play took, or raises its failure or that of the clusters."""
+        result = self._results[scenario.name, runner]
+        first = asyncio.wait([result, self._task], return_when=asyncio.FIRST_COMPLETED)
+        self._loop.run_until_complete(first)
+        if not result.done():
+            self._task.result()
+        return result.result()
 
     async def _run(self) -> None:
         async with contextlib.AsyncExitStack() as running:
