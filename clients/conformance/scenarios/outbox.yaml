@@ -150,17 +150,17 @@ retry_too_old_and_stored:
     - send: two
     - stored: [one, two]
     - kill
-    # The device skips its inbox and opens no timeline, so only the retry can find the message.
-    - say: m1..m5
-    - delivered: [{unread: 5}]
+    # The inbox entry expires and no timeline is open, so only the retry can find the message.
+    - say: m1..m270
+    - inbox_expired
     - fault: forget_stored_send
     - network: online
-    - start: {limits: {sync_entries_max: 2}}
+    - start
     - fault_happened
     - open
     # This message waits until the earlier one has left the outbox.
     - send: three
-    - timeline: [one, two, m1..m5, three]
+    - timeline: {ends_with: [m269, m270, three]}
 
 changes_survive_a_kill:
   about: Changes made offline show at once, survive a kill, and reach the cluster.
