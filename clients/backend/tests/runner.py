@@ -26,7 +26,7 @@ LANGUAGES = ["python", "go", "java", "node"]
 
 
 def command_line(language: str, program: str) -> list[str]:
-    """Returns the command that runs `runner`, `send` or `receive`."""
+    """Returns the command that runs `runner`, `hello`, `send` or `receive`."""
     app = pathlib.Path(os.environ["CARILLON_BACKEND_BUILD"], language, "app")
     match language:
         case "python":

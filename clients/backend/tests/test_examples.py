@@ -1,5 +1,6 @@
 """The examples, and their copies in docs/backend.md."""
 
+import json
 import os
 import pathlib
 import re
@@ -11,12 +12,15 @@ import urllib.request
 
 import pytest
 from carillon_backend import v1
-from cluster import POLL_SECONDS, free_ports
+from cluster import POLL_SECONDS, Cluster, free_ports
 from runner import LANGUAGES, WAIT_S, Program, command_line, start
 from secured import API_KEY, WEBHOOK_SECRET, Post
 
 PACKAGES = pathlib.Path(__file__).parent.parent
 NAMES = {"python": "Python", "go": "Go", "java": "Java", "node": "Node.js"}
+HELLO_LINES_MAX = 10
+# Imports, also those in a block of Go, and empty lines.
+NO_CODE = re.compile(r'^(import |from |\t(\w+ )?"|\)?$)')
 
 
 def wait_for_port(program: Program, port: int) -> None:
@@ -39,6 +43,31 @@ def deliver(post: Post, port: int) -> int:
     except urllib.error.HTTPError as error:
         with error:
             return error.code
+
+
+def test_hello_examples_write_to_a_development_cluster():
+    with Cluster(nodes=1, shards=1) as cluster:
+        (node,) = cluster.nodes
+        for language in LANGUAGES:
+            command = [*command_line(language, "hello"), f"http://{node.client}"]
+            subprocess.run(command, check=True, timeout=WAIT_S)
+        request = urllib.request.Request(
+            f"http://{node.web}/carillon.v1.Chat/ListMessages",
+            b'{"conversation_id": "@acme"}',
+            {"carillon-user": "alice", "content-type": "application/json"},
+        )
+        with urllib.request.urlopen(request, timeout=WAIT_S) as response:
+            page = json.load(response)
+    texts = [message["content"]["text"] for message in reversed(page["messages"])]
+    assert texts == [f"Hello from {NAMES[language]}!" for language in LANGUAGES]
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_hello_example_has_ten_lines_besides_its_imports(language):
+    files = (PACKAGES / language).glob("examples/**/*.*")
+    (file,) = [file for file in files if re.search(r"/[Hh]ello(/main)?\.\w+$", str(file))]
+    code = [line for line in file.read_text().splitlines() if not NO_CODE.match(line)]
+    assert len(code) <= HELLO_LINES_MAX
 
 
 @pytest.mark.parametrize("language", LANGUAGES)
