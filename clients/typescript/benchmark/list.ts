@@ -8,6 +8,13 @@ const STARTS = 7;
 /** A browser is busy with its own start for a moment. */
 const BROWSER_START_MS = 3_000;
 
+/** Returns the time that the browser needs to open its storage, without the SDK. */
+async function openEmptyDatabase() {
+  const began = performance.now();
+  await new Promise(resolve => (indexedDB.open("empty").onsuccess = resolve));
+  return Math.round(performance.now() - began);
+}
+
 await benchmark(async (cluster, inBrowser) => {
   const say = (sender: number, text: string) =>
     cluster.as(`user-${sender}`)("SendMessage", {
@@ -54,18 +61,24 @@ await benchmark(async (cluster, inBrowser) => {
   const range = (times: number[]) => `${median(times)} ms (${Math.min(...times)} to ${Math.max(...times)})`;
   const [first, all] = [range(logins.map(one => one.firstMs)), range(logins.map(one => one.currentMs))];
   console.log(`first login, median of ${STARTS} new browsers: first rows ${first}, all rows ${all}`);
-  await inBrowser(async tab => {
-    await tab.waitForTimeout(BROWSER_START_MS);
-    const fromDisk = [];
+  const fromDisk = async (tab: Page) =>
+    (await tab.evaluate(start, { endpoint: "http://127.0.0.1:1", unreadTotal: CONVERSATIONS })).firstMs;
+  const inNewBrowser = <Result>(work: (tab: Page) => Promise<Result>) =>
+    inBrowser(tab => tab.waitForTimeout(BROWSER_START_MS).then(() => work(tab)));
+  await inNewBrowser(tab => tab.evaluate(openEmptyDatabase));
+  const [lists, empty]: [number[], number[]] = [[], []];
+  for (let round = 0; round < STARTS; round++) {
+    lists.push(await inNewBrowser(fromDisk));
+    empty.push(await inNewBrowser(tab => tab.evaluate(openEmptyDatabase)));
+  }
+  console.log(`in a new browser: list from disk ${range(lists)}, an empty IndexedDB ${range(empty)}`);
+  await inNewBrowser(async tab => {
+    const reloads = [];
     for (let round = 0; round < STARTS; round++) {
-      fromDisk.push(
-        (await tab.evaluate(start, { endpoint: "http://127.0.0.1:1", unreadTotal: CONVERSATIONS })).firstMs,
-      );
+      reloads.push(await fromDisk(tab));
       await tab.reload();
     }
-    console.log(
-      `list from disk: ${fromDisk[0]} ms in a new browser, median ${median(fromDisk)} ms of ${STARTS} page loads`,
-    );
+    console.log(`list from disk after a reload: ${range(reloads.slice(1))}`);
     for (let sender = 0; sender < 20; sender++) await say(sender, "News");
     await delivered(CONVERSATIONS + 20);
     const { currentMs, calls } = await tab.evaluate(start, { endpoint, unreadTotal: CONVERSATIONS + 20 });
