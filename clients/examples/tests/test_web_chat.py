@@ -1,6 +1,10 @@
 """What people do in the web chat."""
 
+import io
 import re
+import wave
+
+import requests
 
 from browser import element
 from page import SHIFT, labelled, png
@@ -8,6 +12,26 @@ from servers import Site, User
 
 TEXTS = ".carillon-text"
 INPUT = element(".carillon-input")
+# Each signed URL is another one, and must be renewed within a second.
+SHORT_LIVED_URLS = """
+    const send = fetch;
+    window.renewals = 0;
+    window.fetch = async (target, request) => {
+        const response = await send(target, request);
+        if (!String(target).endsWith("GetMediaUrls") || !response.ok) return response;
+        const urls = (await response.json()).urls.map(url => `${url}#${Math.random()}`);
+        renewals++;
+        return Response.json({ urls, expires_at_ms: Date.now() + 1_000 });
+    };
+"""
+
+
+def silence() -> bytes:
+    with io.BytesIO() as file:
+        with wave.open(file, "wb") as writer:
+            writer.setparams((1, 2, 8_000, 0, "NONE", ""))
+            writer.writeframes(bytes(64_000))
+        return file.getvalue()
 
 
 def stored_texts(user: User, conversation: str) -> list[str]:
@@ -166,6 +190,43 @@ def test_long_texts_are_cut_until_the_user_asks(alice, bob, visit):
     assert page.run("document.querySelector('main').textContent.length") < 10_000
     page.click_on(element(".carillon-message .carillon-link-button"))
     page.wait_for(f"{element(TEXTS)}.textContent.endsWith('the end')", True)
+
+
+def test_long_texts_of_attachments_are_cut(alice, bob, visit):
+    long = "a" + "\u0301\u0316" * 1_000
+    link = {"url": "https://example.com", "description": long}
+    bob.say(f"@{alice.id}", "", attachments=[{"fallback": long, "link": link}])
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.sees(".carillon-card")
+    page.sees(".carillon-row-preview")
+    assert page.run("document.getElementById('root').textContent.length") < 3_000
+
+
+def test_audio_keeps_playing_when_its_url_is_renewed(alice, bob, visit):
+    sound = silence()
+    upload = bob.call("CreateUpload", mime_type="audio/wav", size_bytes=len(sound))
+    requests.put(upload["upload_url"], sound, headers=upload.get("headers")).raise_for_status()
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.run(SHORT_LIVED_URLS)
+    media = {"url": upload["url"], "mime_type": "audio/wav"}
+    bob.say(f"@{alice.id}", "", attachments=[{"fallback": "audio", "audio": {"media": media}}])
+    page.sees("audio[src]")
+    # Only a page that the user has clicked may play.
+    page.click_on(INPUT)
+    page.run(f"window.audio = {element('audio')}; audio.loop = true")
+    # A renewal may interrupt the start.
+    page.wait_for("audio.paused ? void audio.play().catch(() => {}) : audio.currentTime > 0", True)
+    page.run("window.renewals = 0")
+    page.wait_for("renewals >= 2", True)
+    assert not page.run("audio.paused")
+
+
+def test_page_opens_without_local_storage(alice, visit):
+    page = visit("data:,")
+    blocked = "Object.defineProperty(window, 'localStorage', { get() { throw new Error('blocked') } })"
+    page.command("Page.addScriptToEvaluateOnNewDocument", source=blocked)
+    page.load(alice.url)
+    page.sees("#state", "Connected")
 
 
 def test_invalid_conversation_id_leaves_the_page_usable(alice, bob, visit):

@@ -324,6 +324,23 @@ describe("store", () => {
     );
   });
 
+  test("a conversation that was hidden after an interrupted first login leaves the list", async () => {
+    const { alice, id, say } = users();
+    const store = memoryStore();
+    await say("one");
+    const listed = async () => (await cluster.as(alice)("ListConversations", {})).conversations;
+    await expect.poll(listed, POLL).toHaveLength(1);
+    // The stream never opens, so the device has the first rows only.
+    const silent = vi.spyOn(WebSocket.prototype, "send").mockImplementation(() => {});
+    const first = await open(alice, { store });
+    await until(first.conversations(), ({ rows }) => rows.length === 1);
+    await first.close();
+    silent.mockRestore();
+    await cluster.as(alice)("HideConversation", { conversation_id: id });
+    const chat = await open(alice, { store });
+    await until(chat.conversations(), ({ rows, loading }) => !loading && rows.length === 0);
+  });
+
   test("a message that was hidden in a skipped part of the inbox disappears", async () => {
     const { alice, id, say } = users();
     const store = memoryStore();

@@ -9,9 +9,14 @@ import { switchUser } from "./sign-in.tsx";
 const THEME_KEY = "carillon-theme";
 
 /** Applies a theme and stores it. Default: the stored one. */
-export function applyTheme(theme = localStorage.getItem(THEME_KEY) ?? "system") {
-  localStorage.setItem(THEME_KEY, theme);
-  document.documentElement.dataset.theme = theme;
+export function applyTheme(theme?: string) {
+  try {
+    if (theme) localStorage.setItem(THEME_KEY, theme);
+    else theme = localStorage.getItem(THEME_KEY) ?? undefined;
+  } catch {
+    // The browser blocks the storage, or it is full. The theme lasts until the next page load.
+  }
+  document.documentElement.dataset.theme = theme ?? "system";
 }
 
 export function Settings({ onClose }: { onClose(): void }) {

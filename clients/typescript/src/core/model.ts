@@ -9,8 +9,10 @@ export interface DeviceRecord {
   device: string;
   /** The last inbox entry that the store has. */
   cursor?: number;
-  /** The list's `change_token`; unset until all its pages are stored. */
+  /** No stored row is older than this `change_token`; unset before the first page. */
   changeToken?: string;
+  /** Whether the store has all pages of the list. */
+  isListComplete?: boolean;
   /** The rows have all changes through this inbox entry; unset before the first page. */
   listHead?: number;
   /** The sum over all rows. */

@@ -186,7 +186,7 @@ export class Records {
   clearCache() {
     for (const letter of "crtmu") this.#transaction.delete(under(letter));
     const { device } = this;
-    device.cursor = device.changeToken = device.listHead = undefined;
+    device.cursor = device.changeToken = device.isListComplete = device.listHead = undefined;
     device.unreadTotal = 0;
     device.epoch++;
     this.changes.all = true;

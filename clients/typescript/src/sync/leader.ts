@@ -103,9 +103,9 @@ export class Leader {
 
   async #connect() {
     const context = this.#context;
-    const { cursor, changeToken, listHead } = await context.read(async records => records.device);
+    const { cursor, isListComplete, listHead } = await context.read(async records => records.device);
     if (this.#signal.aborted) return;
-    this.#needsNames = changeToken !== undefined;
+    this.#needsNames = Boolean(isListComplete);
     this.#firstPage = listHead === undefined ? readFirstPage(context, this.#signal) : undefined;
     const connection = (this.#connection = new Connection({
       ...this.#options,

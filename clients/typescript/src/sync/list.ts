@@ -17,6 +17,7 @@ async function storeRows(records: Records, page: contract.ListConversationsRespo
   // An empty first page ends the loading of the list, too.
   if (records.device.listHead === undefined) records.changes.all = true;
   records.device.listHead ??= 0;
+  records.device.changeToken ??= page.change_token;
 }
 
 export type FirstPage = Promise<contract.ListConversationsResponse | undefined>;
@@ -42,7 +43,8 @@ export async function readFirstPage(context: Context, signal: AbortSignal): Firs
  */
 export async function readList(context: Context, signal: AbortSignal, firstPage?: FirstPage): Promise<void> {
   const early = await firstPage;
-  const changed_after = await context.read(async records => records.device.changeToken);
+  const { changeToken, isListComplete } = await context.read(async records => records.device);
+  const changed_after = isListComplete && changeToken;
   const which = changed_after ? { changed_after } : ALL_ROWS;
   const list = (page_size: number, page_token?: string) =>
     context.call("ListConversations", { ...which, page_size, page_token });
@@ -54,7 +56,8 @@ export async function readList(context: Context, signal: AbortSignal, firstPage?
       if (changed_after)
         await records.putProfiles(current.conversations?.flatMap(row => row.last_sender ?? []) ?? []);
       if (current.next_page_token) return;
-      Object.assign(records.device, { changeToken: first.change_token, listHead: first.inbox_head ?? 0 });
+      Object.assign(records.device, { isListComplete: true, listHead: first.inbox_head ?? 0 });
+      if (changed_after) records.device.changeToken = first.change_token;
     });
     // The views read the first rows before a large page takes the store and the processor.
     if (current === first && !changed_after) await stored;
@@ -63,8 +66,10 @@ export async function readList(context: Context, signal: AbortSignal, firstPage?
       stored,
     ]);
   }
-  // The pages miss a row that has moved to the front between them. An early page is older than the stream.
-  if ((early || first.next_page_token) && !changed_after && !signal.aborted) await readList(context, signal);
+  // The pages miss a row that has moved to the front between them. Rows that the store had before may be
+  // hidden by now, which only the changes tell.
+  const mayMissChanges = !changed_after && (changeToken || first.next_page_token);
+  if (mayMissChanges && !signal.aborted) await readList(context, signal);
 }
 
 /** Reads the first rows again: a changed name or picture of a user is no change of a row. */

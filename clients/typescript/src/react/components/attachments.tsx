@@ -4,7 +4,7 @@ import type { Attachment, Image, Media } from "../../contract.ts";
 import { useMediaUrl } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS } from "./icons.tsx";
-import { safeLink } from "./markup.ts";
+import { safeLink, shorten } from "./markup.ts";
 
 const PICTURE_SIDE_PX_MIN = 64;
 const PICTURE_SIDE_PX_MAX = 320;
@@ -14,10 +14,11 @@ export function AttachmentView({ attachment, item }: { attachment: Attachment; i
   const { renderAttachment, texts } = useEnvironment();
   const { image, file, audio, video, link, fallback } = attachment;
   const standard = () => {
-    if (image) return <Picture image={image} label={fallback || image.media?.name || texts.picture} />;
+    if (image)
+      return <Picture image={image} label={shorten(fallback || image.media?.name || texts.picture)} />;
     if (file) return <Download media={file.media} />;
-    if (audio) return <Player element="audio" media={audio.media} />;
-    if (video) return <Player element="video" media={video.media} />;
+    if (audio) return <Player key={audio.media?.url} element="audio" media={audio.media} />;
+    if (video) return <Player key={video.media?.url} element="video" media={video.media} />;
     if (link)
       return <Card url={safeLink(link.url)} title={link.title || fallback} detail={link.description} />;
     return <Card title={fallback || texts.attachment} />;
@@ -60,15 +61,28 @@ function Download({ media }: { media: Media | undefined }) {
   return <Card url={url} title={media?.name || texts.file} detail={size} icon={<Icon path={ICONS.file} />} />;
 }
 
+/** A new `src` restarts the playback, so a renewed URL waits until the playback ends or fails. */
 function Player({ element: Element, media }: { element: "audio" | "video"; media: Media | undefined }) {
   const url = useMediaUrl(useEnvironment().chat, media?.url);
-  return <Element src={url} controls preload="none" aria-label={media?.name} />;
+  const [playedUrl, setPlayedUrl] = useState<string>();
+  const release = () => setPlayedUrl(undefined);
+  return (
+    <Element
+      src={playedUrl ?? url}
+      controls
+      preload="none"
+      aria-label={media?.name}
+      onPlay={() => setPlayedUrl(playedUrl ?? url)}
+      onEnded={release}
+      onError={release}
+    />
+  );
 }
 
 function Card({
   url,
-  title,
-  detail,
+  title = "",
+  detail = "",
   icon,
 }: {
   url?: string;
@@ -77,11 +91,11 @@ function Card({
   icon?: ReactNode;
 }) {
   return (
-    <a className="carillon-card" href={url} title={url && title} target="_blank" rel="noreferrer">
+    <a className="carillon-card" href={url} title={url && shorten(title)} target="_blank" rel="noreferrer">
       {icon}
       <span dir="auto">
-        <b>{title}</b>
-        <small>{detail}</small>
+        <b>{shorten(title)}</b>
+        <small>{shorten(detail)}</small>
       </span>
     </a>
   );

@@ -127,15 +127,18 @@ export function spansOf({ text = "", styles }: Content): Span[] {
 export const cut = (text: string, lengthMax: number) =>
   text.slice(0, lengthMax).replace(/[\ud800-\udbff]$/, "");
 
+/** Returns as much of another user's text as a preview or a label may have. */
+export const shorten = (text: string) => cut(text, SUMMARY_LENGTH_MAX);
+
 /** Returns the start of a content as plain text, for previews. Spoilers stay hidden. */
 export function summarize(content: Content, texts: Texts): string {
-  let text = cut(content.text ?? "", SUMMARY_LENGTH_MAX);
+  let text = shorten(content.text ?? "");
   for (const { start, end, emphasis } of toSpans(content.styles)) {
     if (emphasis !== "EMPHASIS_SPOILER") continue;
     text = text.slice(0, start).padEnd(Math.min(end, text.length), "░") + text.slice(end);
   }
   const first = content.attachments?.[0];
   if (text || !first) return text;
-  if (first.image) return first.fallback || texts.picture;
-  return first.fallback || first.file?.media?.name || texts.attachment;
+  if (first.image) return shorten(first.fallback || texts.picture);
+  return shorten(first.fallback || first.file?.media?.name || texts.attachment);
 }
