@@ -8,6 +8,7 @@ import pytest
 
 from driver import scenario
 from driver.device import RUNNERS
+from driver.play import Timing
 from driver.schedule import Schedule
 
 
@@ -16,6 +17,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--runner", action="append", choices=list(RUNNERS), help="use this runner; default: all")
     add("--wait-seconds", type=float, default=60, help="time limit of a step")
     add("--plays-max", type=int, default=6, help="plays that run at the same time")
+    add("--delay-ms-max", type=float, default=0, help="delay the devices' packets at random")
     add("--seed", type=int, help="replace the seed of random scenarios")
 
 
@@ -32,7 +34,8 @@ def schedule(request: pytest.FixtureRequest, tmp_path_factory) -> Iterator[Sched
     selected = [item for item in request.session.items if "play" in item.fixturenames]
     plays = [item.callspec.params["play"] for item in selected]
     directory, option = tmp_path_factory.mktemp("conformance"), request.config.getoption
-    with Schedule(plays, directory, option("plays_max"), option("wait_seconds")) as running:
+    timing = Timing(option("wait_seconds"), option("delay_ms_max") / 1_000)
+    with Schedule(plays, directory, option("plays_max"), timing) as running:
         yield running
     if not os.environ.get("CARILLON_TEST_KEEP"):
         shutil.rmtree(directory, ignore_errors=True)

@@ -6,6 +6,7 @@ import pathlib
 import time
 import uuid
 from collections.abc import Awaitable, Callable
+from typing import NamedTuple
 
 from . import Failure, files, patterns, truth, wire
 from .checker import Written, describe, require
@@ -25,6 +26,13 @@ TIMELINE_COMMANDS = set(
 )
 
 
+class Timing(NamedTuple):
+    """The time limit of a step, and the longest delay in a device's network."""
+
+    wait_seconds: float
+    delay_seconds_max: float
+
+
 class Play:
     """Each step `NAME` of a scenario is a method `step_NAME`."""
 
@@ -34,11 +42,12 @@ class Play:
         runner: str,
         site: Site,
         directory: pathlib.Path,
-        wait_seconds: float,
+        timing: Timing,
         disturb: Callable[[str, int], Awaitable[None]],
     ) -> None:
         self._scenario, self._runner, self._site = scenario, runner, site
-        self._directory, self._wait_seconds, self._disturb = directory, wait_seconds, disturb
+        self._directory, self._disturb = directory, disturb
+        self._wait_seconds, self._delay_seconds_max = timing
         self._devices: dict[str, Device] = {}
         # The seq of each message by the text with which it was sent.
         self._seqs: dict[str, int] = {}
@@ -99,7 +108,8 @@ class Play:
             frames = {"client": wire.Grpc, "web": wire.WebSocket}[port]
             has_faults = any(step.name == "fault" for step in self._scenario.steps)
             stores = [node.http for node in self._site.cluster.nodes]
-            proxy = Proxy(nodes, self._site.tls(port), frames if has_faults else None, stores)
+            tls, delay = self._site.tls(port), self._delay_seconds_max
+            proxy = Proxy(nodes, tls, frames if has_faults else None, stores, delay)
             await proxy.listen()
             directory = self._directory / device
             self._devices[device] = Device(self._runner, directory, proxy, self._wait_seconds)

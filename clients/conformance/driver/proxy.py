@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import random
 import socket
 import ssl
 from collections.abc import Callable
@@ -35,7 +36,9 @@ class Proxy:
         tls: Tls | None,
         frames: type[wire.Grpc | wire.WebSocket] | None,
         stores: list[str],
+        delay_seconds_max: float,
     ) -> None:
+        self._delay_seconds_max = delay_seconds_max
         self.endpoints: list[str] = []
         self.faults = Faults()
         self._nodes, self._tls, self._frames = nodes, tls, frames
@@ -143,8 +146,13 @@ class Proxy:
 
     async def _copy(self, reader, writer, node: str, direction: str) -> None:
         edit = self._editor(node, direction)
+        # Most connections are fast, so that they overtake the slow ones. The timing of a play
+        # cannot be repeated, so this needs no seed.
+        delay_seconds = self._delay_seconds_max * random.random() ** 3
         with contextlib.suppress(OSError):
             while chunk := await reader.read(CHUNK_BYTES):
+                if delay_seconds:
+                    await asyncio.sleep(delay_seconds)
                 while self._mode == f"stall_{direction}":
                     await self._mode_changed.wait()
                 if self._mode != f"lose_{direction}":

@@ -10,7 +10,7 @@ import itertools
 import pathlib
 import time
 
-from .play import Play
+from .play import Play, Timing
 from .scenario import Scenario
 from .site import Site
 
@@ -56,10 +56,10 @@ class Schedule:
         plays: list[tuple[Scenario, str]],
         directory: pathlib.Path,
         plays_max: int,
-        wait_seconds: float,
+        timing: Timing,
     ) -> None:
         self._plays, self._directory = plays, directory
-        self._plays_max, self._wait_seconds = plays_max, wait_seconds
+        self._plays_max, self._timing = plays_max, timing
         self._loop = asyncio.new_event_loop()
         self._results = {(one.name, runner): self._loop.create_future() for one, runner in plays}
         self._numbers = itertools.count(1)
@@ -87,7 +87,7 @@ class Schedule:
         async with contextlib.AsyncExitStack() as running:
             sites = {}
             for kind in {scenario.cluster for scenario, _ in self._plays}:
-                sites[kind] = Site(kind, self._directory / kind, self._wait_seconds)
+                sites[kind] = Site(kind, self._directory / kind, self._timing.wait_seconds)
                 running.enter_context(sites[kind].cluster)
                 running.push_async_callback(sites[kind].http.aclose)
             slots = asyncio.Semaphore(self._plays_max)
@@ -112,7 +112,7 @@ class Schedule:
         result, started = self._results[scenario.name, runner], time.monotonic()
         directory = self._directory / str(next(self._numbers))
         try:
-            await Play(scenario, runner, site, directory, self._wait_seconds, steps.reach).run()
+            await Play(scenario, runner, site, directory, self._timing, steps.reach).run()
         except Exception as error:
             result.set_exception(error)
         else:

@@ -24,6 +24,7 @@ slow_consumer:
     - open
     - say: one
     - timeline: [one]
+    - status: online
     - network: stall_responses
     - say: {text: m1..m45, padding_bytes: 60000}
     - delivered: [{unread: 46}]
