@@ -25,6 +25,8 @@ const LIBRARY = "carillon-js/0.3.0";
 const RETRY_MS = 100, RETRY_MS_MAX = 5_000;
 /** The timeout of one node for a response or a welcome, after which the next node is tried. Also that of `token`. */
 const ATTEMPT_MS = 3_000;
+/** Each part of a response restarts that timeout, for at most this long. */
+const TRANSFER_MS_MAX = 300_000;
 /** If a node is unresponsive: the time until a heartbeat, and then until the client leaves the node. */
 const ASKED_AFTER_MS = 1_000, GONE_AFTER_MS = 3_000;
 /** If a stream lasted this long, the client reconnects without a delay. */
@@ -53,6 +55,17 @@ const pause = ms => new Promise(resolve => setTimeout(resolve, ms));
 export const retryMs = tried => Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** tried) * (0.5 + Math.random() / 2);
 /** JSON, in which half of a surrogate pair is replaced by U+FFFD: nodes reject it. */
 const toJson = value => JSON.stringify(value, (_, part) => (typeof part === "string" ? part.toWellFormed() : part));
+/** Reads the JSON of a response, and reports each part of it. In React Native a response has no stream. */
+async function readJson(response, onProgress) {
+  const reader = response.body?.getReader?.();
+  if (!reader) return response.json();
+  for (let json = "", decoder = new TextDecoder(); ; ) {
+    onProgress();
+    const { value, done } = await reader.read();
+    json += decoder.decode(value, { stream: !done });
+    if (done) return JSON.parse(json);
+  }
+}
 /** 32 random hex digits. */
 export const randomId = () =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
@@ -200,7 +213,7 @@ export class Chat {
    *   processed entry, which is when the application asks for the next event
    * @param {string} [options.platform] the platform to show, such as "web"
    * @param {string} [options.app] the name and version of the application to show, such as "acme-chat/2.1"
-   * @param {number} [options.callTimeoutMs] timeout of a call, including its retries
+   * @param {number} [options.callTimeoutMs] timeout of a call with its retries; a response that is arriving extends it
    * @param {number} [options.sendTimeoutMs] timeout of a send, including its retries
    * @param {boolean} [options.stream] false: opens no stream, so that only `call` and `upload` work
    * @param {number} [options.catchUpEntriesMax] a device that connects more inbox entries behind skips them, and gets
@@ -470,19 +483,28 @@ export class Chat {
     // After another user has signed in, `token` may return theirs. With the name, the node rejects it.
     const whom = { "carillon-user": this.#options.user, ...(token && { authorization: `Bearer ${token}` }) };
     const said = toJson(request);
-    let answer, body;
+    const attempt = new AbortController(), endMax = Date.now() + TRANSFER_MS_MAX;
+    let answer, body, timer;
+    const abortAfter = ms => {
+      clearTimeout(timer);
+      timer = setTimeout(() => attempt.abort(), Math.min(ms, endMax - Date.now()));
+    };
     try {
+      abortAfter(timeoutMs);
       answer = await fetch(urlOf(endpoint, name), {
         method: "POST",
         headers: { "content-type": "application/json", "connect-timeout-ms": String(Math.ceil(timeoutMs)), ...whom },
         body: said,
-        signal: AbortSignal.timeout(timeoutMs),
+        signal: attempt.signal,
       });
-      body = await answer.json();
+      body = await readJson(answer, () => abortAfter(Math.max(timeoutMs, ATTEMPT_MS)));
     } catch (error) {
       // No response, or one of a proxy.
-      const code = error.name === "TimeoutError" ? "deadline_exceeded" : "unavailable";
-      throw passing(code, `${name} at ${endpoint}: ${answer?.status ?? error.message}`);
+      const code = attempt.signal.aborted ? "deadline_exceeded" : "unavailable";
+      const why = attempt.signal.aborted ? "timed out" : answer?.status ?? error.message;
+      throw passing(code, `${name} at ${endpoint}: ${why}`);
+    } finally {
+      clearTimeout(timer);
     }
     if (answer.ok) return body;
     const code = body.code ?? "unknown";

@@ -14,6 +14,9 @@ from .faults import Faults
 CHUNK_BYTES = 65_536
 # Small, so that a node soon has to queue what a stalled device does not read.
 RECEIVE_BUFFER_BYTES = 32_768
+# The mode `slow`: the bandwidth to the device, and the piece that one connection sends in its turn.
+SLOW_BYTES_PER_SECOND = 100_000
+SLOW_CHUNK_BYTES = 8_192
 
 
 class Tls(NamedTuple):
@@ -46,6 +49,7 @@ class Proxy:
         self._stores = dict.fromkeys(stores if frames else [], "")
         self._mode = "online"
         self._mode_changed = asyncio.Event()
+        self._slow_link = asyncio.Lock()
         self._servers: list[asyncio.Server] = []
         self._writers: set[asyncio.StreamWriter] = set()
         self._connections: set[asyncio.Task] = set()
@@ -155,6 +159,16 @@ class Proxy:
                     await asyncio.sleep(delay_seconds)
                 while self._mode == f"stall_{direction}":
                     await self._mode_changed.wait()
-                if self._mode != f"lose_{direction}":
+                if self._mode == "slow" and direction == "responses":
+                    await self._write_slowly(writer, edit(chunk))
+                elif self._mode != f"lose_{direction}":
                     writer.write(edit(chunk))
                     await writer.drain()
+
+    async def _write_slowly(self, writer, data: bytes) -> None:
+        for start in range(0, len(data), SLOW_CHUNK_BYTES):
+            piece = data[start : start + SLOW_CHUNK_BYTES]
+            async with self._slow_link:
+                await asyncio.sleep(len(piece) / SLOW_BYTES_PER_SECOND)
+            writer.write(piece)
+            await writer.drain()

@@ -18,6 +18,7 @@ DEVICES = {"phone": "alice", "laptop": "alice", "tablet": "bob"}
 CLUSTERS = ("development", "secured")
 NETWORKS = (
     "online",
+    "slow",
     "offline",
     "first_node_only",
     "lose_responses",

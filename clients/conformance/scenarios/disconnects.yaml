@@ -109,6 +109,17 @@ start_without_network:
     - timeline: [one, two, three]
     - list: {rows: [{id: bob, unread: 3}, carol], unread_total: 4}
 
+slow_network:
+  about: A page arrives although it takes longer than the time limit of a call.
+  steps:
+    - say: {text: m1..m16, padding_bytes: 60000}
+    - say: last
+    - network: slow
+    - start
+    - open
+    - send: mine
+    - timeline: [m1..m16, last, mine]
+
 suspend:
   about: A suspended chat catches up and sends when it resumes.
   steps:

@@ -3,23 +3,29 @@
 //! Every unary call of the protocol may be repeated: sends have a client message id, creations have
 //! a request id, and all others are idempotent. So an attempt with an unknown outcome is repeated
 //! on the next endpoint.
+//!
+//! The time limits do not end a response that is still arriving. Otherwise a large page would never
+//! arrive over a slow network.
 
 use std::future::Future;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::backoff::Backoff;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
+use crate::transport::{Progress, Transport};
 
 /// Maximum size of a response in bytes. A page has at most 1 MiB of messages, so this leaves enough
 /// space for the other fields.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Maximum time by which an arriving response extends its attempt: enough for a page at 28 kbit/s.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Makes calls with a given identity: a user or an operator.
 #[derive(Debug, Clone)]
@@ -86,7 +92,7 @@ impl Caller {
     ) -> Result<Resp, ClientError>
     where
         Req: Clone,
-        F: Fn(Channel, Request<Req>) -> Fut,
+        F: Fn(Transport, Request<Req>) -> Fut,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
         let deadline = Instant::now() + self.call_timeout;
@@ -96,15 +102,17 @@ impl Caller {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let this_try = left.min(self.attempt_timeout);
-            let channel = self.endpoints.channel(index);
+            let transport = self.endpoints.transport(index);
+            let progress = transport.response.clone();
             let request = self.request(request.clone(), this_try)?;
-            let answer = timeout(this_try, rpc(channel, request)).await;
+            let response = pin!(rpc(transport, request));
+            let answer = self.receive(response, this_try, &progress).await;
             let (failure, requested_wait) = match answer {
-                Ok(Ok(response)) => {
+                Some(Ok(response)) => {
                     self.endpoints.prefer(index);
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) => {
+                Some(Err(status)) => {
                     let Some(delay) = retry_delay(&status) else {
                         return Err(ClientError::from_status(&status));
                     };
@@ -112,7 +120,7 @@ impl Caller {
                     let failure = (!is_out_of_time(&status)).then(|| describe(&status));
                     (failure, delay)
                 }
-                Err(_) => (None, Duration::ZERO),
+                None => (None, Duration::ZERO),
             };
             tracing::debug!(
                 call = what,
@@ -143,6 +151,27 @@ impl Caller {
             }
             sleep(pause).await;
             index += 1;
+        }
+    }
+
+    /// Waits for `response`. Returns `None` if it does not begin within `time`, or stalls for the
+    /// time of an attempt.
+    async fn receive<T>(
+        &self,
+        mut response: Pin<&mut impl Future<Output = T>>,
+        time: Duration,
+        progress: &Progress,
+    ) -> Option<T> {
+        let mut limit = Instant::now() + time;
+        let limit_max = limit + TRANSFER_TIME_MAX;
+        loop {
+            if let Ok(answer) = timeout_at(limit, &mut response).await {
+                return Some(answer);
+            }
+            limit = limit_max.min(progress.last_at()? + self.attempt_timeout);
+            if limit <= Instant::now() {
+                return None;
+            }
         }
     }
 

@@ -135,14 +135,16 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the time limit of a unary call with all its retries. Default: 10 s.
+    /// Sets the time limit of a unary call with all its retries. It does not end a response that
+    /// is still arriving. Default: 10 s.
     #[must_use]
     pub fn call_timeout(mut self, limit: Duration) -> Self {
         self.call_timeout = limit;
         self
     }
 
-    /// Sets the time limit of one attempt, after which the next endpoint is tried. Default: 3 s.
+    /// Sets the time limit of one attempt, after which the next endpoint is tried. Each part of
+    /// the response restarts it, for at most five minutes. Default: 3 s.
     #[must_use]
     pub fn attempt_timeout(mut self, limit: Duration) -> Self {
         self.attempt_timeout = limit;

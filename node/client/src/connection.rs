@@ -2,7 +2,7 @@
 //!
 //! [`Connection`] owns both halves of the stream and monitors whether the node responds. If an
 //! expected answer does not arrive, it sends a heartbeat as a probe after `PROBE_AFTER`. It
-//! considers the connection lost after `LOST_AFTER`.
+//! considers the connection lost after `LOST_AFTER`, unless a slow response is arriving.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,6 +19,7 @@ use tonic::{Request, Status, Streaming};
 use crate::caller::{ANSWER_BYTES_MAX, describe};
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
+use crate::transport::Progress;
 
 /// The maximum number of sends in flight on one stream in the protocol.
 pub const SENDS_IN_FLIGHT_MAX: usize = 256;
@@ -57,6 +58,7 @@ pub(crate) struct Connection {
     sent_at: Instant,
     /// The time since which an answer is expected, or `None`.
     awaiting_since: Option<Instant>,
+    slow_responses: Progress,
     probed: bool,
     nonce: u64,
 }
@@ -142,6 +144,7 @@ pub(crate) async fn open(
         inbound,
         sent_at: now,
         awaiting_since: None,
+        slow_responses: endpoints.slow_responses(index),
         probed: false,
         nonce: 0,
     })
@@ -193,6 +196,10 @@ impl Connection {
 
     /// Does what is due at `now`: sends a heartbeat or a probe, or reports the connection as lost.
     pub(crate) fn keep_alive(&mut self, now: Instant) -> Result<(), ClientError> {
+        if self.awaiting_since.is_some() {
+            // The answer may be queued behind a response on the same TCP connection.
+            self.awaiting_since = self.awaiting_since.max(self.slow_responses.last_at());
+        }
         if self.awaiting_since.is_some_and(|at| now >= at + LOST_AFTER) {
             return Err(self.lost_error("the node does not respond"));
         }

@@ -11,6 +11,7 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use crate::credentials::Credentials;
 use crate::error::ClientError;
+use crate::transport::{Progress, Transport};
 
 /// Maximum number of endpoints of one client. More indicate an error in the configuration.
 pub const ENDPOINTS_MAX: usize = 64;
@@ -39,6 +40,7 @@ struct Entry {
     /// The endpoint as the user wrote it, for messages.
     name: String,
     channel: Channel,
+    slow_responses: Progress,
 }
 
 impl Endpoints {
@@ -97,6 +99,22 @@ impl Endpoints {
     /// Returns the channel of the endpoint `index` (modulo their number).
     pub(crate) fn channel(&self, index: usize) -> Channel {
         self.entries[index % self.entries.len()].channel.clone()
+    }
+
+    /// Returns the progress of the slow responses of the endpoint `index` (modulo their number).
+    pub(crate) fn slow_responses(&self, index: usize) -> Progress {
+        self.entries[index % self.entries.len()]
+            .slow_responses
+            .clone()
+    }
+
+    /// Returns the transport for one attempt at the endpoint `index` (modulo their number).
+    pub(crate) fn transport(&self, index: usize) -> Transport {
+        Transport {
+            channel: self.channel(index),
+            response: Progress::default(),
+            slow_responses: self.slow_responses(index),
+        }
     }
 
     /// Returns the name of the endpoint `index` (modulo their number).
@@ -165,6 +183,7 @@ fn entry(
     Ok(Entry {
         name: name.to_owned(),
         channel,
+        slow_responses: Progress::default(),
     })
 }
 

@@ -74,6 +74,7 @@ mod pending;
 mod range;
 mod session;
 mod stubs;
+mod transport;
 mod watch;
 
 pub use admin::{AdminClient, Progress};

@@ -25,8 +25,8 @@ macro_rules! stubs {
             caller: &Caller,
             request: $request,
         ) -> BoxFuture<'_, Result<$response, ClientError>> {
-            Box::pin(caller.call(stringify!($name), request, async |channel, request| {
-                let mut stub = Stub::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+            Box::pin(caller.call(stringify!($name), request, async |transport, request| {
+                let mut stub = Stub::new(transport).max_decoding_message_size(ANSWER_BYTES_MAX);
                 stub.$name(request).await
             }))
         }

@@ -3,4 +3,5 @@
 mod calls;
 mod fake;
 mod session;
+mod slow_network;
 mod watch;
