@@ -180,6 +180,25 @@ test("without a stream, calls stay with the node that responds", async context =
   assert.deepEqual([hosts, streams], [["a", "b", "b"], []]);
 });
 
+for (const [name, intervalMs, endMs] of [["stalls", Infinity, 3_000], ["never ends", 1_000, 300_000]]) {
+  test(`a response that ${name} times out`, async context => {
+    context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
+    let parts, error;
+    context.mock.method(globalThis, "fetch", async (_, { signal }) => {
+      signal.onabort = () => parts.error(signal.reason);
+      return { ok: true, body: new ReadableStream({ start: controller => void (parts = controller) }) };
+    });
+    const chat = new Chat({ endpoints: ["http://a"], user: "alice", stream: false, callTimeoutMs: 3_000 });
+    chat.call("GetSettings").catch(cause => (error = cause));
+    for (await new Promise(setImmediate); !error && Date.now() <= endMs; await new Promise(setImmediate)) {
+      if (Date.now() % intervalMs === 0) parts.enqueue(Uint8Array.of(32));
+      await new Promise(setImmediate);
+      context.mock.timers.tick(1_000);
+    }
+    assert.deepEqual([error?.code, Date.now()], ["deadline_exceeded", endMs]);
+  });
+}
+
 test("an aborted send is not repeated after a reconnect", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);

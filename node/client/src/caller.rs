@@ -24,7 +24,7 @@ use crate::transport::{Progress, Transport};
 /// Maximum size of a response in bytes. A page has at most 1 MiB of messages, so this leaves enough
 /// space for the other fields.
 pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Maximum time by which an arriving response extends its attempt: enough for a page at 28 kbit/s.
+/// Maximum time by which an arriving response extends its attempt.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Makes calls with a given identity: a user or an operator.
