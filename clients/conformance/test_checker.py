@@ -162,7 +162,7 @@ def test_final_views_must_equal_the_cluster():
         "{about: A., steps: [edit: {text: one}]}",
         "{about: A., steps: [timeline: {itmes: []}]}",
         "{about: A., steps: [timeline: [{state: sent}]]}",
-        "{about: A., steps: [network: slow]}",
+        "{about: A., steps: [network: no_such_mode]}",
         "{about: A., steps: [AddMembers: {members: [bob]}]}",
         "{steps: [start]}",
     ],
