@@ -1,0 +1,295 @@
+//! The configuration of the nodes has the spec's settings, and a node accepts it.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use carillon_operator::build::pod;
+use carillon_operator::build::settings::NEW_SETTINGS;
+use carillon_operator::tls;
+use carillon_operator_plan::{MemberName, Start};
+use serde_json::{Value, json};
+
+use crate::example::{cluster, context, files};
+
+#[test]
+fn only_bootstrap_members_get_initial_peers() {
+    let cluster = cluster(|_| ());
+    let files = files(&context(&cluster));
+    let found: toml::Table = files.bootstrap.parse().expect("valid TOML");
+    let join: toml::Table = files.join.parse().expect("valid TOML");
+    assert_eq!(found["initial_peers"].as_array().map(Vec::len), Some(3));
+    assert!(found.get("join").is_none());
+    assert!(join.get("initial_peers").is_none());
+    assert_eq!(
+        join["join"]["peers"][0].as_str(),
+        Some("chat-admin.prod.svc:7500")
+    );
+    for one in [&found, &join] {
+        assert_eq!(one["cluster_name"].as_str(), Some("prod.chat"));
+        assert_eq!(
+            one["store"]["warm_dir"].as_str(),
+            Some("/var/lib/carillon-warm")
+        );
+        assert_eq!(one["raft"]["heartbeat_interval"].as_str(), Some("100ms"));
+        assert_eq!(one["logging"]["format"].as_str(), Some("json"));
+        assert_eq!(one["auth"]["clock_skew"].as_str(), Some("30s"));
+        assert_eq!(one["auth"]["user_claim"].as_str(), Some("oid"));
+        let webhooks = one["webhooks"].clone();
+        let wanted = toml::toml! {
+            url = "https://chat.example.com/events"
+            secret_file = "/etc/carillon/webhooks/secret"
+            events = ["message_created", "message_missed"]
+            timeout = "5s"
+
+            [review]
+            url = "https://chat.example.com/review"
+            failure_policy = "reject"
+        };
+        assert_eq!(webhooks, toml::Value::Table(wanted));
+        assert_eq!(one["cluster"]["replication_factor"].as_integer(), Some(3));
+    }
+}
+
+/// Returns the `media` section of the configuration, and the environment variables for the store.
+fn media(change: impl Fn(&mut Value)) -> (Option<toml::Value>, Vec<Value>) {
+    let cluster = cluster(change);
+    let context = context(&cluster);
+    let files = files(&context);
+    let member = MemberName::new("chat", 1);
+    let pod = pod::pod(&context, &files, &member, &Start::Join);
+    let env = pod.body["spec"]["containers"][0]["env"].as_array();
+    let env = env.expect("container has an environment").iter();
+    let env = env.filter(|one| {
+        let name = one["name"].as_str();
+        name.is_some_and(|name| name.starts_with("AWS_"))
+    });
+    let join: toml::Table = files.join.parse().expect("valid TOML");
+    (join.get("media").cloned(), env.cloned().collect())
+}
+
+#[test]
+fn nodes_get_media_store_settings() {
+    let wanted = toml::toml! {
+        store = "s3://chat/media"
+        upload_bytes_max = 1_073_741_824
+        upload_bytes_per_day = 1_610_612_736
+        types = ["image/*"]
+        url_ttl = "900s"
+        orphan_ttl = "86400s"
+        retention = "31536000s"
+    };
+    let from_secret = |name: &str| {
+        let key = json!({"name": "bucket", "key": name});
+        json!({"name": name, "valueFrom": {"secretKeyRef": key}})
+    };
+    let (section, env) = media(|_| ());
+    assert_eq!(section, Some(toml::Value::Table(wanted)));
+    let wanted = [
+        json!({"name": "AWS_REGION", "value": "eu-central-1"}),
+        json!({"name": "AWS_ENDPOINT", "value": "http://minio.storage.svc:9000"}),
+        json!({"name": "AWS_ALLOW_HTTP", "value": "true"}),
+        from_secret("AWS_ACCESS_KEY_ID"),
+        from_secret("AWS_SECRET_ACCESS_KEY"),
+    ];
+    assert_eq!(env, wanted);
+}
+
+#[test]
+fn nodes_get_cold_tier_and_backup_settings() {
+    let cluster = cluster(|_| ());
+    let context = context(&cluster);
+    let files = files(&context);
+    let join: toml::Table = files.join.parse().expect("valid TOML");
+    let wanted = toml::toml! {
+        store = "s3://chat/old"
+        offload_after = "7776000s"
+        hot_entries_min = 64
+        hot_shard_bytes_max = 1_073_741_824
+        excluded_conversations = ["news"]
+        offload_after_by_kind = { direct = "never", channel = "744h" }
+    };
+    assert_eq!(join.get("cold"), Some(&toml::Value::Table(wanted)));
+    let pod = pod::pod(&context, &files, &MemberName::new("chat", 1), &Start::Join);
+    let node = &pod.body["spec"]["containers"][0];
+    let restore = toml::toml! {
+        store = "s3://backups/chat"
+        backup = "c1/monday"
+        target_time = "2026-12-31T23:59:59Z"
+    };
+    assert_eq!(join.get("restore"), Some(&toml::Value::Table(restore)));
+    let archive = toml::toml! {
+        store = "s3://backups/chat"
+        interval = "3s"
+        retention = "604800s"
+    };
+    assert_eq!(join.get("log_archive"), Some(&toml::Value::Table(archive)));
+    let from = json!([
+        {"prefix": "CARILLON_COLD_", "secretRef": {"name": "old"}},
+        {"prefix": "CARILLON_BACKUP_", "secretRef": {"name": "backups"}},
+    ]);
+    assert_eq!(node["envFrom"], from);
+    let env = node["env"]
+        .as_array()
+        .expect("container has an environment");
+    for (name, value) in [
+        ("CARILLON_COLD_AWS_REGION", "eu-west-1"),
+        ("CARILLON_COLD_AWS_ALLOW_HTTP", "true"),
+        ("CARILLON_BACKUP_AWS_REGION", "eu-north-1"),
+        (
+            "CARILLON_COLD_AWS_ENDPOINT",
+            "http://minio.storage.svc:9000",
+        ),
+    ] {
+        assert!(
+            env.contains(&json!({"name": name, "value": value})),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn standby_is_set_in_the_node_configuration() {
+    let cluster = cluster(|object| {
+        object["spec"]["restore"] = json!({"store": "s3://backups/chat", "standby": true});
+    });
+    let join: toml::Table = files(&context(&cluster)).join.parse().expect("valid TOML");
+    let restore = toml::toml! {
+        store = "s3://backups/chat"
+        standby = true
+    };
+    assert_eq!(join.get("restore"), Some(&toml::Value::Table(restore)));
+}
+
+#[test]
+fn pods_with_own_identity_get_no_credentials() {
+    let (section, env) = media(|object| object["spec"]["media"] = json!({"store": "s3://chat"}));
+    assert!(section.is_some());
+    assert_eq!(env, Vec::<Value>::new());
+    let nothing = media(|object| object["spec"]["media"] = json!(null));
+    assert_eq!(nothing, (None, Vec::new()));
+}
+
+/// An operator also runs nodes of earlier releases, which reject settings that they do not know.
+#[test]
+fn new_settings_name_their_release() {
+    fn names(prefix: &str, table: &toml::Table, all: &mut Vec<String>) {
+        for (name, value) in table {
+            match value.as_table() {
+                Some(inner) => names(&format!("{prefix}{name}."), inner, all),
+                None => all.push(format!("{prefix}{name}")),
+            }
+        }
+    }
+    let cluster = cluster(|object| object["spec"]["config"] = json!({}));
+    let (files, mut written) = (files(&context(&cluster)), Vec::new());
+    for file in [files.bootstrap, files.join] {
+        names("", &file.parse().expect("TOML"), &mut written);
+    }
+    written.retain(|name| {
+        !include_str!("settings-0.3.txt")
+            .lines()
+            .any(|line| line == name)
+    });
+    written.retain(|name| !NEW_SETTINGS.iter().any(|new| name.starts_with(new.name)));
+    assert!(written.is_empty(), "add these to NEW_SETTINGS: {written:?}");
+}
+
+#[test]
+fn null_setting_is_omitted() {
+    let cluster = cluster(|object| {
+        object["spec"]["config"]["raft"] = json!({"heartbeat_interval": null});
+        object["spec"]["config"]["clients"] = json!({"nested": {"a": null, "b": [1, null]}});
+    });
+    let files = files(&context(&cluster));
+    let join: toml::Table = files.join.parse().expect("valid TOML");
+    assert!(join.get("raft").is_none());
+    let nested = &join["clients"]["nested"];
+    assert!(nested.get("a").is_none());
+    assert_eq!(nested["b"].as_array().map(Vec::len), Some(1));
+}
+
+/// Returns `CARILLON_NODE_BIN`, or the node binary beside this test.
+fn node_binary() -> PathBuf {
+    if let Some(path) = std::env::var_os("CARILLON_NODE_BIN") {
+        return path.into();
+    }
+    let test = std::env::current_exe().expect("test binary has a path");
+    let built = test.parent().and_then(Path::parent);
+    built
+        .expect("test binary is in target/*/deps")
+        .join("carillon-node")
+}
+
+/// Writes the files that a Pod mounts from Secrets.
+fn write_credentials(etc: &Path) {
+    let now_s = k8s_openapi::jiff::Timestamp::now().as_second();
+    let ca = tls::create_ca("prod.chat", now_s).expect("a CA");
+    let subject = tls::Subject {
+        uri: tls::node_uri("prod.chat", "chat-0"),
+        hosts: vec!["chat-0.prod.svc".to_owned()],
+    };
+    let node = tls::issue(&ca, &subject, now_s).expect("a certificate");
+    let jwks = json!({"keys": [{"kty": "oct", "k": "A".repeat(43)}]}).to_string();
+    for (path, text) in [
+        ("tls/ca.crt", ca.certificate.as_str()),
+        ("tls/tls.crt", &node.certificate),
+        ("tls/tls.key", &node.key),
+        ("client-tls/tls.crt", &node.certificate),
+        ("client-tls/tls.key", &node.key),
+        ("auth/jwks", &jwks),
+        ("auth/api-keys", ""),
+    ] {
+        let path = etc.join(path);
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("made");
+        std::fs::write(path, text).expect("written");
+    }
+}
+
+#[test]
+fn node_accepts_the_generated_configuration() {
+    let tracing = json!({"otlp_endpoint": "http://collector:4317", "sample_ratio": 0.01});
+    let cluster = cluster(|object| {
+        let config = &mut object["spec"]["config"];
+        config["tracing"] = tracing.clone();
+        config["search"] = json!({"memory_bytes": 20_000_000});
+        config["cold"] = json!({"cache_bytes": 1_000_000});
+    });
+    let files = files(&context(&cluster));
+    for setting in ["[tracing]", "memory_bytes", "cache_bytes"] {
+        assert!(files.join.contains(setting), "{}", files.join);
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let etc = folder.path().display().to_string();
+    std::fs::create_dir(folder.path().join("zones")).expect("made");
+    std::fs::write(folder.path().join("zones/zones"), "host-0 \nhost-1 a\n").expect("written");
+    let check = |text: &str, env: (&str, &str)| {
+        let file = folder.path().join("node.toml");
+        std::fs::write(&file, text.replace("/etc/carillon", &etc)).expect("written");
+        let output = Command::new(node_binary())
+            .arg("--config")
+            .arg(&file)
+            .arg("--check")
+            .env_remove("CARILLON_DEV")
+            .env("CARILLON_NODE__PLACEMENT__HOST", "host-1")
+            .env("CARILLON_NODE__ADVERTISE__CLIENT", "chat-0.prod.svc:7400")
+            .env("CARILLON_NODE__ADVERTISE__PEER", "chat-0.prod.svc:7500")
+            .env(env.0, env.1)
+            .output()
+            .expect("cannot run carillon-node: build it, or set CARILLON_NODE_BIN");
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        (output.status.success(), said)
+    };
+    write_credentials(folder.path());
+    for (text, env) in [
+        (&files.bootstrap, ("CARILLON_NODE__NODE_ID", "1")),
+        (&files.join, ("CARILLON_NODE__JOIN__TOKEN", "secret")),
+        // This node is on a Kubernetes node without a zone.
+        (&files.join, ("CARILLON_NODE__PLACEMENT__HOST", "host-0")),
+    ] {
+        let (taken, said) = check(text, env);
+        assert!(taken, "{said}\n{text}");
+    }
+    let odd = files.bootstrap.replace("[tls]", "[tls]\nnobody_knows = 1");
+    let (taken, said) = check(&odd, ("CARILLON_NODE__NODE_ID", "1"));
+    assert!(!taken && said.contains("nobody_knows"), "{said}");
+}

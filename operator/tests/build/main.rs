@@ -1,0 +1,7 @@
+//! Tests of the objects that the operator generates and observes.
+
+mod configuration;
+mod example;
+mod objects;
+mod observation;
+mod pods;

@@ -1,0 +1,60 @@
+//! What the operator reads from Pods and Kubernetes nodes.
+
+use std::sync::Arc;
+
+use carillon_operator::build::pod;
+use carillon_operator::observe::{self, Objects};
+use carillon_operator_plan::{MemberName, Start};
+use serde_json::{Value, json};
+
+use crate::example::{cluster, context, files};
+
+#[test]
+fn sidecars_and_copies_of_a_pod_are_not_the_node() {
+    let cluster = cluster(|_| ());
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let mut pod = pod::pod(&context, &files(&context), &member, &Start::Join).body;
+    let node = pod["spec"]["containers"][0].take();
+    pod["spec"]["containers"] = json!([{"name": "linkerd-proxy", "image": "proxy:1"}, node]);
+    let status = |name, restarts| json!({"name": name, "image": "", "imageID": "", "ready": true, "restartCount": restarts});
+    pod["status"] = json!({"containerStatuses": [status("linkerd-proxy", 7), status("node", 1)]});
+    let killed = json!({"terminated": {"reason": "OOMKilled", "exitCode": 137}});
+    pod["status"]["containerStatuses"][1]["lastState"] = killed;
+    let mut copy = pod.clone();
+    copy["metadata"]["name"] = json!("chat-0-debug");
+    copy["status"] = json!({});
+    let pods = [pod, copy].map(|pod| Arc::new(serde_json::from_value(pod).expect("a Pod")));
+    let objects = Objects {
+        pods: pods.into(),
+        ..Objects::default()
+    };
+    let seen = observe::parse(&cluster, &objects);
+    assert_eq!(seen.running, [("0.3.0".to_owned(), context.image)]);
+    assert_eq!(seen.pods[&member].restarts, 1);
+    assert_eq!(seen.last_exits[&member], "OOMKilled (exit code 137)");
+}
+
+/// kind, k3s and most own clusters have no zones.
+#[test]
+fn only_kubernetes_nodes_of_members_are_observed_also_without_a_zone() {
+    let host = |name: &str, labels: Value| {
+        let host = json!({"metadata": {"name": name, "labels": labels}});
+        Arc::new(serde_json::from_value(host).expect("a Node"))
+    };
+    let pod = |host: &str| {
+        Arc::new(serde_json::from_value(json!({"spec": {"nodeName": host}})).expect("a Pod"))
+    };
+    let objects = Objects {
+        pods: vec![pod("host-0"), pod("host-1")],
+        hosts: vec![
+            host("host-0", json!({})),
+            host("host-1", json!({"zone": "a"})),
+            host("host-2", json!({"zone": "b"})),
+        ],
+        ..Objects::default()
+    };
+    let by_zone = cluster(|object| object["spec"]["topology"] = json!({"zoneKey": "zone"}));
+    let seen = observe::parse(&by_zone, &objects);
+    let zones: Vec<&str> = seen.hosts.values().map(|host| host.zone.as_str()).collect();
+    assert_eq!((zones, seen.zones), (vec!["", "a"], 2));
+}

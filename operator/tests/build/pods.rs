@@ -1,0 +1,184 @@
+//! Pods are restricted, and their revision changes only with settings that need a restart.
+
+use std::sync::Arc;
+
+use carillon_operator::build::{Context, pod};
+use carillon_operator::maintenance::operator_changes;
+use carillon_operator::observe::{self, Objects};
+use carillon_operator::resolve::NodeImages;
+use carillon_operator_plan::{MemberName, Start};
+use serde_json::{Value, json};
+
+use crate::example::{all, cluster, context, files};
+
+#[test]
+fn pods_meet_the_restricted_security_standard() {
+    for pod in all(&cluster(|_| ()))
+        .iter()
+        .filter(|one| one.kind.kind == "Pod")
+    {
+        let spec = &pod.body["spec"];
+        assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
+        assert_eq!(
+            spec["securityContext"]["seccompProfile"]["type"],
+            "RuntimeDefault"
+        );
+        assert_eq!(spec["automountServiceAccountToken"], false);
+        let container = &spec["containers"][0]["securityContext"];
+        assert_eq!(container["allowPrivilegeEscalation"], false);
+        assert_eq!(container["readOnlyRootFilesystem"], true);
+        assert_eq!(container["capabilities"]["drop"], json!(["ALL"]));
+    }
+}
+
+fn revision(change: impl Fn(&mut Value)) -> String {
+    let cluster = cluster(change);
+    let context = context(&cluster);
+    pod::revision(&context, &files(&context)).0
+}
+
+#[test]
+fn revision_changes_only_with_settings_that_need_a_restart() {
+    let before = revision(|_| ());
+    assert_eq!(before, revision(|_| ()));
+    let same: [(&str, Value); 9] = [
+        ("nodes", json!(5)),
+        ("paused", json!(true)),
+        ("deletionPolicy", json!("Delete")),
+        ("updateStrategy", json!({"paused": true})),
+        ("scaleIn", json!({"candidates": ["chat-1"]})),
+        ("service", json!({"type": "LoadBalancer"})),
+        ("monitoring", json!({"enabled": false})),
+        ("networkPolicy", json!({"enabled": false})),
+        ("failureReplacement", json!({"after": "1h"})),
+    ];
+    for (field, value) in same {
+        let after = revision(|object| object["spec"][field] = value.clone());
+        assert_eq!(before, after, "{field} must not cause a restart");
+    }
+    let grown = revision(|object| object["spec"]["storage"]["size"] = json!("20Gi"));
+    assert_eq!(before, grown, "volumes expand without a restart");
+    let other: [(&str, Value); 10] = [
+        ("web", json!(null)),
+        ("storage", json!({"size": "10Gi", "className": "fast"})),
+        ("webhooks", json!(null)),
+        ("media", json!(null)),
+        ("config", json!({"raft": {"heartbeat_interval": "120ms"}})),
+        ("resources", json!({"requests": {"cpu": 2}})),
+        ("podTemplate", json!({"annotations": {"restart": "2"}})),
+        ("tls", json!({})),
+        (
+            "auth",
+            json!({"jwks": {"name": "other", "key": "jwks.json"}}),
+        ),
+        ("topology", json!({"spread": "Required"})),
+    ];
+    for (field, value) in other {
+        let after = revision(|object| object["spec"][field] = value.clone());
+        assert_ne!(before, after, "{field} must cause a restart");
+    }
+}
+
+#[test]
+fn drain_and_stop_fit_into_the_termination_grace_period() {
+    for (grace_s, drain, stop) in [(90, "60s", "30s"), (30, "20s", "10s"), (600, "570s", "30s")] {
+        let cluster = cluster(|object| {
+            object["spec"]["podTemplate"]["terminationGracePeriodSeconds"] = json!(grace_s);
+        });
+        let context = context(&cluster);
+        let files = files(&context);
+        let member = MemberName::new("chat", 1);
+        let pod = pod::pod(&context, &files, &member, &Start::Join);
+        let command = &pod.body["spec"]["containers"][0]["lifecycle"]["preStop"]["exec"]["command"];
+        assert_eq!(command[5], json!(drain));
+        let join: toml::Table = files.join.parse().expect("valid TOML");
+        assert_eq!(join["shutdown_timeout"].as_str(), Some(stop));
+    }
+}
+
+#[test]
+fn pod_template_is_merged_by_name() {
+    let cluster = cluster(|object| {
+        object["spec"]["podTemplate"] = json!({
+            "env": [{"name": "AWS_REGION", "value": "mars"}],
+            "sidecars": [{"name": "agent", "image": "agent:1"}],
+            "volumes": [{"name": "scratch", "emptyDir": {}}],
+            "securityContext": {},
+            "topologySpreadConstraints": [{
+                "topologyKey": "kubernetes.io/hostname",
+                "maxSkew": 2,
+                "whenUnsatisfiable": "DoNotSchedule",
+            }],
+        });
+    });
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let mut pod = pod::pod(&context, &files(&context), &member, &Start::Join);
+    pod::relax_spread(&context, &mut pod);
+    let spec = &pod.body["spec"];
+    let with = |list: &Value, key: &str, value: &str| -> Vec<Value> {
+        let items = list.as_array().into_iter().flatten();
+        items.filter(|item| item[key] == value).cloned().collect()
+    };
+    let (node, template) = (&spec["containers"][0], &cluster.spec.pod_template);
+    assert_eq!(with(&node["env"], "name", "AWS_REGION"), template.env);
+    assert_eq!(
+        with(&spec["containers"], "name", "agent"),
+        template.sidecars
+    );
+    let spread = &spec["topologySpreadConstraints"];
+    let by_host = with(spread, "topologyKey", "kubernetes.io/hostname");
+    assert_eq!(by_host, template.topology_spread_constraints);
+    assert_eq!(spec["securityContext"].get("runAsUser"), None);
+    assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
+    assert_eq!(node["resources"]["requests"]["memory"], "256Mi");
+    // The rules of the resource must know all names that the operator uses.
+    let volumes = spec["volumes"].as_array().into_iter().flatten();
+    let names: Vec<&str> = volumes.filter_map(|one| one["name"].as_str()).collect();
+    let is_reserved =
+        |name: &&str| carillon_crds::cluster::pod_template::NODE_VOLUMES.contains(name);
+    assert_eq!(
+        names
+            .into_iter()
+            .filter(|name| !is_reserved(name))
+            .collect::<Vec<_>>(),
+        ["scratch"]
+    );
+}
+
+#[test]
+fn change_of_the_operator_is_told_from_a_change_of_the_spec() {
+    let old = cluster(|_| ());
+    let member = MemberName::new("chat", 0);
+    let pod = pod::pod(
+        &context(&old),
+        &files(&context(&old)),
+        &member,
+        &Start::Join,
+    );
+    let objects = Objects {
+        pods: vec![Arc::new(serde_json::from_value(pod.body).expect("a Pod"))],
+        ..Objects::default()
+    };
+    let images = NodeImages {
+        repository: "mirror/node".to_owned(),
+        ..NodeImages::default()
+    };
+    let is_operator_change = |field: &str, value: Value| {
+        let new = cluster(|object| object["spec"][field] = value.clone());
+        let context = Context {
+            image: images.of(&new.spec),
+            ..context(&new)
+        };
+        let (seen, desired) = (
+            observe::parse(&new, &objects),
+            pod::revision(&context, &files(&context)),
+        );
+        !operator_changes(&context, &images, &seen, &desired).is_empty()
+    };
+    assert!(is_operator_change("nodes", json!(5)));
+    assert!(!is_operator_change("version", json!("0.4.0")));
+    assert!(!is_operator_change(
+        "podTemplate",
+        json!({"annotations": {"restart": "2"}})
+    ));
+}
