@@ -229,6 +229,19 @@ def test_page_opens_without_local_storage(alice, visit):
     page.sees("#state", "Connected")
 
 
+def test_failing_storage_is_shown_until_it_works_again(alice, bob, visit):
+    page = visit(f"{alice.url}&with={bob.id}")
+    page.send("before")
+    page.shows(f"[data-delivery=sent] {TEXTS}", "before")
+    page.run("window.put = IDBObjectStore.prototype.put; 0")
+    page.run("IDBObjectStore.prototype.put = () => { throw new Error('the disk is broken') }; 0")
+    bob.say(f"@{alice.id}", "during")
+    page.sees("#state", "the storage fails: Error: the disk is broken")
+    page.run("IDBObjectStore.prototype.put = window.put; 0")
+    page.shows(TEXTS, "before", "during")
+    page.sees("#state", "Connected")
+
+
 def test_invalid_conversation_id_leaves_the_page_usable(alice, bob, visit):
     bob.say(f"@{alice.id}", "hello")
     page = visit(f"{alice.url}&with=jürgen")
