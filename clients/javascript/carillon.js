@@ -27,6 +27,8 @@ const RETRY_MS = 100, RETRY_MS_MAX = 5_000;
 const ATTEMPT_MS = 3_000;
 /** Each part of a response restarts that timeout, for at most this long. */
 const TRANSFER_MS_MAX = 300_000;
+/** The slowest uplink that a request must pass, 64 kbit/s, and the time that the largest frame needs on it. */
+const UPLINK_BYTES_PER_S = 8_000, UPLOAD_MS_MAX = 16_000;
 /** If a node is unresponsive: the time until a heartbeat, and then until the client leaves the node. */
 const ASKED_AFTER_MS = 1_000, GONE_AFTER_MS = 3_000;
 /** If a stream lasted this long, the client reconnects without a delay. */
@@ -55,6 +57,9 @@ const pause = ms => new Promise(resolve => setTimeout(resolve, ms));
 export const retryMs = tried => Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** tried) * (0.5 + Math.random() / 2);
 /** JSON, in which half of a surrogate pair is replaced by U+FFFD: nodes reject it. */
 const toJson = value => JSON.stringify(value, (_, part) => (typeof part === "string" ? part.toWellFormed() : part));
+const sizeOf = value => new TextEncoder().encode(toJson(value)).length;
+/** The time to add to the timeouts of a request of this size. A page cannot see a request leave the device. */
+const uploadMs = bytes => Math.min(UPLOAD_MS_MAX, Math.floor(bytes / UPLINK_BYTES_PER_S) * 1_000);
 /** Reads the JSON of a response, and reports each part of it. In React Native a response has no stream. */
 async function readJson(response, onProgress) {
   const reader = response.body?.getReader?.();
@@ -213,7 +218,8 @@ export class Chat {
    *   processed entry, which is when the application asks for the next event
    * @param {string} [options.platform] the platform to show, such as "web"
    * @param {string} [options.app] the name and version of the application to show, such as "acme-chat/2.1"
-   * @param {number} [options.callTimeoutMs] timeout of a call with its retries; a response that is arriving extends it
+   * @param {number} [options.callTimeoutMs] timeout of a call with its retries; a large request or an arriving response
+   *   extends it
    * @param {number} [options.sendTimeoutMs] timeout of a send, including its retries
    * @param {boolean} [options.stream] false: opens no stream, so that only `call` and `upload` work
    * @param {number} [options.catchUpEntriesMax] a device that connects more inbox entries behind skips them, and gets
@@ -254,7 +260,7 @@ export class Chat {
     const own = { client_message_id: randomId(), first_attempt_ms: Date.now() };
     const message = { conversation_id: conversation, ...own, content, ...more };
     return new Promise((resolve, reject) => {
-      const bytes = new TextEncoder().encode(toJson(message)).length;
+      const bytes = sizeOf(message);
       const end = settle => answer => {
         clearTimeout(timer);
         this.#sends.delete(request_id);
@@ -274,18 +280,20 @@ export class Chat {
   /** Calls a method of carillon.v1.Chat: `call("ListMessages", { conversation_id })`. Retries transient errors. */
   async call(name, request = {}) {
     const { endpoints, callTimeoutMs, stream } = this.#options;
-    const deadline = Date.now() + callTimeoutMs;
-    const first = this.#at, attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS;
+    let deadline = Date.now() + callTimeoutMs;
+    const first = this.#at, attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS, extraMs = uploadMs(sizeOf(request));
     for (let tried = 1; ; tried++) {
       if (tried > 1 && this.#over) throw this.#over.error ?? closed();
       const at = first + tried - 1, began = Date.now();
+      // A late timer may have passed the deadline, and nodes reject a negative timeout.
+      const timeoutMs = Math.max(1, Math.min(attemptMs, deadline - began));
       try {
-        // A late timer may have passed the deadline, and nodes reject a negative timeout.
-        const timeoutMs = Math.max(1, Math.min(attemptMs, deadline - began));
-        const response = await this.#ask(endpoints[at % endpoints.length], name, request, timeoutMs);
+        const response = await this.#ask(endpoints[at % endpoints.length], name, request, timeoutMs + extraMs);
         if (Date.now() - began < ATTEMPT_MS) this.#isSlow = false;
         return response;
       } catch (error) {
+        // The upload does not use up the time of later attempts.
+        deadline += Math.min(extraMs, Math.max(0, Date.now() - began - timeoutMs));
         // Without a stream, only calls find a node that responds.
         if (!stream && error.isTransient) this.#at = at + 1;
         // The other nodes are tried at once, a second round after a delay.
@@ -597,7 +605,9 @@ export class Chat {
       const ask = () => {
         say({ heartbeat: {} });
         isOwed = true;
-        then(GONE_AFTER_MS, gone);
+        // The heartbeat waits behind the messages.
+        const sizes = [...this.#sends.values()].filter(one => one.isOut).map(one => one.bytes);
+        then(GONE_AFTER_MS + uploadMs(Math.max(0, ...sizes)), gone);
       };
       this.#hangUp = () => end(closed());
       this.#owed = () => {

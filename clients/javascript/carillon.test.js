@@ -199,6 +199,31 @@ for (const [name, intervalMs, endMs] of [["stalls", Infinity, 3_000], ["never en
   });
 }
 
+for (const [bytes, endMs] of [[7_000, 4_000], [40_000, 9_000], [130_000, 20_000]]) {
+  test(`a stream waits ${endMs} ms for the acknowledgement of ${bytes} bytes`, async context => {
+    const [chat, stream] = await begin();
+    context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
+    stream.welcome(0, 0);
+    chat.send("team", text("a".repeat(bytes))).catch(() => {});
+    while (stream.readyState === Stream.OPEN) context.mock.timers.tick(1_000);
+    chat.close();
+    assert.equal(Date.now(), endMs);
+  });
+}
+
+test("a large call gets the time to leave on a slow uplink, also after unresponsive nodes", async context => {
+  context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
+  context.mock.method(globalThis, "fetch", (url, { signal }) => new Promise((resolve, reject) => {
+    signal.onabort = () => reject(signal.reason);
+    if (url.host === "c") setTimeout(resolve, 7_500, { ok: true, json: async () => ({}) });
+  }));
+  const chat = new Chat({ endpoints: ["http://a", "http://b", "http://c"], user: "alice", stream: false });
+  let result;
+  chat.call("EditMessage", { content: text("a".repeat(60_000)) }).catch(error => error).then(end => (result = end));
+  for (await new Promise(setImmediate); !result; await new Promise(setImmediate)) context.mock.timers.tick(500);
+  assert.deepEqual(result, {});
+});
+
 test("an aborted send is not repeated after a reconnect", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);

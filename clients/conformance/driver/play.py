@@ -242,6 +242,10 @@ class Play:
     async def step_cut(self, **device: str) -> None:
         (await self._device(**device)).proxy.cut()
 
+    async def step_transferred(self, bytes_max: int, **device: str) -> None:
+        found = (await self._device(**device)).proxy.slow_bytes
+        require(found <= bytes_max, f"expected at most {bytes_max} bytes, found {found}")
+
     async def step_fault(self, fault: str, **device: str) -> None:
         (await self._device(**device)).proxy.faults.begin(fault)
 

@@ -14,9 +14,10 @@ from .faults import Faults
 CHUNK_BYTES = 65_536
 # Small, so that a node soon has to queue what a stalled device does not read.
 RECEIVE_BUFFER_BYTES = 32_768
-# The mode `slow`: the bandwidth to the device, and the piece that one connection sends in its turn.
-SLOW_BYTES_PER_SECOND = 100_000
-SLOW_CHUNK_BYTES = 8_192
+# The bandwidth that all connections of a device share, by mode and direction.
+SLOW_BYTES_PER_SECOND = {("slow", "responses"): 100_000, ("slow_uplink", "requests"): 10_000}
+# How long one connection has the slow link in its turn.
+SLOW_TURN_SECONDS = 0.25
 
 
 class Tls(NamedTuple):
@@ -44,6 +45,8 @@ class Proxy:
         self._delay_seconds_max = delay_seconds_max
         self.endpoints: list[str] = []
         self.faults = Faults()
+        # The bytes that have passed the slow link.
+        self.slow_bytes = 0
         self._nodes, self._tls, self._frames = nodes, tls, frames
         # The proxy's address for each store.
         self._stores = dict.fromkeys(stores if frames else [], "")
@@ -159,16 +162,18 @@ class Proxy:
                     await asyncio.sleep(delay_seconds)
                 while self._mode == f"stall_{direction}":
                     await self._mode_changed.wait()
-                if self._mode == "slow" and direction == "responses":
-                    await self._write_slowly(writer, edit(chunk))
+                if bandwidth := SLOW_BYTES_PER_SECOND.get((self._mode, direction)):
+                    await self._write_slowly(writer, edit(chunk), bandwidth)
                 elif self._mode != f"lose_{direction}":
                     writer.write(edit(chunk))
                     await writer.drain()
 
-    async def _write_slowly(self, writer, data: bytes) -> None:
-        for start in range(0, len(data), SLOW_CHUNK_BYTES):
-            piece = data[start : start + SLOW_CHUNK_BYTES]
+    async def _write_slowly(self, writer, data: bytes, bytes_per_second: int) -> None:
+        piece_bytes = int(bytes_per_second * SLOW_TURN_SECONDS)
+        for start in range(0, len(data), piece_bytes):
+            piece = data[start : start + piece_bytes]
             async with self._slow_link:
-                await asyncio.sleep(len(piece) / SLOW_BYTES_PER_SECOND)
+                await asyncio.sleep(len(piece) / bytes_per_second)
+            self.slow_bytes += len(piece)
             writer.write(piece)
             await writer.drain()

@@ -19,6 +19,7 @@ CLUSTERS = ("development", "secured")
 NETWORKS = (
     "online",
     "slow",
+    "slow_uplink",
     "offline",
     "first_node_only",
     "lose_responses",
@@ -36,6 +37,8 @@ FAULTS = (
 ITEM_FIELDS = set("sender kind text edited attachments reactions delivery reason".split())
 ROW_FIELDS = set("id title preview unread mentions pinned draft".split())
 RANGE = re.compile(r"([a-z]+)(\d+)\.\.\1(\d+)")
+# The length of a text with the tag `!long`: almost the limit of a content.
+LONG_TEXT_BYTES = 60_000
 
 # The arguments of each step. The first one can be given without its name; `!` marks required ones.
 COMMAND = "conversation device error"
@@ -68,6 +71,7 @@ STEPS = {
     "type_until_seen": "device! by! conversation",
     "network": "mode! device",
     "cut": "device",
+    "transferred": "bytes_max! device",
     "fault": "fault! device",
     "fault_happened": "device",
     "say": "text! user conversation mentions expiry_seconds padding_bytes",
@@ -210,6 +214,9 @@ class StrictLoader(yaml.SafeLoader):
         if len(mapping) != len(node.value):
             raise ScenarioError(f"a key is repeated{node.start_mark}")
         return mapping
+
+
+StrictLoader.add_constructor("!long", lambda _, node: node.value.ljust(LONG_TEXT_BYTES, "."))
 
 
 def load(seed: int | None = None) -> list[Scenario]:

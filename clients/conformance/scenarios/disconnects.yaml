@@ -120,6 +120,22 @@ slow_network:
     - send: mine
     - timeline: [m1..m16, last, mine]
 
+slow_uplink:
+  about: A large message and a large edit are sent only once, although each takes six seconds.
+  steps:
+    - start
+    - open
+    - send: one
+    - timeline: [one]
+    - network: slow_uplink
+    - send: !long two
+    - send: three
+    - timeline: [one, !long two, three]
+    - edit: {message: one, text: !long four}
+    - timeline: [{text: !long four, edited: true}, !long two, three]
+    - stored: [!long four, !long two, three]
+    - transferred: 130000
+
 suspend:
   about: A suspended chat catches up and sends when it resumes.
   steps:

@@ -5,7 +5,7 @@
 //! on the next endpoint.
 //!
 //! The time limits do not end a response that is still arriving. Otherwise a large page would never
-//! arrive over a slow network.
+//! arrive over a slow network. For the same reason a large request extends each attempt.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -91,22 +91,27 @@ impl Caller {
         rpc: F,
     ) -> Result<Resp, ClientError>
     where
-        Req: Clone,
+        Req: Clone + prost::Message,
         F: Fn(Transport, Request<Req>) -> Fut,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let deadline = Instant::now() + self.call_timeout;
+        let began_at = Instant::now();
+        let mut deadline = began_at + self.call_timeout;
         let mut backoff = Backoff::default();
         let mut index = self.endpoints.preferred();
         let mut tries_in_round = 0;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let this_try = left.min(self.attempt_timeout);
+            let due_at = Instant::now() + left.min(self.attempt_timeout);
+            let upload_time = self.endpoints.uplink().add(&request);
+            let this_try = left.min(self.attempt_timeout) + upload_time;
             let transport = self.endpoints.transport(index);
             let progress = transport.response.clone();
             let request = self.request(request.clone(), this_try)?;
             let response = pin!(rpc(transport, request));
             let answer = self.receive(response, this_try, &progress).await;
+            // The upload does not use up the time of later attempts.
+            deadline += due_at.elapsed().min(upload_time);
             let (failure, requested_wait) = match answer {
                 Some(Ok(response)) => {
                     self.endpoints.prefer(index);
@@ -145,7 +150,7 @@ impl Caller {
                     },
                     None => ClientError::Timeout {
                         what,
-                        after: self.call_timeout,
+                        after: deadline - began_at,
                     },
                 });
             }
@@ -216,4 +221,50 @@ pub(crate) fn describe(status: &Status) -> String {
         source = error.source();
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::credentials::Credentials;
+
+    /// Calls a node that never completes a response, with 3 s for an attempt and 10 s for the
+    /// call. Returns the seconds until the call fails, and the number of attempts.
+    async fn fail(text_bytes: usize, is_arriving: bool) -> (u64, usize) {
+        let endpoints = ["a:1", "b:1", "c:1", "d:1"].map(str::to_owned);
+        let endpoints = Endpoints::new(&endpoints, 0, Credentials::default()).expect("valid");
+        let [call_timeout, attempt_timeout] = [10, 3].map(Duration::from_secs);
+        let caller = Caller::new(Arc::new(endpoints), None, call_timeout, attempt_timeout);
+        let caller = caller.expect("valid");
+        let request = crate::text("a".repeat(text_bytes));
+        let (began_at, attempts) = (Instant::now(), Cell::new(0));
+        let call = caller.call::<_, (), _, _>("test", request, |transport, _| {
+            attempts.set(attempts.get() + 1);
+            async move {
+                loop {
+                    if is_arriving {
+                        transport.response.record(Instant::now());
+                    }
+                    sleep(Duration::from_secs(1)).await;
+                }
+            }
+        });
+        let result = timeout_at(began_at + 2 * TRANSFER_TIME_MAX, call).await;
+        assert!(matches!(result, Ok(Err(ClientError::Timeout { .. }))));
+        (began_at.elapsed().as_secs(), attempts.get())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn response_that_never_ends_times_out() {
+        assert_eq!(fail(0, true).await, (3 + 300, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_request_gets_limited_extra_time_and_all_attempts() {
+        for (text_bytes, extra_seconds) in [(7_000, 0), (40_000, 5), (1_000_000, 8)] {
+            assert_eq!(fail(text_bytes, false).await, (10 + 4 * extra_seconds, 4));
+        }
+    }
 }

@@ -136,7 +136,7 @@ impl ClientBuilder {
     }
 
     /// Sets the time limit of a unary call with all its retries. It does not end a response that
-    /// is still arriving. Default: 10 s.
+    /// is still arriving, and the extra time of a large request does not count. Default: 10 s.
     #[must_use]
     pub fn call_timeout(mut self, limit: Duration) -> Self {
         self.call_timeout = limit;
@@ -144,7 +144,8 @@ impl ClientBuilder {
     }
 
     /// Sets the time limit of one attempt, after which the next endpoint is tried. Each part of
-    /// the response restarts it, for at most five minutes. Default: 3 s.
+    /// the response restarts it, for at most five minutes. A request gets 1 s of extra time for
+    /// each 8 kB, and at most 8 s. Default: 3 s.
     #[must_use]
     pub fn attempt_timeout(mut self, limit: Duration) -> Self {
         self.attempt_timeout = limit;

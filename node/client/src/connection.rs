@@ -2,7 +2,8 @@
 //!
 //! [`Connection`] owns both halves of the stream and monitors whether the node responds. If an
 //! expected answer does not arrive, it sends a heartbeat as a probe after `PROBE_AFTER`. It
-//! considers the connection lost after `LOST_AFTER`, unless a slow response is arriving.
+//! considers the connection lost after `LOST_AFTER`, unless a slow response is arriving or a large
+//! request may still be leaving.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,7 +20,7 @@ use tonic::{Request, Status, Streaming};
 use crate::caller::{ANSWER_BYTES_MAX, describe};
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
-use crate::transport::Progress;
+use crate::transport::{Progress, Uplink};
 
 /// The maximum number of sends in flight on one stream in the protocol.
 pub const SENDS_IN_FLIGHT_MAX: usize = 256;
@@ -59,6 +60,7 @@ pub(crate) struct Connection {
     /// The time since which an answer is expected, or `None`.
     awaiting_since: Option<Instant>,
     slow_responses: Progress,
+    uplink: Uplink,
     probed: bool,
     nonce: u64,
 }
@@ -145,6 +147,7 @@ pub(crate) async fn open(
         sent_at: now,
         awaiting_since: None,
         slow_responses: endpoints.slow_responses(index),
+        uplink: endpoints.uplink().clone(),
         probed: false,
         nonce: 0,
     })
@@ -184,6 +187,7 @@ impl Connection {
             ClientFrame::Send(_) | ClientFrame::Watch(_) | ClientFrame::Heartbeat(_)
         );
         let frame = client_frame(request_id, frame);
+        self.uplink.add(&frame);
         if self.outbound.try_send(frame).is_err() {
             return false;
         }
@@ -200,7 +204,10 @@ impl Connection {
             // The answer may be queued behind a response on the same TCP connection.
             self.awaiting_since = self.awaiting_since.max(self.slow_responses.last_at());
         }
-        if self.awaiting_since.is_some_and(|at| now >= at + LOST_AFTER) {
+        if self
+            .awaiting_since
+            .is_some_and(|at| now >= self.lost_at(at))
+        {
             return Err(self.lost_error("the node does not respond"));
         }
         let probe = !self.probed
@@ -225,10 +232,14 @@ impl Connection {
     pub(crate) fn next_wake(&self) -> Instant {
         let heartbeat = self.sent_at + self.heartbeat_interval();
         match self.awaiting_since {
-            Some(at) if self.probed => heartbeat.min(at + LOST_AFTER),
+            Some(at) if self.probed => heartbeat.min(self.lost_at(at)),
             Some(at) => heartbeat.min(at + PROBE_AFTER),
             None => heartbeat,
         }
+    }
+
+    fn lost_at(&self, awaiting_since: Instant) -> Instant {
+        awaiting_since + LOST_AFTER + self.uplink.delay(awaiting_since)
     }
 
     /// Returns the server's limit for sends in flight.

@@ -11,7 +11,7 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use crate::credentials::Credentials;
 use crate::error::ClientError;
-use crate::transport::{Progress, Transport};
+use crate::transport::{Progress, Transport, Uplink};
 
 /// Maximum number of endpoints of one client. More indicate an error in the configuration.
 pub const ENDPOINTS_MAX: usize = 64;
@@ -33,6 +33,7 @@ pub(crate) struct Endpoints {
     entries: Vec<Entry>,
     /// The endpoint that last responded.
     preferred: AtomicUsize,
+    uplink: Uplink,
 }
 
 #[derive(Debug)]
@@ -72,12 +73,18 @@ impl Endpoints {
             credentials,
             entries,
             preferred,
+            uplink: Uplink::default(),
         })
     }
 
     /// Returns the client's credentials.
     pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
+    }
+
+    /// Returns the uplink, which all endpoints share.
+    pub(crate) fn uplink(&self) -> &Uplink {
+        &self.uplink
     }
 
     /// Returns the number of endpoints, which is at least one.

@@ -1,4 +1,5 @@
-//! A channel that records the progress of responses, so that a slow network causes no timeout.
+//! Keeps a slow network from causing timeouts: records the progress of responses, and estimates
+//! the time of requests.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,6 +15,39 @@ use tower_service::Service;
 
 /// A response that takes longer than this delays the other traffic of its connection.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// The slowest uplink that a request must pass: 64 kbit/s, as on a throttled mobile plan.
+const UPLINK_BYTES_PER_S: u64 = 8_000;
+/// Maximum time for one request on that uplink. It is enough for the largest content.
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(8);
+/// Maximum time for all requests that may still be leaving.
+const BACKLOG_MAX: Duration = Duration::from_secs(60);
+
+/// Estimates when a client's large requests have left over the slowest uplink. A client cannot see
+/// them leave, because the operating system buffers them. Clones share the estimate.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Uplink(Arc<Mutex<Option<Instant>>>);
+
+impl Uplink {
+    /// Records that a request is being sent. Returns its own time, in whole seconds.
+    pub(crate) fn add(&self, request: &impl prost::Message) -> Duration {
+        let seconds = request.encoded_len() as u64 / UPLINK_BYTES_PER_S;
+        let time = Duration::from_secs(seconds).min(UPLOAD_TIME_MAX);
+        if !time.is_zero() {
+            let (now, mut idle_at) = (Instant::now(), self.0.lock());
+            let begin = idle_at.unwrap_or(now).max(now);
+            *idle_at = Some((begin + time).min(now + BACKLOG_MAX));
+        }
+        time
+    }
+
+    /// Returns how long after `since` the next request may still be leaving.
+    pub(crate) fn delay(&self, since: Instant) -> Duration {
+        let idle_at = self.0.lock().unwrap_or(since);
+        idle_at
+            .saturating_duration_since(since)
+            .min(UPLOAD_TIME_MAX)
+    }
+}
 
 /// The time at which a part of a response last arrived. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -24,7 +58,7 @@ impl Progress {
         *self.0.lock()
     }
 
-    fn record(&self, now: Instant) {
+    pub(crate) fn record(&self, now: Instant) {
         *self.0.lock() = Some(now);
     }
 }
@@ -66,5 +100,23 @@ impl Service<http::Request<Body>> for Transport {
                 }))
             }))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise a client that repeats large messages would never leave an unresponsive node.
+    #[tokio::test(start_paused = true)]
+    async fn delay_is_limited_and_ends() {
+        let (uplink, now) = (Uplink::default(), Instant::now());
+        uplink.add(&crate::text("a".repeat(7_000)));
+        assert_eq!(uplink.delay(now), Duration::ZERO);
+        for _ in 0..100 {
+            uplink.add(&crate::text("a".repeat(40_000)));
+        }
+        let delays = [0, 55, 60].map(|s| uplink.delay(now + Duration::from_secs(s)).as_secs());
+        assert_eq!(delays, [8, 5, 0]);
     }
 }

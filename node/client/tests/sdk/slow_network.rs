@@ -1,8 +1,9 @@
-//! Responses that take longer than the time limits, because the network is slow.
+//! Requests and responses that take longer than the time limits, because the network is slow.
 
 use std::time::Duration;
 
-use carillon_client::{Client, ClientError, Event, Range};
+use carillon_client::{Client, ClientError, Event, Events, Range, text};
+use carillon_proto::v1;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -14,6 +15,8 @@ const CONVERSATION: &str = "direct:alice,bob";
 /// The network delivers 160 kB/s, so the page of 800 kB takes five seconds.
 const CHUNK_BYTES: usize = 8_000;
 const CHUNK_DURATION: Duration = Duration::from_millis(50);
+/// It takes 10 kB/s from the device, so a message of 60 kB takes six seconds.
+const UPLINK_CHUNK_BYTES: usize = 500;
 const MESSAGES: u32 = 10;
 /// A message has its text twice: also as its id.
 const TEXT_BYTES: usize = 40_000;
@@ -23,8 +26,7 @@ const TEXT_BYTES: usize = 40_000;
 async fn start(bytes_max: u64) -> (FakeCluster, String) {
     let cluster = FakeCluster::start(1).await;
     for number in 0..MESSAGES {
-        let text = number.to_string().repeat(TEXT_BYTES);
-        cluster.post("bob", CONVERSATION, &text);
+        cluster.post("bob", CONVERSATION, &number.to_string().repeat(TEXT_BYTES));
     }
     let node = cluster.endpoints().remove(0);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -55,9 +57,26 @@ async fn forward(mut device: TcpStream, mut node: TcpStream, bytes_max: u64) {
             to_device.write_all(&chunk).await.ok();
         }
     };
+    let upload = async {
+        let mut chunk = [0; UPLINK_CHUNK_BYTES];
+        while let Ok(length @ 1..) = from_device.read(&mut chunk).await {
+            tokio::time::sleep(CHUNK_DURATION * length as u32 / UPLINK_CHUNK_BYTES as u32).await;
+            to_node.write_all(&chunk[..length]).await.ok();
+        }
+    };
     tokio::select! {
-        _ = tokio::io::copy(&mut from_device, &mut to_node) => {}
+        () = upload => {}
         _ = async { tokio::join!(read, write) } => {}
+    }
+}
+
+async fn message_arrives_without_disconnect(events: &mut Events) {
+    loop {
+        match next(events).await {
+            Event::Disconnected { error, .. } => panic!("{error}"),
+            Event::Message(_) => break,
+            _ => {}
+        }
     }
 }
 
@@ -75,13 +94,7 @@ async fn slow_response_arrives_and_the_stream_stays_open() {
     let page = client.list_messages(CONVERSATION, Range::newest(MESSAGES));
     assert_eq!(page.await.expect("read").messages.len(), MESSAGES as usize);
     cluster.post("bob", "direct:bob,carol", "after the page");
-    loop {
-        match next(&mut events).await {
-            Event::Disconnected { error, .. } => panic!("{error}"),
-            Event::Message(_) => break,
-            _ => {}
-        }
-    }
+    message_arrives_without_disconnect(&mut events).await;
 }
 
 #[tokio::test]
@@ -96,4 +109,38 @@ async fn response_that_stalls_times_out() {
     let page = api.list_messages(CONVERSATION, Range::newest(MESSAGES));
     let error = page.await.expect_err("the rest of the page never arrives");
     assert!(matches!(error, ClientError::Timeout { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn large_message_leaves_and_the_stream_stays_open() {
+    let (_cluster, endpoint) = start(u64::MAX).await;
+    let client = Client::builder([endpoint]).user("carol").connect().await;
+    let client = client.expect("connected");
+    let mut events = client.events().expect("taken once");
+    let sent = client.send("direct:bob,carol", text("a".repeat(60_000)));
+    sent.await.expect("stored");
+    message_arrives_without_disconnect(&mut events).await;
+}
+
+#[tokio::test]
+async fn large_call_leaves_and_the_stream_behind_it_stays_open() {
+    let (_cluster, endpoint) = start(u64::MAX).await;
+    let client = Client::builder([endpoint]).user("carol").connect().await;
+    let client = client.expect("connected");
+    let mut events = client.events().expect("taken once");
+    let large = client.api().call(v1::SendMessageRequest {
+        conversation_id: "direct:bob,carol".to_owned(),
+        client_message_id: "large".to_owned(),
+        content: Some(text("a".repeat(60_000))),
+        ..Default::default()
+    });
+    // The first message may overtake the call.
+    let small = async {
+        client.send("direct:bob,carol", text("one")).await?;
+        client.send("direct:bob,carol", text("two")).await
+    };
+    tokio::try_join!(large, small).expect("stored");
+    for _ in 0..3 {
+        message_arrives_without_disconnect(&mut events).await;
+    }
 }
