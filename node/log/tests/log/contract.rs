@@ -4,12 +4,17 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use carillon_log::{GroupId, LogError, LogOptions};
+use carillon_log::{GroupId, GroupLog, LogError, LogOptions};
 
 use crate::setup::{
     TestEntry, all, append, completion, open, scratch_dir, small_options, truncate, view, vote,
     wait,
 };
+
+/// The writer evicts after the completions of a write, and before the next write.
+fn wait_for_eviction(log: &GroupLog<TestEntry>) {
+    vote(log, "the next write");
+}
 
 fn entry(index: u64) -> TestEntry {
     TestEntry::new(index, 1, 100)
@@ -122,6 +127,7 @@ fn limited_read_returns_at_least_one_entry() {
     for index in 0..20 {
         append(&log, vec![entry(index)]);
     }
+    wait_for_eviction(&log);
     assert!(log.memory_bytes() <= 600, "most entries are on disk only");
     for start in 0..20 {
         assert_eq!(
@@ -244,6 +250,7 @@ fn memory_tail_stays_below_limit_over_all_groups() {
             );
         }
     }
+    wait_for_eviction(&engine.group(GroupId(0)));
     let memory: u64 = (0..4)
         .map(|group| engine.group(GroupId(group)).memory_bytes())
         .sum();
