@@ -68,21 +68,21 @@ metadata:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: carillonbackups.carillon.dev
+  name: imbackups.carillon.dev
 spec:
   group: carillon.dev
   names:
     categories:
     - carillon
-    kind: CarillonBackup
-    plural: carillonbackups
+    kind: ImBackup
+    plural: imbackups
     shortNames:
-    - cbk
-    singular: carillonbackup
+    - imb
+    singular: imbackup
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Name of the CarillonCluster.
+    - description: Name of the ImCluster.
       jsonPath: .spec.cluster
       name: Cluster
       type: string
@@ -101,7 +101,7 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Value for spec.restore.backup of a CarillonCluster.
+    - description: Value for spec.restore.backup of an ImCluster.
       jsonPath: .status.backup
       name: Backup
       priority: 1
@@ -114,7 +114,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A backup of a CarillonCluster in an object store. Deleting this
+        description: A backup of an ImCluster in an object store. Deleting this
           object keeps the files; see spec.purge.
         properties:
           spec:
@@ -122,7 +122,7 @@ spec:
             properties:
               cluster:
                 description: |-
-                  Name of a CarillonCluster in this namespace. Its nodes copy the data, with the credentials
+                  Name of an ImCluster in this namespace. Its nodes copy the data, with the credentials
                   of its spec.backups.
                 maxLength: 40
                 minLength: 1
@@ -151,7 +151,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: spec.cluster and spec.store cannot be changed; create another
-                CarillonBackup
+                ImBackup
               rule: self.cluster == oldSelf.cluster && self.store == oldSelf.store
             - message: 'spec.purge cannot be undone: files may be gone already'
               rule: '!has(oldSelf.purge) || !oldSelf.purge || (has(self.purge) &&
@@ -162,8 +162,8 @@ spec:
             properties:
               backup:
                 description: |-
-                  The backup in the store, CLUSTER/NAME: the value for spec.restore.backup of a
-                  CarillonCluster.
+                  The backup in the store, CLUSTER/NAME: the value for spec.restore.backup of an
+                  ImCluster.
                 nullable: true
                 type: string
               conditions:
@@ -261,7 +261,7 @@ spec:
             type: object
         required:
         - spec
-        title: CarillonBackup
+        title: ImBackup
         type: object
     served: true
     storage: true
@@ -271,21 +271,21 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: carillonbackupschedules.carillon.dev
+  name: imbackupschedules.carillon.dev
 spec:
   group: carillon.dev
   names:
     categories:
     - carillon
-    kind: CarillonBackupSchedule
-    plural: carillonbackupschedules
+    kind: ImBackupSchedule
+    plural: imbackupschedules
     shortNames:
-    - cbs
-    singular: carillonbackupschedule
+    - imbs
+    singular: imbackupschedule
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Name of the CarillonCluster.
+    - description: Name of the ImCluster.
       jsonPath: .spec.cluster
       name: Cluster
       type: string
@@ -307,7 +307,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Creates CarillonBackups on a schedule, and purges old ones. Deleting
+        description: Creates ImBackups on a schedule, and purges old ones. Deleting
           this object keeps its backups.
         properties:
           spec:
@@ -315,7 +315,7 @@ spec:
               keep.
             properties:
               cluster:
-                description: Name of a CarillonCluster in this namespace.
+                description: Name of an ImCluster in this namespace.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -357,7 +357,7 @@ spec:
                 pattern: ^(@[a-z]+|\S+( +\S+){4})$
                 type: string
               store:
-                description: Bucket and prefix, as in a CarillonBackup.
+                description: Bucket and prefix, as in an ImBackup.
                 maxLength: 255
                 pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
                 type: string
@@ -456,7 +456,7 @@ spec:
             type: object
         required:
         - spec
-        title: CarillonBackupSchedule
+        title: ImBackupSchedule
         type: object
         x-kubernetes-validations:
         - message: 'metadata.name must have at most 63 characters: it is a label of
@@ -470,17 +470,17 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: carillonclusters.carillon.dev
+  name: imclusters.carillon.dev
 spec:
   group: carillon.dev
   names:
     categories:
     - carillon
-    kind: CarillonCluster
-    plural: carillonclusters
+    kind: ImCluster
+    plural: imclusters
     shortNames:
-    - ccl
-    singular: carilloncluster
+    - imc
+    singular: imcluster
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
@@ -528,7 +528,7 @@ spec:
           with their Kubernetes objects.'
         properties:
           spec:
-            description: Desired state of a Carillon cluster. `kubectl explain carilloncluster.spec`
+            description: Desired state of a Carillon cluster. `kubectl explain imcluster.spec`
               lists all fields.
             properties:
               auth:
@@ -794,7 +794,7 @@ spec:
                       Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
                       AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
                       AZURE_STORAGE_ACCOUNT_KEY. Nodes read changed credentials when they restart. If unset, the
-                      Pods use the identity of their ServiceAccount, which has the name of the CarillonCluster.
+                      Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
                     nullable: true
                     properties:
                       name:
@@ -879,7 +879,7 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the volumes when the CarillonCluster is deleted. Volumes of removed or
+                  What happens to the volumes when the ImCluster is deleted. Volumes of removed or
                   replaced nodes are always deleted, once the cluster has their data elsewhere.
                 enum:
                 - Retain
@@ -933,7 +933,7 @@ spec:
                 description: Secrets of type kubernetes.io/dockerconfigjson for pulling
                   the image.
                 items:
-                  description: A Secret in the namespace of the CarillonCluster.
+                  description: A Secret in the namespace of the ImCluster.
                   properties:
                     name:
                       description: Name of the Secret.
@@ -1001,7 +1001,7 @@ spec:
                     description: |-
                       Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Nodes read changed keys
                       when they restart. If unset, the Pods use the identity of their ServiceAccount, which has
-                      the name of the CarillonCluster.
+                      the name of the ImCluster.
                     nullable: true
                     properties:
                       name:
@@ -1378,7 +1378,7 @@ spec:
                 properties:
                   backup:
                     description: |-
-                      The backup, CLUSTER/NAME, from status.backup of a CarillonBackup. If unset: the newest
+                      The backup, CLUSTER/NAME, from status.backup of an ImBackup. If unset: the newest
                       one. Required if the store has backups of several clusters.
                     maxLength: 129
                     nullable: true
@@ -2037,12 +2037,12 @@ spec:
             nullable: true
             properties:
               backups:
-                description: What you can restore, if there is a complete CarillonBackup
+                description: What you can restore, if there is a complete ImBackup
                   or a log archive.
                 nullable: true
                 properties:
                   lastSuccess:
-                    description: Name of the newest complete CarillonBackup.
+                    description: Name of the newest complete ImBackup.
                     nullable: true
                     type: string
                   lastSuccessTime:
@@ -2051,7 +2051,7 @@ spec:
                     nullable: true
                     type: string
                   recoverableSince:
-                    description: The earliest point in time that a CarillonBackup
+                    description: The earliest point in time that an ImBackup
                       or the log archive can restore.
                     format: date-time
                     type: string
@@ -2162,7 +2162,7 @@ spec:
                 nullable: true
                 type: string
               deletionPolicy:
-                description: What happens to the volumes when the CarillonCluster
+                description: What happens to the volumes when the ImCluster
                   is deleted.
                 enum:
                 - Retain
@@ -2364,18 +2364,18 @@ spec:
             type: object
         required:
         - spec
-        title: CarillonCluster
+        title: ImCluster
         type: object
         x-kubernetes-validations:
         - message: 'metadata.name must be at most 40 lower-case letters, digits and
             ''-'', and begin with a letter: Services are named after it'
           rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'spec.tls.secret.name must not be the name of the CarillonCluster
+        - message: 'spec.tls.secret.name must not be the name of the ImCluster
             and -ca: the operator stores its own CA there'
           rule: '!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name
             != self.metadata.name + ''-ca'''
         - message: 'spec.scaleIn.candidates must be names of members: the name of
-            the CarillonCluster, ''-'' and a number'
+            the ImCluster, ''-'' and a number'
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name,
             name.startsWith(self.metadata.name + ''-''))'
         - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster
@@ -2429,7 +2429,7 @@ rules:
     resources: [nodes]
     verbs: [get, list, watch]
 ---
-# CarillonClusters and their objects in all namespaces.
+# ImClusters and their objects in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -2443,18 +2443,18 @@ metadata:
     app.kubernetes.io/managed-by: kubectl
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonbackupschedules]
+    resources: [imclusters, imbackupschedules]
     verbs: [get, list, watch]
   # Schedules create and purge backups.
   - apiGroups: [carillon.dev]
-    resources: [carillonbackups]
+    resources: [imbackups]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
+    resources: [imclusters/status, imbackups/status, imbackupschedules/status]
     verbs: [get, update, patch]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/finalizers]
+    resources: [imclusters/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims]
@@ -2494,7 +2494,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2511,7 +2511,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -2730,7 +2730,7 @@ spec:
               app.kubernetes.io/name: carillon-operator
               app.kubernetes.io/instance: carillon
 ---
-# The garbage collector deletes volumes that a CarillonCluster owns. After a change to the policy Retain,
+# The garbage collector deletes volumes that an ImCluster owns. After a change to the policy Retain,
 # it owns them until the operator has released them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -2750,7 +2750,7 @@ spec:
       - apiGroups: [carillon.dev]
         apiVersions: ["*"]
         operations: [DELETE]
-        resources: [carillonclusters]
+        resources: [imclusters]
   validations:
     - expression: >-
         oldObject.spec.deletionPolicy == 'Delete'

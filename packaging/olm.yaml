@@ -19,11 +19,11 @@ spec:
     Also apply `carillon-VERSION-admission-policy.yaml` from the release: an OLM bundle cannot contain it.
     It protects volumes right after a change to `deletionPolicy: Retain`.
 
-    On OpenShift, set `securityContext: {}` in each CarillonCluster.
+    On OpenShift, set `securityContext: {}` in each ImCluster.
   maturity: alpha
   provider:
     name: The Carillon maintainers
-  # One operator manages the CarillonClusters of all namespaces, as with the chart's default values.
+  # One operator manages the ImClusters of all namespaces, as with the chart's default values.
   installModes:
     - {type: OwnNamespace, supported: false}
     - {type: SingleNamespace, supported: false}

@@ -147,7 +147,7 @@ def self_test(crds):
     expect("schema differs", steps[0], release(one, two | {"schema": {}}))
     expect("crd removed", steps[0], None)
 
-    real = crds["carillonclusters.carillon.dev"]
+    real = crds["imclusters.carillon.dev"]
     expect(None, real, real)
     changed = copy.deepcopy(real)
     for version in changed["versions"]:

@@ -48,7 +48,6 @@ NAMES = {
     r"look (interval|every)": "poll_interval",
     r"healing": "recovering",
     r"as wanted": "as_expected",
-    r"im ?cluster": "CarillonCluster",
     r"not owner": "INSUFFICIENT_ROLE",
     r"(get|set) policy|trigger snapshot": "GetClusterSettings, FlushShard",
     r"disk short": "disk_pressure",
@@ -56,6 +55,8 @@ NAMES = {
 }
 # Old names of types. They are ordinary words in a sentence, so only this spelling counts.
 TYPES = "Lead Beat Notice Whom Whose Fate Wish Wishes Asked Wanted Kept Sighting Undone Denied".split()
+# Old names of the Kubernetes kinds, also in pages. Alerts and crates keep the product's name as their prefix.
+KINDS = re.compile(r"\b(?:(?i:carillon(?:cluster|backup(?:schedule)?)(?:s|spec|status)?)|ccl|cbk|cbs)\b")
 
 # Phrases in comments and texts that have a word of NAMES in another meaning.
 PHRASES = re.compile(r"connections? refused|refus\w+ connections?|(a|same|that) moment", re.IGNORECASE)
@@ -109,6 +110,16 @@ def check_names(files):
     return errors
 
 
+def check_kinds(files):
+    """The old names of the Kubernetes kinds."""
+    return [
+        f"{file}:{number}: '{name}' is an old name; use ImCluster, ImBackup or ImBackupSchedule"
+        for file in files
+        for number, line in enumerate(file.read_text().splitlines(), 1)
+        for name in KINDS.findall(line)
+    ]
+
+
 def self_test():
     bad = "The steering forgets somebody."
     good = "`steering` is code. The node refuses connections."
@@ -136,17 +147,20 @@ def self_test():
         )
         errors = check_names([file])
     assert len(errors) == 4 and any("a.rs:2: 'SteeringLoop'" in error for error in errors), errors
-    for name in "SetStanding UserKicked GIVEN_UP FORGET_USER ERROR_REFUSED server-key ImCluster Kept".split():
+    for name in "SetStanding UserKicked GIVEN_UP FORGET_USER ERROR_REFUSED server-key Kept".split():
         assert replacement(name), name
     for name in "outstanding ConnectionRefused kept standing_by momentum".split():
         assert not replacement(name), name
+    assert len(KINDS.findall("CarillonClusterSpec, carillonbackups.carillon.dev, get ccl")) == 3
+    assert not KINDS.search("ImCluster, a Carillon cluster, CarillonClusterNotReady, carillon_backup")
     print("check-words.py finds old terms")
 
 
 def main():
     if sys.argv[1:] == ["--self-test"]:
         return self_test()
-    if errors := check_prose(tracked(PROSE)) + check_names(tracked(CODE)):
+    errors = check_prose(tracked(PROSE)) + check_names(tracked(CODE)) + check_kinds(tracked(["*.md", *CODE]))
+    if errors:
         sys.exit(
             "\n".join(errors)
             + "\nerror: replaced terms returned\n"

@@ -15,14 +15,14 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Repository of the node images, for CarillonClusters with a version and no image.
+# Repository of the node images, for ImClusters with a version and no image.
 nodeImage:
   repository: carillon.dev/carillon-node
   # Digests by version, such as "0.3.0": sha256:…. Other versions use their tag. A published chart has
   # the digests of its release and of the earlier ones.
   digests: {}
 
-# cluster: the operator manages the CarillonClusters of all namespaces. namespaced: of one namespace
+# cluster: the operator manages the ImClusters of all namespaces. namespaced: of one namespace
 # only, with a Role there instead of a ClusterRole.
 scope: cluster
 # The namespace for `scope: namespaced`. It must exist. Default: the namespace of the release.
@@ -30,7 +30,7 @@ namespace: ""
 
 crds:
   # Install and upgrade the CustomResourceDefinition with the chart. It stays when you uninstall the
-  # chart, since deleting it would delete all CarillonClusters. Set this to false for a second
+  # chart, since deleting it would delete all ImClusters. Set this to false for a second
   # release of the chart in the same Kubernetes cluster. It also installs the admission policy that
   # protects volumes right after a change to `deletionPolicy: Retain`.
   install: true
@@ -68,7 +68,7 @@ networkPolicy:
 
 monitoring:
   # Scraping of the operator's metrics: enable one of these two. They need the CRDs of the Prometheus
-  # operator. For the metrics of clusters see carilloncluster.spec.monitoring.
+  # operator. For the metrics of clusters see imcluster.spec.monitoring.
   podMonitor:
     enabled: false
     labels: {}

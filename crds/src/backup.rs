@@ -1,4 +1,4 @@
-//! `CarillonBackup`: one backup of a cluster. `CarillonBackupSchedule`: creates them at given
+//! `ImBackup`: one backup of a cluster. `ImBackupSchedule`: creates them at given
 //! times, and purges old ones.
 
 #![expect(clippy::duplicated_attributes, reason = "columns have the same type")]
@@ -19,18 +19,18 @@ use crate::schedule::SCHEDULE_PATTERN;
 #[kube(
     group = "carillon.dev",
     version = "v1alpha1",
-    kind = "CarillonBackup",
+    kind = "ImBackup",
     namespaced,
-    status = "CarillonBackupStatus",
+    status = "ImBackupStatus",
     derive = "PartialEq",
-    shortname = "cbk",
+    shortname = "imb",
     category = "carillon",
-    doc = "A backup of a CarillonCluster in an object store. Deleting this object keeps the files; see spec.purge.",
+    doc = "A backup of an ImCluster in an object store. Deleting this object keeps the files; see spec.purge.",
     printcolumn(
         name = "Cluster",
         type_ = "string",
         json_path = ".spec.cluster",
-        description = "Name of the CarillonCluster."
+        description = "Name of the ImCluster."
     ),
     printcolumn(
         name = "Phase",
@@ -60,7 +60,7 @@ use crate::schedule::SCHEDULE_PATTERN;
         type_ = "string",
         json_path = ".status.backup",
         priority = 1,
-        description = "Value for spec.restore.backup of a CarillonCluster."
+        description = "Value for spec.restore.backup of an ImCluster."
     ),
     printcolumn(
         name = "Message",
@@ -71,12 +71,12 @@ use crate::schedule::SCHEDULE_PATTERN;
     )
 )]
 #[x_kube(
-    validation = Rule::new("self.cluster == oldSelf.cluster && self.store == oldSelf.store").message("spec.cluster and spec.store cannot be changed; create another CarillonBackup"),
+    validation = Rule::new("self.cluster == oldSelf.cluster && self.store == oldSelf.store").message("spec.cluster and spec.store cannot be changed; create another ImBackup"),
     validation = Rule::new("!has(oldSelf.purge) || !oldSelf.purge || (has(self.purge) && self.purge)").message("spec.purge cannot be undone: files may be gone already")
 )]
 #[serde(rename_all = "camelCase")]
-pub struct CarillonBackupSpec {
-    /// Name of a CarillonCluster in this namespace. Its nodes copy the data, with the credentials
+pub struct ImBackupSpec {
+    /// Name of an ImCluster in this namespace. Its nodes copy the data, with the credentials
     /// of its spec.backups.
     #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
     pub cluster: String,
@@ -96,15 +96,15 @@ pub struct CarillonBackupSpec {
 /// Progress and result of the backup.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub struct CarillonBackupStatus {
+pub struct ImBackupStatus {
     /// Generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Current phase.
     #[serde(default)]
     pub phase: BackupPhase,
-    /// The backup in the store, CLUSTER/NAME: the value for spec.restore.backup of a
-    /// CarillonCluster.
+    /// The backup in the store, CLUSTER/NAME: the value for spec.restore.backup of an
+    /// ImCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<String>,
     /// Progress of the copy in percent.
@@ -146,14 +146,14 @@ pub enum BackupPhase {
 #[kube(
     group = "carillon.dev",
     version = "v1alpha1",
-    kind = "CarillonBackupSchedule",
+    kind = "ImBackupSchedule",
     namespaced,
-    status = "CarillonBackupScheduleStatus",
+    status = "ImBackupScheduleStatus",
     derive = "PartialEq",
-    shortname = "cbs",
+    shortname = "imbs",
     category = "carillon",
-    doc = "Creates CarillonBackups on a schedule, and purges old ones. Deleting this object keeps its backups.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster", description = "Name of the CarillonCluster."),
+    doc = "Creates ImBackups on a schedule, and purges old ones. Deleting this object keeps its backups.",
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster", description = "Name of the ImCluster."),
     printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule", description = "Cron expression."),
     printcolumn(name = "Last success", type_ = "date", json_path = ".status.lastSuccessTime", description = "Age of the newest complete backup."),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason", description = "Reason of the condition Ready."),
@@ -161,11 +161,11 @@ pub enum BackupPhase {
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters: it is a label of the backups")
 )]
 #[serde(rename_all = "camelCase")]
-pub struct CarillonBackupScheduleSpec {
-    /// Name of a CarillonCluster in this namespace.
+pub struct ImBackupScheduleSpec {
+    /// Name of an ImCluster in this namespace.
     #[schemars(length(min = 1, max = NAME_BYTES_MAX))]
     pub cluster: String,
-    /// Bucket and prefix, as in a CarillonBackup.
+    /// Bucket and prefix, as in an ImBackup.
     #[schemars(regex(pattern = STORE_PATTERN), length(max = 255))]
     pub store: String,
     /// Maximum upload of each node per second, such as 100M. If unset: 50M.
@@ -219,7 +219,7 @@ impl Default for Retention {
 /// Current state of the schedule.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub struct CarillonBackupScheduleStatus {
+pub struct ImBackupScheduleStatus {
     /// Generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,

@@ -1,4 +1,4 @@
-//! `CarillonCluster`: one Carillon cluster. The spec is its desired state, the status its current
+//! `ImCluster`: one Carillon cluster. The spec is its desired state, the status its current
 //! state.
 
 pub mod backups;
@@ -25,11 +25,11 @@ pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
 };
 pub use spec::{
-    CarillonCluster, CarillonClusterSpec, ClientService, Monitoring, NodeConfig, Resources, Search,
+    ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, Resources, Search,
     ServiceType, Spread, Topology, TrafficPolicy,
 };
 pub use status::{
-    BackupsStatus, CarillonClusterStatus, CertificateStatus, Condition, MemberState, MemberStatus,
+    BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,
     OperationStatus, OperationType, ShardsStatus,
 };
 pub use web::{Web, WebIngress, WebRoute};

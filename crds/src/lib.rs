@@ -17,17 +17,13 @@ pub mod reference;
 pub mod schedule;
 pub mod validate;
 
-pub use backup::{CarillonBackup, CarillonBackupSchedule};
-pub use cluster::{CarillonCluster, CarillonClusterSpec, CarillonClusterStatus};
+pub use backup::{ImBackup, ImBackupSchedule};
+pub use cluster::{ImCluster, ImClusterSpec, ImClusterStatus};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 
 /// The definitions of all resources.
 pub fn definitions() -> [CustomResourceDefinition; 3] {
-    [
-        CarillonCluster::crd(),
-        CarillonBackup::crd(),
-        CarillonBackupSchedule::crd(),
-    ]
+    [ImCluster::crd(), ImBackup::crd(), ImBackupSchedule::crd()]
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Maximum length of the name of a CarillonCluster in bytes. Names derived from it then stay below
+/// Maximum length of the name of an ImCluster in bytes. Names derived from it then stay below
 /// the 63 bytes of a DNS label.
 pub const NAME_BYTES_MAX: u32 = 40;
 /// Maximum number of nodes of a cluster.

@@ -1,6 +1,6 @@
 //! Generates the reference page of a resource from its schema.
 //!
-//! `docs/reference-carillon*.md` are the output of [`reference`]. A test fails if they are outdated.
+//! `docs/reference-im*.md` are the output of [`reference`]. A test fails if they are outdated.
 
 use std::fmt::Write as _;
 

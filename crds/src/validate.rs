@@ -1,4 +1,4 @@
-//! The rules of a [`CarillonCluster`] in Rust, equal to the CEL rules of the schema. They apply to
+//! The rules of an [`ImCluster`] in Rust, equal to the CEL rules of the schema. They apply to
 //! objects that were stored before a rule existed. Of the rules about changes, only those that one
 //! object shows are here. CEL cannot check schedules and the parts of a Pod; only this module does.
 //!
@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::CarillonCluster;
+use crate::ImCluster;
 use crate::cluster::{Media, ServiceType, Tls, TlsMode};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
@@ -25,7 +25,7 @@ pub struct ValidationError {
 }
 
 /// Returns all violations.
-pub fn validate(cluster: &CarillonCluster) -> Vec<ValidationError> {
+pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     let mut broken = Vec::new();
     let mut check = |holds: bool, field: &'static str, rule: &str| {
         if !holds {
@@ -46,7 +46,7 @@ pub fn validate(cluster: &CarillonCluster) -> Vec<ValidationError> {
     check(
         given.is_none_or(|secret| secret.name != format!("{name}-ca")),
         "spec.tls.secret.name",
-        "must not be the name of the CarillonCluster and -ca: the operator stores its own CA there",
+        "must not be the name of the ImCluster and -ca: the operator stores its own CA there",
     );
     check(
         (1..=NODES_MAX).contains(&spec.nodes),
@@ -208,7 +208,7 @@ pub fn validate(cluster: &CarillonCluster) -> Vec<ValidationError> {
                 .iter()
                 .all(|one| one.starts_with(&prefix)),
             "spec.scaleIn.candidates",
-            "must be names of members: the name of the CarillonCluster, '-' and a number",
+            "must be names of members: the name of the ImCluster, '-' and a number",
         );
     }
     check(

@@ -1,6 +1,6 @@
 //! The examples of docs/examples/kubernetes must be valid as they are, with only known fields.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_crds::validate::validate;
 use kube::CustomResourceExt;
 use kube::core::cel::Validator;
@@ -17,7 +17,7 @@ fn examples() -> Vec<(String, Value)> {
         let text = std::fs::read_to_string(&path).expect("example is readable");
         for document in text.split("\n---\n") {
             let value: Value = serde_norway::from_str(document).expect("example is valid YAML");
-            if value["kind"] == "CarillonCluster" {
+            if value["kind"] == "ImCluster" {
                 all.push((path.display().to_string(), value));
             }
         }
@@ -27,7 +27,7 @@ fn examples() -> Vec<(String, Value)> {
 }
 
 fn schema() -> Value {
-    let crd = serde_json::to_value(CarillonCluster::crd()).expect("definition converts to JSON");
+    let crd = serde_json::to_value(ImCluster::crd()).expect("definition converts to JSON");
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
 }
 
@@ -94,7 +94,7 @@ fn examples_are_valid() {
             &mut found,
         );
         assert_eq!(found, Vec::<String>::new(), "{path}");
-        let typed: CarillonCluster = serde_json::from_value(value).expect("valid CarillonCluster");
+        let typed: ImCluster = serde_json::from_value(value).expect("valid ImCluster");
         assert_eq!(validate(&typed), Vec::new(), "{path}");
         let stored = serde_json::to_value(&typed).expect("valid JSON");
         if let Err(errors) = Validator::new().validate(&schema(), &stored, None) {

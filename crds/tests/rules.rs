@@ -1,7 +1,7 @@
 //! Each rule is violated once. The schema's CEL rules, evaluated here as in an API server, and
 //! `validate` must give the same results. Rules about changes exist only in CEL.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_crds::validate::validate;
 use kube::CustomResourceExt;
 use kube::core::cel::Validator;
@@ -13,7 +13,7 @@ type Changes = Vec<(&'static str, Value)>;
 fn good() -> Value {
     json!({
         "apiVersion": "carillon.dev/v1alpha1",
-        "kind": "CarillonCluster",
+        "kind": "ImCluster",
         "metadata": {"name": "chat"},
         "spec": {"version": "0.3.0", "storage": {"size": "10Gi"}}
     })
@@ -21,13 +21,12 @@ fn good() -> Value {
 
 /// The object as the API server stores it: with defaults.
 fn stored(object: &Value) -> Value {
-    let typed: CarillonCluster =
-        serde_json::from_value(object.clone()).expect("valid CarillonCluster");
+    let typed: ImCluster = serde_json::from_value(object.clone()).expect("valid ImCluster");
     serde_json::to_value(typed).expect("valid JSON")
 }
 
 fn violations(object: &Value, old: Option<&Value>) -> Vec<String> {
-    let crd = serde_json::to_value(CarillonCluster::crd()).expect("definition converts to JSON");
+    let crd = serde_json::to_value(ImCluster::crd()).expect("definition converts to JSON");
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
     let new = stored(object);
     let old = old.map(stored);
@@ -53,7 +52,7 @@ fn with(changes: &[(&str, Value)]) -> Value {
 fn valid_object_breaks_no_rule() {
     assert_eq!(violations(&good(), None), Vec::<String>::new());
     assert_eq!(violations(&good(), Some(&good())), Vec::<String>::new());
-    let typed = serde_json::from_value(good()).expect("valid CarillonCluster");
+    let typed = serde_json::from_value(good()).expect("valid ImCluster");
     assert_eq!(validate(&typed), Vec::new());
 }
 
@@ -265,7 +264,7 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             violated.len() == 1 && violated[0].contains(message),
             "{changes:?}: expected {message}, got {violated:?}"
         );
-        let typed: CarillonCluster = serde_json::from_value(object).expect("valid CarillonCluster");
+        let typed: ImCluster = serde_json::from_value(object).expect("valid ImCluster");
         let broken = validate(&typed);
         assert_eq!(broken.len(), 1, "{changes:?}: {broken:?}");
     }
@@ -463,7 +462,7 @@ fn mistakes_that_cel_cannot_see_are_named() {
             "must be a cron expression",
         ),
     ] {
-        let typed = serde_json::from_value(with(&[change])).expect("valid CarillonCluster");
+        let typed = serde_json::from_value(with(&[change])).expect("valid ImCluster");
         let errors: Vec<String> = validate(&typed).iter().map(ToString::to_string).collect();
         assert!(errors.len() == 1 && errors[0].contains(says), "{errors:?}");
     }

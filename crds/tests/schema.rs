@@ -1,12 +1,12 @@
 //! The generated CustomResourceDefinition: up to date, complete descriptions, and a valid
 //! structural schema.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use kube::CustomResourceExt;
 use serde_json::Value;
 
 fn schema() -> Value {
-    let crd = serde_json::to_value(CarillonCluster::crd()).expect("definition converts to JSON");
+    let crd = serde_json::to_value(ImCluster::crd()).expect("definition converts to JSON");
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()
 }
 
@@ -143,9 +143,9 @@ fn schema_is_structural() {
 
 #[test]
 fn crd_names_columns_and_subresources_match_documentation() {
-    let crd = serde_json::to_value(CarillonCluster::crd()).expect("definition converts to JSON");
-    assert_eq!(crd["metadata"]["name"], "carillonclusters.carillon.dev");
-    assert_eq!(crd["spec"]["names"]["shortNames"][0], "ccl");
+    let crd = serde_json::to_value(ImCluster::crd()).expect("definition converts to JSON");
+    assert_eq!(crd["metadata"]["name"], "imclusters.carillon.dev");
+    assert_eq!(crd["spec"]["names"]["shortNames"][0], "imc");
     assert_eq!(crd["spec"]["names"]["categories"][0], "carillon");
     let version = &crd["spec"]["versions"][0];
     assert_eq!(version["name"], "v1alpha1");
@@ -181,7 +181,7 @@ fn crd_names_columns_and_subresources_match_documentation() {
 #[test]
 fn schema_and_type_defaults_agree() {
     let least = serde_json::json!({"version": "0.3.0", "storage": {"size": "1Gi"}});
-    let spec: carillon_crds::CarillonClusterSpec =
+    let spec: carillon_crds::ImClusterSpec =
         serde_json::from_value(least).expect("required fields suffice");
     let typed = serde_json::to_value(&spec).expect("spec converts to JSON");
     let properties = schema()["properties"]["spec"]["properties"].clone();

@@ -1,9 +1,9 @@
 //! Writes to Kubernetes: server-side apply, and deletion of exactly one object, identified by its
-//! UID. No write changes an object that does not belong to the CarillonCluster.
+//! UID. No write changes an object that does not belong to the ImCluster.
 
 use std::sync::Arc;
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_operator_plan::Uid;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, Preconditions};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
@@ -16,7 +16,7 @@ use crate::known::ObjectVersions;
 use crate::ownership::{self, ForeignOwner, OwnerChange, Ownership};
 
 /// The cause in the API server's error when it rejects a new object because the namespace is being
-/// deleted. There the Pods are deleted before the CarillonCluster.
+/// deleted. There the Pods are deleted before the ImCluster.
 const NAMESPACE_ENDS: &str = "NamespaceTerminating";
 /// Maximum number of deletions of one kind in one reconciliation.
 const PRUNED_MAX: usize = 64;
@@ -32,11 +32,11 @@ pub enum ApplyError {
     },
     #[error(transparent)]
     NameConflict(#[from] NameConflict),
-    #[error("the CarillonCluster has changed since it was read")]
+    #[error("the ImCluster has changed since it was read")]
     OwnerChanged,
 }
 
-/// A foreign object has a name that the CarillonCluster needs.
+/// A foreign object has a name that the ImCluster needs.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{kind} {name} {owner}")]
 pub struct NameConflict {
@@ -105,7 +105,7 @@ pub(crate) fn api(client: &Client, namespace: &str, kind: Kind) -> Api<DynamicOb
     Api::namespaced_with(client.clone(), namespace, &resource(kind))
 }
 
-/// Reads and writes objects for a CarillonCluster, and records what it wrote.
+/// Reads and writes objects for an ImCluster, and records what it wrote.
 #[derive(Clone)]
 pub struct Applier {
     pub client: Client,
@@ -113,7 +113,7 @@ pub struct Applier {
 }
 
 impl Applier {
-    fn api(&self, cluster: &CarillonCluster, kind: Kind) -> Api<DynamicObject> {
+    fn api(&self, cluster: &ImCluster, kind: Kind) -> Api<DynamicObject> {
         api(&self.client, &cluster.namespace().unwrap_or_default(), kind)
     }
 
@@ -123,7 +123,7 @@ impl Applier {
     /// [`ApplyError::NameConflict`] if the object is foreign.
     pub async fn check(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         kind: Kind,
         name: &str,
     ) -> Result<Option<ObjectMeta>, ApplyError> {
@@ -137,17 +137,17 @@ impl Applier {
         Ok(Some(found))
     }
 
-    /// Confirms that the CarillonCluster is current and not being deleted. Call this after reading
+    /// Confirms that the ImCluster is current and not being deleted. Call this after reading
     /// an ownerless object, and before adopting it: `kubectl delete --cascade=orphan` may just have
     /// removed its owner.
-    async fn confirm_owner(&self, cluster: &CarillonCluster) -> Result<(), ApplyError> {
+    async fn confirm_owner(&self, cluster: &ImCluster) -> Result<(), ApplyError> {
         let name = cluster.name_any();
         let namespace = cluster.namespace().unwrap_or_default();
-        let clusters: Api<CarillonCluster> = Api::namespaced(self.client.clone(), &namespace);
+        let clusters: Api<ImCluster> = Api::namespaced(self.client.clone(), &namespace);
         let fresh = clusters.get_metadata_opt(&name).await;
         let fresh = fresh.map_err(|error| ApplyError::Request {
             action: "get",
-            kind: "CarillonCluster",
+            kind: "ImCluster",
             name,
             source: Box::new(error),
         })?;
@@ -160,11 +160,7 @@ impl Applier {
     }
 
     /// Creates or updates an object. It sets only the fields that the operator owns.
-    pub async fn apply(
-        &self,
-        cluster: &CarillonCluster,
-        object: &Object,
-    ) -> Result<(), ApplyError> {
+    pub async fn apply(&self, cluster: &ImCluster, object: &Object) -> Result<(), ApplyError> {
         let mut params = PatchParams::apply(FIELD_MANAGER);
         let mut body = object.body.clone();
         if let Some(found) = self.check(cluster, object.kind, &object.name).await? {
@@ -186,12 +182,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Creates an object, unless the CarillonCluster has it already.
-    pub async fn create(
-        &self,
-        cluster: &CarillonCluster,
-        object: &Object,
-    ) -> Result<(), ApplyError> {
+    /// Creates an object, unless the ImCluster has it already.
+    pub async fn create(&self, cluster: &ImCluster, object: &Object) -> Result<(), ApplyError> {
         let failed = |error| ApplyError::new("create", object.kind, &object.name, error);
         let typed: DynamicObject = serde_json::from_value(object.body.clone())
             .map_err(|error| failed(kube::Error::SerdeError(error)))?;
@@ -209,10 +201,10 @@ impl Applier {
         }
     }
 
-    /// Returns the metadata of all objects with the CarillonCluster's label, foreign ones included.
+    /// Returns the metadata of all objects with the ImCluster's label, foreign ones included.
     pub async fn labelled(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         kind: Kind,
     ) -> Result<Vec<ObjectMeta>, ApplyError> {
         let name = cluster.name_any();
@@ -225,11 +217,11 @@ impl Applier {
         }
     }
 
-    /// Adds or removes the CarillonCluster as an owner. Fails if the object has changed since it
+    /// Adds or removes the ImCluster as an owner. Fails if the object has changed since it
     /// was read.
     pub async fn change_owner(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         kind: Kind,
         object: &ObjectMeta,
         change: OwnerChange,
@@ -252,11 +244,11 @@ impl Applier {
         Ok(())
     }
 
-    /// Deletes objects that the CarillonCluster owns and no longer needs. Labels are no proof:
+    /// Deletes objects that the ImCluster owns and no longer needs. Labels are no proof:
     /// `kubectl expose` copies them.
     pub async fn prune(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         kind: Kind,
         is_needed: impl Fn(&str) -> bool,
     ) -> Result<(), ApplyError> {
@@ -277,7 +269,7 @@ impl Applier {
 
 /// Fails if the object is foreign.
 pub fn check_ownership(
-    cluster: &CarillonCluster,
+    cluster: &ImCluster,
     kind: Kind,
     object: &ObjectMeta,
 ) -> Result<(), ApplyError> {

@@ -1,4 +1,4 @@
-//! Caches data of a CarillonCluster between two reconciliations, to save requests.
+//! Caches data of an ImCluster between two reconciliations, to save requests.
 //!
 //! The cache holds no essential state. After a loss, the operator reads and applies everything once
 //! more.
@@ -14,7 +14,7 @@ use rand::Rng as _;
 use crate::cluster::Credentials;
 use crate::placement::RepairTimer;
 
-/// Time after which all objects are applied again. It varies between CarillonClusters. Watches
+/// Time after which all objects are applied again. It varies between ImClusters. Watches
 /// report most external changes at once, and certificates are due a month before they expire, so
 /// hours are enough.
 const APPLY_AGAIN_AFTER: Range<Duration> =
@@ -42,7 +42,7 @@ pub struct PendingRotation {
     pub retry_at: Instant,
 }
 
-/// Cached data of one CarillonCluster.
+/// Cached data of one ImCluster.
 #[derive(Default)]
 pub(crate) struct ApplyCache {
     applied: Option<AppliedHash>,
@@ -52,9 +52,9 @@ pub(crate) struct ApplyCache {
     pub join_token: Option<String>,
     /// Whether an object was changed or deleted externally since it was applied.
     pub dirty: bool,
-    /// UID of a CarillonCluster whose namespace is being deleted.
+    /// UID of an ImCluster whose namespace is being deleted.
     pub namespace_ends: Option<String>,
-    /// UID and generation of the CarillonCluster for which all owner references were set.
+    /// UID and generation of the ImCluster for which all owner references were set.
     pub owners_match: Option<(String, i64)>,
     /// The revision that last passed the preflight, and when.
     pub preflight_passed: Option<(Revision, Instant)>,

@@ -1,4 +1,4 @@
-//! Runs `CarillonBackup`s and `CarillonBackupSchedule`s (decision 0059).
+//! Runs `ImBackup`s and `ImBackupSchedule`s (decision 0059).
 //!
 //! The nodes copy the data. The operator holds the admin call that drives them, and writes its
 //! progress to the status. The name of a backup in the store follows from its resource, so the next
@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use carillon_crds::backup::{BackupPhase, CarillonBackupStatus};
-use carillon_crds::{CarillonBackup, CarillonBackupSchedule, CarillonCluster, quantity};
+use carillon_crds::backup::{BackupPhase, ImBackupStatus};
+use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster, quantity};
 use carillon_operator_plan::Uid;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -46,9 +46,9 @@ const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 enum BackupError {
-    #[error("the CarillonCluster {0} does not exist in this namespace")]
+    #[error("the ImCluster {0} does not exist in this namespace")]
     NoCluster(String),
-    #[error("the CarillonCluster {0} is not created yet, or is a standby")]
+    #[error("the ImCluster {0} is not created yet, or is a standby")]
     NotCreated(String),
     #[error("{0}")]
     Admin(#[from] AdminError),
@@ -58,7 +58,7 @@ enum BackupError {
     Apply(#[from] ApplyError),
     #[error("{}", apply::told(.0))]
     Kube(#[from] Box<kube::Error>),
-    #[error("a CarillonCluster that is not Ready restores this backup")]
+    #[error("an ImCluster that is not Ready restores this backup")]
     InUse,
     #[error("the backup is no longer wanted, or this operator is not the leader")]
     Cancelled,
@@ -91,7 +91,7 @@ impl Drop for Turn<'_> {
 }
 
 /// Whether a cluster may still need the backup with this name in the store.
-fn is_restoring(cluster: &CarillonCluster, stored: &str) -> bool {
+fn is_restoring(cluster: &ImCluster, stored: &str) -> bool {
     let mut restore = cluster.spec.restore.iter();
     restore.any(|restore| restore.backup.as_deref() == Some(stored))
         && cluster.true_condition("Ready").is_none()
@@ -127,9 +127,9 @@ impl Backups {
         Some(Box::pin(task.instrument(span)))
     }
 
-    async fn attempt(&self, cached: &CarillonBackup) -> Result<(), BackupError> {
+    async fn attempt(&self, cached: &ImBackup) -> Result<(), BackupError> {
         // The cache may not have the result of the last attempt yet.
-        let api = Api::<CarillonBackup>::namespaced(self.client.clone(), &key(cached).0);
+        let api = Api::<ImBackup>::namespaced(self.client.clone(), &key(cached).0);
         let backup = api.get_opt(&cached.name_any()).await.map_err(Box::new)?;
         let Some(mut backup) = backup.filter(|one| one.spec.purge || !has_ended(one)) else {
             return Ok(());
@@ -151,7 +151,7 @@ impl Backups {
     }
 
     /// Connects to the cluster of a backup. Also returns the cluster's ID.
-    async fn connect(&self, backup: &CarillonBackup) -> Result<(GrpcAdmin, String), BackupError> {
+    async fn connect(&self, backup: &ImBackup) -> Result<(GrpcAdmin, String), BackupError> {
         let key = (key(backup).0, backup.spec.cluster.clone());
         let cluster = caches::resource(&self.caches.clusters, &key);
         let cluster = cluster.ok_or_else(|| BackupError::NoCluster(key.1.clone()))?;
@@ -170,7 +170,7 @@ impl Backups {
         ))
     }
 
-    async fn create(&self, backup: &mut CarillonBackup) -> Result<(), BackupError> {
+    async fn create(&self, backup: &mut ImBackup) -> Result<(), BackupError> {
         let Some(_turn) = Turn::take(&self.busy, (key(backup).0, backup.spec.cluster.clone()))
         else {
             let status = status::waiting(backup, Timestamp::now());
@@ -209,10 +209,10 @@ impl Backups {
         self.update(backup, status).await
     }
 
-    async fn purge(&self, backup: &CarillonBackup) -> Result<(), BackupError> {
+    async fn purge(&self, backup: &ImBackup) -> Result<(), BackupError> {
         if let Some((cluster_id, name)) = stored_as(backup) {
             let stored = format!("{cluster_id}/{name}");
-            let restores_it = |cluster: &CarillonCluster| is_restoring(cluster, &stored);
+            let restores_it = |cluster: &ImCluster| is_restoring(cluster, &stored);
             let readers = self
                 .caches
                 .clusters
@@ -232,12 +232,9 @@ impl Backups {
         Ok(())
     }
 
-    async fn run_schedule(
-        &self,
-        resource: &CarillonBackupSchedule,
-    ) -> Result<Duration, BackupError> {
+    async fn run_schedule(&self, resource: &ImBackupSchedule) -> Result<Duration, BackupError> {
         let (namespace, name) = key(resource);
-        let is_its = |backup: &CarillonBackup| backup.labels().get(SCHEDULE_LABEL) == Some(&name);
+        let is_its = |backup: &ImBackup| backup.labels().get(SCHEDULE_LABEL) == Some(&name);
         let (backups, now) = (self.caches.backups(&namespace, is_its), Timestamp::now());
         let cluster = caches::get(
             &self.caches.clusters,
@@ -246,7 +243,7 @@ impl Backups {
         let plan = schedule::plan(resource, &backups, cluster.is_some(), now);
         if let Some(backup) = &plan.create {
             self.must_lead()?;
-            let api = Api::<CarillonBackup>::namespaced(self.client.clone(), &namespace);
+            let api = Api::<ImBackup>::namespaced(self.client.clone(), &namespace);
             match api.create(&PostParams::default(), backup).await {
                 Err(kube::Error::Api(status)) if status.code == 409 => {}
                 result => drop(result.map_err(Box::new)?),
@@ -281,8 +278,8 @@ impl Backups {
 
     async fn update(
         &self,
-        backup: &mut CarillonBackup,
-        status: CarillonBackupStatus,
+        backup: &mut ImBackup,
+        status: ImBackupStatus,
     ) -> Result<(), BackupError> {
         if backup.status.as_ref() != Some(&status) {
             self.write_status(BACKUP, backup, &status).await?;
@@ -319,7 +316,7 @@ impl Backups {
     }
 }
 
-fn phase(backup: &CarillonBackup) -> BackupPhase {
+fn phase(backup: &ImBackup) -> BackupPhase {
     backup
         .status
         .as_ref()
@@ -327,18 +324,18 @@ fn phase(backup: &CarillonBackup) -> BackupPhase {
         .unwrap_or_default()
 }
 
-fn has_ended(backup: &CarillonBackup) -> bool {
+fn has_ended(backup: &ImBackup) -> bool {
     matches!(phase(backup), BackupPhase::Succeeded | BackupPhase::Failed)
 }
 
 /// The point in time of a backup that can be restored.
-fn point_in_time(backup: &CarillonBackup) -> Option<Timestamp> {
+fn point_in_time(backup: &ImBackup) -> Option<Timestamp> {
     let status = backup.status.as_ref().filter(|_| !backup.spec.purge)?;
     Some(status.point_in_time.as_ref()?.0)
 }
 
 /// The cluster ID and the name of a backup in its store, once it has started.
-fn stored_as(backup: &CarillonBackup) -> Option<(&str, &str)> {
+fn stored_as(backup: &ImBackup) -> Option<(&str, &str)> {
     backup.status.as_ref()?.backup.as_ref()?.split_once('/')
 }
 

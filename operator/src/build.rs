@@ -1,8 +1,8 @@
-//! Builds the Kubernetes objects of a CarillonCluster as JSON. Pure: the same input gives the same
+//! Builds the Kubernetes objects of an ImCluster as JSON. Pure: the same input gives the same
 //! bytes, so a hash shows whether anything must be applied.
 //!
 //! Invariants:
-//! * The CarillonCluster owns all objects, except the claims and the CA that it must retain.
+//! * The ImCluster owns all objects, except the claims and the CA that it must retain.
 //! * Pods meet the restricted Pod Security standard, unless `spec.podTemplate` asks for more.
 //! * [`pod::revision`] contains exactly the settings whose change needs a restart.
 
@@ -15,7 +15,7 @@ pub mod policies;
 pub mod routes;
 pub mod settings;
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_crds::cluster::DeletionPolicy;
 pub use carillon_crds::cluster::pod_template::NODE_CONTAINER;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -29,7 +29,7 @@ pub const HTTP_PORT: u16 = 7600;
 pub const ADMIN_PORT: u16 = 7700;
 pub const WEB_PORT: u16 = 7800;
 
-/// Label with the CarillonCluster that an object belongs to.
+/// Label with the ImCluster that an object belongs to.
 pub const CLUSTER_LABEL: &str = "carillon.dev/cluster";
 const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
@@ -64,10 +64,10 @@ pub const LEAVING_LABEL: &str = "carillon.dev/leaving";
 pub const PREFLIGHT_LABEL: &str = "carillon.dev/preflight";
 pub const FIELD_MANAGER: &str = "carillon-operator";
 
-/// Input for all objects of one CarillonCluster.
+/// Input for all objects of one ImCluster.
 #[derive(Clone)]
 pub struct Context<'a> {
-    pub cluster: &'a CarillonCluster,
+    pub cluster: &'a ImCluster,
     pub name: &'a str,
     pub namespace: &'a str,
     /// Release to roll out: the spec's, unless the upgrade is unsupported.
@@ -99,7 +99,7 @@ impl Context<'_> {
         })
     }
 
-    /// Metadata of an object that may outlive the CarillonCluster. It has no instance label: GitOps
+    /// Metadata of an object that may outlive the ImCluster. It has no instance label: GitOps
     /// tools take ownerless objects with that label for their own, and prune them.
     pub fn retainable_metadata(&self, name: &str, is_owned: bool) -> Value {
         let mut labels = self.labels();
@@ -119,19 +119,19 @@ impl Context<'_> {
 }
 
 /// The ID of the cluster that `spec.restore` replaces, and the value of [`RESTORE_ANNOTATION`].
-pub fn restore_in_place(cluster: &CarillonCluster) -> Option<(&str, String)> {
+pub fn restore_in_place(cluster: &ImCluster) -> Option<(&str, String)> {
     let restore = cluster.spec.restore.as_ref()?;
     let replaced = restore.replaces_cluster.as_deref()?;
     Some((replaced, hash(json!(restore).to_string().as_bytes())))
 }
 
-/// Whether the volumes are deleted with the CarillonCluster.
-pub fn owns_volumes(cluster: &CarillonCluster) -> bool {
+/// Whether the volumes are deleted with the ImCluster.
+pub fn owns_volumes(cluster: &ImCluster) -> bool {
     cluster.spec.deletion_policy == DeletionPolicy::Delete
 }
 
 /// Hash for names and annotations. Its eight characters are enough to distinguish the objects of
-/// one CarillonCluster.
+/// one ImCluster.
 pub fn hash(bytes: &[u8]) -> String {
     let hash = xxhash_rust::xxh3::xxh3_64(bytes);
     format!("{hash:016x}")[..10].to_owned()

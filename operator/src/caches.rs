@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use carillon_crds::{CarillonBackup, CarillonBackupSchedule, CarillonCluster};
+use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Resource;
 use kube::core::DeserializeGuard;
@@ -18,16 +18,16 @@ pub type Resources<K> = Store<DeserializeGuard<K>>;
 
 #[derive(Clone)]
 pub struct Caches {
-    pub clusters: Resources<CarillonCluster>,
-    pub backups: Resources<CarillonBackup>,
-    pub schedules: Resources<CarillonBackupSchedule>,
+    pub clusters: Resources<ImCluster>,
+    pub backups: Resources<ImBackup>,
+    pub schedules: Resources<ImBackupSchedule>,
     pub pods: Store<Pod>,
     pub claims: Store<PersistentVolumeClaim>,
     pub hosts: Store<Node>,
 }
 
 impl Caches {
-    /// Returns the objects of one CarillonCluster, and all Kubernetes nodes.
+    /// Returns the objects of one ImCluster, and all Kubernetes nodes.
     pub fn objects(&self, key: &Key) -> Objects {
         let is_its = |label: Option<(&str, &str)>| label == Some((key.0.as_str(), key.1.as_str()));
         Objects {
@@ -44,8 +44,8 @@ impl Caches {
     pub fn backups(
         &self,
         namespace: &str,
-        is_selected: impl Fn(&CarillonBackup) -> bool,
-    ) -> Vec<CarillonBackup> {
+        is_selected: impl Fn(&ImBackup) -> bool,
+    ) -> Vec<ImBackup> {
         let found = self.backups.state_filter(|one| {
             one.meta().namespace.as_deref() == Some(namespace)
                 && one.0.as_ref().is_ok_and(&is_selected)
@@ -54,7 +54,7 @@ impl Caches {
     }
 }
 
-/// The namespace of an object, and the CarillonCluster that its label names.
+/// The namespace of an object, and the ImCluster that its label names.
 pub fn cluster_label<K: Resource>(object: &K) -> Option<(&str, &str)> {
     let meta = object.meta();
     Some((

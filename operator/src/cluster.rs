@@ -54,7 +54,7 @@ pub enum AdminError {
     /// Another attempt continues with the files that exist.
     #[error(
         "a node or the store has failed; if this repeats, check the bucket, and the credentials in \
-         spec.backups of the CarillonCluster: {0}"
+         spec.backups of the ImCluster: {0}"
     )]
     BackupInterrupted(String),
     #[error("its files stay while another backup of the cluster runs in this store")]

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use carillon_crds::CarillonBackup;
+use carillon_crds::ImBackup;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::core::{DeserializeGuard, DynamicObject, PartialObjectMeta};
 use kube::runtime::reflector::store;
@@ -30,7 +30,7 @@ const BACKUPS_CONCURRENT_MAX: usize = 32;
 /// Maximum number of schedules, and of Pods without a zone, that are handled at a time.
 const SMALL_TASKS_CONCURRENT_MAX: usize = 4;
 
-/// Namespaces whose CarillonClusters the operator manages.
+/// Namespaces whose ImClusters the operator manages.
 #[derive(Debug, Clone)]
 pub enum Scope {
     All,
@@ -83,7 +83,7 @@ impl Queues {
         }
     }
 
-    fn backup_changed(&self, backup: &DeserializeGuard<CarillonBackup>) {
+    fn backup_changed(&self, backup: &DeserializeGuard<ImBackup>) {
         let Ok(backup) = &backup.0 else { return };
         let namespace = backup.namespace().unwrap_or_default();
         // The error of an attempt changes the status, and that must not end the back-off.
@@ -205,7 +205,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
     let ((clusters, writer), to) = (store(), queues.clone());
     let changed = move |cluster: &_| to.clusters.touch(key(cluster));
     watches.cache(
-        "CarillonCluster",
+        "ImCluster",
         (scope.api(client), all()),
         writer,
         |_| (),
@@ -215,7 +215,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
     let ((backups, writer), to) = (store(), queues.clone());
     let changed = move |backup: &_| to.backup_changed(backup);
     watches.cache(
-        "CarillonBackup",
+        "ImBackup",
         (scope.api(client), all()),
         writer,
         |_| (),
@@ -225,7 +225,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
     let ((schedules, writer), to) = (store(), queues.clone());
     let changed = move |schedule: &_| to.schedules.touch(key(schedule));
     watches.cache(
-        "CarillonBackupSchedule",
+        "ImBackupSchedule",
         (scope.api(client), all()),
         writer,
         |_| (),

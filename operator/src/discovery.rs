@@ -1,7 +1,7 @@
 //! Checks which optional APIs the API server has. They can appear and disappear while the operator
 //! runs.
 //!
-//! All CarillonClusters share one cached result.
+//! All ImClusters share one cached result.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

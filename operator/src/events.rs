@@ -1,7 +1,7 @@
-//! Kubernetes events, as shown by `kubectl describe ccl`. An event reports something that happened
+//! Kubernetes events, as shown by `kubectl describe imc`. An event reports something that happened
 //! once; progress is in the status.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_operator_plan::{MemberName, NodeState, Step, Volume};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
@@ -29,18 +29,18 @@ impl Events {
         }
     }
 
-    pub async fn normal(&self, cluster: &CarillonCluster, reason: &str, note: &str) {
+    pub async fn normal(&self, cluster: &ImCluster, reason: &str, note: &str) {
         self.publish(cluster, EventType::Normal, reason, note, None)
             .await;
     }
 
-    pub async fn warning(&self, cluster: &CarillonCluster, reason: &str, note: &str) {
+    pub async fn warning(&self, cluster: &ImCluster, reason: &str, note: &str) {
         self.publish(cluster, EventType::Warning, reason, note, None)
             .await;
     }
 
     /// Publishes an event for a completed step, if the step is relevant for users.
-    pub async fn step(&self, cluster: &CarillonCluster, step: &Step) {
+    pub async fn step(&self, cluster: &ImCluster, step: &Step) {
         if let Some(StepEvent {
             reason,
             member,
@@ -56,7 +56,7 @@ impl Events {
     /// and member within a few minutes as one.
     async fn publish(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         type_: EventType,
         reason: &str,
         note: &str,

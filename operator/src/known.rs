@@ -72,7 +72,7 @@ impl ObjectVersions {
         self.entries().remove(&name);
     }
 
-    /// Records an object from a watch. Returns its CarillonCluster if the change was external.
+    /// Records an object from a watch. Returns its ImCluster if the change was external.
     pub fn seen(&self, kind: Kind, meta: &ObjectMeta) -> Option<Key> {
         let before = self.set(kind, meta);
         let news = before.is_none_or(|before| before.print != print(meta));
@@ -80,14 +80,14 @@ impl ObjectVersions {
         news.then_some(key)
     }
 
-    /// Records a deletion from a watch. Returns its CarillonCluster if the deletion was external.
+    /// Records a deletion from a watch. Returns its ImCluster if the deletion was external.
     pub fn gone(&self, kind: Kind, meta: &ObjectMeta) -> Option<Key> {
         let name = named(kind, meta);
         let entry = self.entries().remove(&name)?;
         Some((name.1, entry.cluster))
     }
 
-    /// Records the complete list of a restarted watch. Returns the CarillonClusters of objects that
+    /// Records the complete list of a restarted watch. Returns the ImClusters of objects that
     /// no longer exist.
     pub fn listed(&self, kind: Kind, there: &BTreeSet<(String, String)>) -> BTreeSet<Key> {
         let mut gone = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! The Kubernetes operator of Carillon. It makes the objects of each `CarillonCluster` match its
+//! The Kubernetes operator of Carillon. It makes the objects of each `ImCluster` match its
 //! spec.
 //!
 //! One reconciliation ([`reconcile`]) consists of these steps: observe ([`observe`], [`cluster`]) →
@@ -9,7 +9,7 @@
 //! Architecture invariants:
 //! * The plan, [`rotation`], [`ca`], [`build`], [`observe`], [`ownership`], [`resolve`], [`status`],
 //!   [`known`] and [`queue`] are pure: they use no client.
-//! * The operator changes and uses only objects that belong to the CarillonCluster.
+//! * The operator changes and uses only objects that belong to the ImCluster.
 //! * No essential state is in memory only. After a restart, the operator continues from what it
 //!   observes.
 //! * Carillon serves clients and repairs its shards without the operator. The operator provides

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_crds::cluster::MaintenanceWindow;
 use carillon_crds::schedule::Schedule;
 use carillon_operator_plan::Revision;
@@ -27,7 +27,7 @@ pub fn operator_changes(
     desired: &Revision,
 ) -> BTreeSet<Revision> {
     let rebuilt = |spec: &str| {
-        let cluster = CarillonCluster {
+        let cluster = ImCluster {
             spec: serde_json::from_str(spec).ok()?,
             metadata: context.cluster.metadata.clone(),
             status: None,

@@ -1,4 +1,4 @@
-//! Converts the Kubernetes objects of one CarillonCluster into the input of a plan. Pure: the
+//! Converts the Kubernetes objects of one ImCluster into the input of a plan. Pure: the
 //! caller knows whether the objects come from a cache or from the API server.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, P
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::ResourceExt;
 
-use carillon_crds::{CarillonBackup, CarillonCluster, quantity};
+use carillon_crds::{ImBackup, ImCluster, quantity};
 use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revision, Uid, Volume};
 
 use crate::build::kinds::{CLAIM, Kind, POD};
@@ -28,14 +28,14 @@ const OUT_OF_SERVICE_TAINT: &str = "node.kubernetes.io/out-of-service";
 /// The annotation with the Kubernetes node that the scheduler has selected for a volume.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-/// The objects of one CarillonCluster.
+/// The objects of one ImCluster.
 #[derive(Clone, Default)]
 pub struct Objects {
     pub pods: Vec<Arc<Pod>>,
     pub claims: Vec<Arc<PersistentVolumeClaim>>,
     /// At least the Kubernetes nodes of [`Objects::host_names`] that exist.
     pub hosts: Vec<Arc<Node>>,
-    pub backups: Vec<CarillonBackup>,
+    pub backups: Vec<ImBackup>,
 }
 
 impl Objects {
@@ -86,8 +86,8 @@ impl Kubernetes {
     }
 }
 
-/// Converts the objects. Ignores Pods and claims that do not belong to the CarillonCluster.
-pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
+/// Converts the objects. Ignores Pods and claims that do not belong to the ImCluster.
+pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
     let (cluster, namespace) = (&owner.name_any(), &owner.namespace().unwrap_or_default());
     let zone_key = &owner.spec.topology.zone_key;
     let mut kubernetes = Kubernetes::default();
@@ -165,7 +165,7 @@ pub fn parse(owner: &CarillonCluster, objects: &Objects) -> Kubernetes {
 /// Returns the ID of the cluster if it exists, and whether a restore in place replaces its members.
 /// `answered` is the ID that a member reports.
 pub fn identify(
-    cluster: &CarillonCluster,
+    cluster: &ImCluster,
     kubernetes: &Kubernetes,
     answered: Option<&String>,
 ) -> (Option<String>, bool) {
@@ -188,11 +188,7 @@ pub fn identify(
     (id.filter(|_| is_replaced).cloned(), is_replaced)
 }
 
-fn has_other_class(
-    cluster: &CarillonCluster,
-    claim: &PersistentVolumeClaim,
-    volume: Volume,
-) -> bool {
+fn has_other_class(cluster: &ImCluster, claim: &PersistentVolumeClaim, volume: Volume) -> bool {
     let actual = claim
         .spec
         .as_ref()
@@ -200,7 +196,7 @@ fn has_other_class(
     pod::storage_class(cluster, volume).is_some_and(|class| Some(class) != actual)
 }
 
-fn member(cluster: &CarillonCluster, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
+fn member(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
     let is_foreign = object.namespace != cluster.metadata.namespace
         || matches!(ownership::of(cluster, object), Ownership::Foreign(_));
     ownership::member(&cluster.name_any(), kind, object).filter(|_| !is_foreign)
@@ -433,7 +429,7 @@ fn parse_warm_claim(claim: &PersistentVolumeClaim) -> plan::WarmClaim {
     }
 }
 
-fn parse_claim(cluster: &CarillonCluster, claim: &PersistentVolumeClaim) -> plan::Claim {
+fn parse_claim(cluster: &ImCluster, claim: &PersistentVolumeClaim) -> plan::Claim {
     let (requested_bytes, capacity_bytes) = sizes(claim);
     let annotations = claim.annotations();
     plan::Claim {

@@ -1,9 +1,9 @@
-//! Decides which objects belong to a CarillonCluster, and which of them it must own. Pure.
+//! Decides which objects belong to an ImCluster, and which of them it must own. Pure.
 //!
-//! The operator has no finalizer: the garbage collector of Kubernetes deletes what a
-//! CarillonCluster owns (decision 0057).
+//! The operator has no finalizer: the garbage collector of Kubernetes deletes what an
+//! ImCluster owns (decision 0057).
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_crds::cluster::TlsMode;
 use carillon_operator_plan::{MemberName, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -14,12 +14,12 @@ use crate::build::{
     CLUSTER_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MEMBER_LABEL, names, owns_volumes,
 };
 
-/// The relation of an object to a CarillonCluster.
+/// The relation of an object to an ImCluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ownership {
-    /// Its controller is the CarillonCluster with this UID.
+    /// Its controller is the ImCluster with this UID.
     Owned,
-    /// It has no controller, and the labels that the operator gives to objects of a CarillonCluster
+    /// It has no controller, and the labels that the operator gives to objects of an ImCluster
     /// with this name. Retained volumes are such objects.
     Ownerless,
     /// The operator must neither change nor use it.
@@ -29,25 +29,25 @@ pub enum Ownership {
 /// The owner of a foreign object. The text says what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ForeignOwner {
-    #[error("belongs to a deleted CarillonCluster; wait until Kubernetes has deleted it")]
+    #[error("belongs to a deleted ImCluster; wait until Kubernetes has deleted it")]
     Predecessor,
-    #[error("belongs to {kind} {name}; give the CarillonCluster another name")]
+    #[error("belongs to {kind} {name}; give the ImCluster another name")]
     Controller { kind: String, name: String },
     #[error(
-        "exists, and was not created for this CarillonCluster; delete it, or give the \
-         CarillonCluster another name"
+        "exists, and was not created for this ImCluster; delete it, or give the \
+         ImCluster another name"
     )]
     Unknown,
 }
 
-/// Returns the relation of an object in the CarillonCluster's namespace.
-pub fn of(cluster: &CarillonCluster, object: &ObjectMeta) -> Ownership {
+/// Returns the relation of an object in the ImCluster's namespace.
+pub fn of(cluster: &ImCluster, object: &ObjectMeta) -> Ownership {
     let mut owners = object.owner_references.iter().flatten();
     let label = |key: &str| object.labels.as_ref()?.get(key).map(String::as_str);
     let name = cluster.name_any();
     match owners.find(|owner| owner.controller == Some(true)) {
         Some(owner) if Some(&owner.uid) == cluster.meta().uid.as_ref() => Ownership::Owned,
-        Some(owner) if owner.kind == CarillonCluster::kind(&()) && owner.name == name => {
+        Some(owner) if owner.kind == ImCluster::kind(&()) && owner.name == name => {
             Ownership::Foreign(ForeignOwner::Predecessor)
         }
         Some(owner) => Ownership::Foreign(ForeignOwner::Controller {
@@ -76,9 +76,9 @@ pub fn member(cluster: &str, kind: Kind, object: &ObjectMeta) -> Option<MemberNa
     has_its_name.then_some(member)
 }
 
-/// Whether the CA Secret is deleted with the CarillonCluster. An own CA stays with the volumes, so
+/// Whether the CA Secret is deleted with the ImCluster. An own CA stays with the volumes, so
 /// clients trust a cluster that is recreated on them.
-pub fn owns_ca(cluster: &CarillonCluster) -> bool {
+pub fn owns_ca(cluster: &ImCluster) -> bool {
     owns_volumes(cluster) || cluster.spec.tls.mode == TlsMode::Secret
 }
 
@@ -91,7 +91,7 @@ pub enum OwnerChange {
 
 /// Returns the change that a Pod, a claim or the CA Secret needs. All other objects get their owner
 /// when they are applied.
-pub fn change(cluster: &CarillonCluster, kind: Kind, object: &ObjectMeta) -> Option<OwnerChange> {
+pub fn change(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<OwnerChange> {
     let name = cluster.name_any();
     let must_own = match kind {
         SECRET if object.name == Some(names::ca(&name)) => owns_ca(cluster),
@@ -110,14 +110,14 @@ mod tests {
 
     use super::*;
 
-    fn cluster(policy: &str) -> CarillonCluster {
+    fn cluster(policy: &str) -> ImCluster {
         let object = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat", "uid": "new"},
             "spec": {"version": "0.3.0", "storage": {"size": "1Gi"}, "deletionPolicy": policy},
         });
-        serde_json::from_value(object).expect("valid CarillonCluster")
+        serde_json::from_value(object).expect("valid ImCluster")
     }
 
     /// An object with the labels of the member `chat-0`, and a controller with this kind and UID.
@@ -131,7 +131,7 @@ mod tests {
         serde_json::from_value(object).expect("valid metadata")
     }
 
-    const OWNER: Option<(&str, &str)> = Some(("CarillonCluster", "new"));
+    const OWNER: Option<(&str, &str)> = Some(("ImCluster", "new"));
 
     #[test]
     fn labels_count_only_without_a_controller() {
@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(of(&object("chat", OWNER)), Ownership::Owned);
         assert_eq!(of(&object("chat", None)), Ownership::Ownerless);
         assert_eq!(
-            of(&object("chat", Some(("CarillonCluster", "old")))),
+            of(&object("chat", Some(("ImCluster", "old")))),
             Ownership::Foreign(ForeignOwner::Predecessor)
         );
         assert!(matches!(

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use carillon_crds::CarillonClusterSpec;
+use carillon_crds::ImClusterSpec;
 use carillon_operator_plan::{Member, Members, MoveReason, ObservedState, Places};
 use k8s_openapi::api::core::v1::{
     Affinity, Node, NodeSelectorRequirement, NodeSelectorTerm, Taint, Toleration,
@@ -23,7 +23,7 @@ const REPAIR_AGAIN_AFTER: Duration = Duration::from_secs(6 * 3_600);
 
 /// Counts the Kubernetes nodes and zones that may run members, up to the replication factor. Only
 /// the scheduler knows whether they have the capacity.
-pub fn places(spec: &CarillonClusterSpec, hosts: &[Arc<Node>]) -> Places {
+pub fn places(spec: &ImClusterSpec, hosts: &[Arc<Node>]) -> Places {
     let template = &spec.pod_template;
     let affinity = template.affinity.as_ref().map(Affinity::deserialize);
     let terms = affinity.and_then(|affinity| {

@@ -258,7 +258,7 @@ pub fn was_evicted(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use carillon_crds::CarillonCluster;
+    use carillon_crds::ImCluster;
     use serde_json::json;
 
     use super::*;
@@ -315,7 +315,7 @@ mod tests {
     fn all_secrets_of_the_spec_are_required_with_their_keys() {
         let cluster = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat"},
             "spec": {
                 "version": "0.3.0",
@@ -326,7 +326,7 @@ mod tests {
                 "cold": {"store": "s3://chat/cold", "secret": {"name": "cold"}},
             },
         });
-        let cluster: CarillonCluster = serde_json::from_value(cluster).expect("valid");
+        let cluster: ImCluster = serde_json::from_value(cluster).expect("valid");
         let context = Context {
             cluster: &cluster,
             name: "chat",

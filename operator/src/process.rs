@@ -29,7 +29,7 @@ pub struct Options {
     namespace: Option<String>,
     /// Repository of the nodes' image
     ///
-    /// It is used when a CarillonCluster names no image. The tag is the release.
+    /// It is used when an ImCluster names no image. The tag is the release.
     #[arg(
         long,
         env = "CARILLON_OPERATOR_IMAGE_REPOSITORY",

@@ -1,4 +1,4 @@
-//! Reconciles one CarillonCluster: observe → resolve → plan → apply → status.
+//! Reconciles one ImCluster: observe → resolve → plan → apply → status.
 //!
 //! The only state in memory is [`ApplyCache`], which saves requests and may be lost at any time. It
 //! has the hash of the applied objects, the certificates, and whether an object was changed or
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use carillon_crds::validate::validate;
-use carillon_crds::{CarillonCluster, CarillonClusterStatus};
+use carillon_crds::{ImCluster, ImClusterStatus};
 use carillon_operator_plan::{
     DesiredState, MemberName, Members, ObservedState, Plan, Preflight, plan,
 };
@@ -48,7 +48,7 @@ use crate::status::{self, Facts, Failure};
 /// Interval between reconciliations without and with open work.
 const IDLE: Duration = Duration::from_secs(30);
 const BUSY: Duration = Duration::from_secs(3);
-/// Maximum number of objects of one CarillonCluster that are read at once.
+/// Maximum number of objects of one ImCluster that are read at once.
 const PAGE: u32 = 500;
 
 #[derive(Debug, thiserror::Error)]
@@ -140,7 +140,7 @@ pub struct Reconciler<C> {
     applier: Applier,
     discovery: Discovery,
     rollouts: Rollouts,
-    /// CarillonClusters with an object that was changed or deleted externally.
+    /// ImClusters with an object that was changed or deleted externally.
     dirty: Mutex<BTreeSet<Key>>,
     /// Caches by namespace and name. A reconciliation holds the lock of its own cache.
     cache: Mutex<HashMap<Key, Arc<tokio::sync::Mutex<ApplyCache>>>>,
@@ -182,7 +182,7 @@ impl<C: Connect> Reconciler<C> {
         }
     }
 
-    /// Evicts the cache of a CarillonCluster that no longer exists.
+    /// Evicts the cache of an ImCluster that no longer exists.
     pub fn evict(&self, namespace: &str, name: &str) {
         let key = (namespace.to_owned(), name.to_owned());
         self.cache
@@ -198,7 +198,7 @@ impl<C: Connect> Reconciler<C> {
         self.applier.known.clone()
     }
 
-    /// Records an external change. The next reconciliation of this CarillonCluster checks all its
+    /// Records an external change. The next reconciliation of this ImCluster checks all its
     /// objects.
     pub fn mark_dirty(&self, key: Key) {
         let mut all = self.dirty.lock().unwrap_or_else(|held| held.into_inner());
@@ -220,7 +220,7 @@ impl<C: Connect> Reconciler<C> {
     /// Runs all steps that are possible now. Returns the time until the next reconciliation.
     pub async fn reconcile(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         objects: &Objects,
     ) -> Result<Duration, ReconcileError> {
         let name = cluster.name_any();
@@ -239,7 +239,7 @@ impl<C: Connect> Reconciler<C> {
                 .await?;
             return Ok(IDLE);
         }
-        // The CarillonCluster is about to be deleted, too. A watch reports that.
+        // The ImCluster is about to be deleted, too. A watch reports that.
         if cache.namespace_ends.is_some() && cache.namespace_ends == cluster.uid() {
             return Ok(IDLE);
         }
@@ -410,7 +410,7 @@ impl<C: Connect> Reconciler<C> {
         executed.and(result).and(preflight.await)
     }
 
-    fn target(&self, cluster: &CarillonCluster, observation: &Observation<C::Admin>) -> Target {
+    fn target(&self, cluster: &ImCluster, observation: &Observation<C::Admin>) -> Target {
         let known = cluster
             .status
             .as_ref()
@@ -431,7 +431,7 @@ impl<C: Connect> Reconciler<C> {
     /// Queries the cluster, and combines the result with the Kubernetes objects.
     async fn observe(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         objects: &Objects,
         cache: &ApplyCache,
     ) -> Observation<C::Admin> {
@@ -494,7 +494,7 @@ impl<C: Connect> Reconciler<C> {
     /// server cannot check the rule.
     async fn report_invalid_spec(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         broken: &str,
     ) -> Result<(), ReconcileError> {
         let before = cluster.status.clone().unwrap_or_default();
@@ -507,7 +507,7 @@ impl<C: Connect> Reconciler<C> {
 
     async fn write_status(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         facts: &Facts<'_>,
     ) -> Result<(), ReconcileError> {
         let before = cluster.status.clone().unwrap_or_default();
@@ -517,19 +517,19 @@ impl<C: Connect> Reconciler<C> {
 
     async fn patch_status(
         &self,
-        cluster: &CarillonCluster,
-        before: &CarillonClusterStatus,
-        status: &CarillonClusterStatus,
+        cluster: &ImCluster,
+        before: &ImClusterStatus,
+        status: &ImClusterStatus,
     ) -> Result<(), ReconcileError> {
         if before == status {
             return Ok(());
         }
         self.must_lead()?;
         let namespace = cluster.namespace().unwrap_or_default();
-        let clusters: Api<CarillonCluster> = Api::namespaced(self.client.clone(), &namespace);
+        let clusters: Api<ImCluster> = Api::namespaced(self.client.clone(), &namespace);
         let body = json!({
-            "apiVersion": CarillonCluster::api_version(&()),
-            "kind": CarillonCluster::kind(&()),
+            "apiVersion": ImCluster::api_version(&()),
+            "kind": ImCluster::kind(&()),
             "metadata": {"name": cluster.name_any(), "uid": cluster.uid()},
             "status": status,
         });
@@ -542,7 +542,7 @@ impl<C: Connect> Reconciler<C> {
 }
 
 fn context<'a>(
-    cluster: &'a CarillonCluster,
+    cluster: &'a ImCluster,
     name: &'a str,
     namespace: &'a str,
     target: &Target,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carillon_crds::cluster::AutoGrow;
-use carillon_crds::{CarillonCluster, CarillonClusterSpec, quantity};
+use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
     DesiredState, MemberName, Places, Preflight, Replacement, Size, UpdateStrategy, versions,
 };
@@ -23,7 +23,7 @@ pub struct Target {
 /// Returns the requested release, or the running one if the upgrade is unsupported. Lost Pods are
 /// then recreated with the running release, even if none is left.
 pub fn target(
-    cluster: &CarillonCluster,
+    cluster: &ImCluster,
     images: &NodeImages,
     running: &[(String, String)],
     cluster_version: Option<u32>,
@@ -69,7 +69,7 @@ pub struct NodeImages {
 
 impl NodeImages {
     /// The image of a spec's release.
-    pub fn of(&self, spec: &CarillonClusterSpec) -> String {
+    pub fn of(&self, spec: &ImClusterSpec) -> String {
         let tagged = format!("{}:{}", self.repository, spec.version);
         match (&spec.image, self.digests.get(&spec.version)) {
             (Some(image), _) => image.clone(),
@@ -143,15 +143,15 @@ mod tests {
 
     use super::*;
 
-    fn cluster(version: &str, status: serde_json::Value) -> CarillonCluster {
+    fn cluster(version: &str, status: serde_json::Value) -> ImCluster {
         let object = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat"},
             "spec": {"version": version, "storage": {"size": "1Gi"}},
             "status": status,
         });
-        serde_json::from_value(object).expect("valid CarillonCluster")
+        serde_json::from_value(object).expect("valid ImCluster")
     }
 
     fn images() -> NodeImages {

@@ -71,12 +71,12 @@ pub struct CaSecret {
 struct LeafSecret {
     leaf: Option<IssuedCertificate>,
     bundle: String,
-    /// Whether the Secret belongs to this CarillonCluster, and not to a deleted one of the same
+    /// Whether the Secret belongs to this ImCluster, and not to a deleted one of the same
     /// name.
     ours: bool,
 }
 
-/// The Secrets of one CarillonCluster.
+/// The Secrets of one ImCluster.
 pub struct Secrets<'a> {
     applier: &'a Applier,
     context: &'a Context<'a>,

@@ -1,4 +1,4 @@
-//! Derives the status of a CarillonCluster from its plan and the observed state. Pure.
+//! Derives the status of an ImCluster from its plan and the observed state. Pure.
 //!
 //! Invariants:
 //! * Ready is true only for the generation that the plan was made for, and only if that plan is
@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use carillon_crds::CarillonClusterStatus;
+use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{
     BackupsStatus, CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus,
     OperationStatus, OperationType,
@@ -68,7 +68,7 @@ pub struct Failure {
     pub message: String,
 }
 
-pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClusterStatus {
+pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
     let members = Members::of(facts.desired, facts.observed);
     let serving = |member: &&Member<'_>| member.whole();
     let (claims, warm) = (facts.observed.claims.values(), facts.observed.warm.values());
@@ -79,7 +79,7 @@ pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClus
         .running
         .iter()
         .min_by_key(|(version, _)| Release::parse(version));
-    CarillonClusterStatus {
+    ImClusterStatus {
         observed_generation: facts.generation,
         selector: format!("{CLUSTER_LABEL}={}", facts.name),
         nodes: members.all.len() as u32,
@@ -130,12 +130,8 @@ pub fn status(facts: &Facts<'_>, before: &CarillonClusterStatus) -> CarillonClus
     }
 }
 
-/// Status of a CarillonCluster with an invalid spec. The operator does not act on such a spec.
-pub fn invalid(
-    generation: Option<i64>,
-    text: &str,
-    before: &CarillonClusterStatus,
-) -> CarillonClusterStatus {
+/// Status of an ImCluster with an invalid spec. The operator does not act on such a spec.
+pub fn invalid(generation: Option<i64>, text: &str, before: &ImClusterStatus) -> ImClusterStatus {
     let mut status = before.clone();
     let now = Time(k8s_openapi::jiff::Timestamp::now());
     let states = with_kstatus(condition_state("Ready", false, "InvalidSpec", text));

@@ -99,19 +99,19 @@ impl Telemetry {
         let clusters = Gauge::default();
         registry.register(
             "clusters",
-            "CarillonClusters managed by this operator",
+            "ImClusters managed by this operator",
             clusters.clone(),
         );
         let not_ready = Family::<NotReady, Gauge>::default();
         registry.register(
             "cluster_not_ready",
-            "1 for each CarillonCluster that is not Ready, by reason",
+            "1 for each ImCluster that is not Ready, by reason",
             not_ready.clone(),
         );
         let last_backup = Family::<ClusterName, Gauge>::default();
         registry.register(
             "backup_last_success_timestamp_seconds",
-            "Point in time of the newest complete CarillonBackup of each cluster, in Unix seconds",
+            "Point in time of the newest complete ImBackup of each cluster, in Unix seconds",
             last_backup.clone(),
         );
         let recoverable_since = Family::<ClusterName, Gauge>::default();
@@ -123,7 +123,7 @@ impl Telemetry {
         let schedule_not_ready = Family::<ScheduleNotReady, Gauge>::default();
         registry.register(
             "backup_schedule_not_ready",
-            "1 for each CarillonBackupSchedule that is not Ready, by reason",
+            "1 for each ImBackupSchedule that is not Ready, by reason",
             schedule_not_ready.clone(),
         );
         let leader = Gauge::default();

@@ -35,7 +35,7 @@ pub fn all() -> watcher::Config {
     watcher::Config::default().page_size(PAGE_OBJECTS)
 }
 
-/// Selects the objects of CarillonClusters.
+/// Selects the objects of ImClusters.
 pub fn ours() -> watcher::Config {
     all().labels(CLUSTER_LABEL)
 }
@@ -140,7 +140,7 @@ impl Watches {
         });
     }
 
-    /// Watches objects outside of the members, and calls `changed` with the CarillonCluster of one
+    /// Watches objects outside of the members, and calls `changed` with the ImCluster of one
     /// that was changed externally. It receives only metadata, and [`ObjectVersions`] stores a
     /// hash of it. A failure neither delays other work nor ends the process.
     pub fn external_changes(

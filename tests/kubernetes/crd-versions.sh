@@ -8,7 +8,7 @@ export KUBECTL=$PWD/tests/kubernetes/cluster/kubectl
 namespace=crd-versions-$$-$RANDOM
 # kubectl prefers carillon.dev for a resource without a group, because that name sorts first.
 export API_GROUP=$namespace.test
-plurals=(carillonclusters carillonbackups carillonbackupschedules)
+plurals=(imclusters imbackups imbackupschedules)
 work=$(mktemp -d)
 export KUBECACHEDIR=$work/cache
 

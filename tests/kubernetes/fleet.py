@@ -20,13 +20,13 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 BED = ROOT / "tests/kubernetes/cluster"
 CACHE = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon"))
-CLUSTERS_PATH = "/apis/carillon.dev/v1alpha1/namespaces/default/carillonclusters"
+CLUSTERS_PATH = "/apis/carillon.dev/v1alpha1/namespaces/default/imclusters"
 # Time limit until the operator has created all objects.
 CREATED_LIMIT_S = 900
 WINDOW_S = 30
 WRITES = ("POST", "PUT", "PATCH", "APPLY", "DELETE")
 # The kinds that only the operator writes or reads during a window.
-KINDS = "pods|persistentvolumeclaims|secrets|configmaps|services|serviceaccounts|carillonclusters"
+KINDS = "pods|persistentvolumeclaims|secrets|configmaps|services|serviceaccounts|imclusters"
 
 
 class Api:
@@ -66,7 +66,7 @@ def node(number: int) -> dict:
 def cluster(number: int) -> dict:
     return {
         "apiVersion": "carillon.dev/v1alpha1",
-        "kind": "CarillonCluster",
+        "kind": "ImCluster",
         "metadata": {"name": f"team{number}"},
         "spec": {"version": "0.3.0", "storage": {"size": "1Gi"}},
     }

@@ -51,7 +51,7 @@ kubectl create namespace $namespace >/dev/null
 kube create secret generic chat-api-keys --from-file "$work/keys.toml" >/dev/null
 kube apply --filename - >/dev/null <<END
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonCluster
+kind: ImCluster
 metadata: {name: chat}
 spec:
   version: $(sed -n 's/^appVersion: //p' "$ROOT/charts/carillon/Chart.yaml")
@@ -65,7 +65,7 @@ spec:
   updateStrategy: {minReadyDuration: 1s}
   deletionPolicy: Delete
 END
-kube wait carilloncluster/chat --for condition=Ready --timeout ${WAIT_SECONDS_MAX}s >/dev/null
+kube wait imcluster/chat --for condition=Ready --timeout ${WAIT_SECONDS_MAX}s >/dev/null
 expect_families pod/chat-0 '.status.podIPs[*].ip'
 expect_families service/chat-client '.spec.clusterIPs[*]'
 
@@ -76,6 +76,6 @@ chat "before the restart"
 "$BIN/kubectl" carillon restart chat --namespace $namespace --wait --timeout $WAIT_SECONDS_MAX
 chat "after the restart"
 
-kube delete carilloncluster/chat --timeout ${WAIT_SECONDS_MAX}s >/dev/null
+kube delete imcluster/chat --timeout ${WAIT_SECONDS_MAX}s >/dev/null
 kubectl delete namespace $namespace --timeout ${WAIT_SECONDS_MAX}s >/dev/null
 echo "the test of IP families ($FAMILIES) passed in $SECONDS s"

@@ -25,7 +25,7 @@ for namespace in retained deleted; do
     )"
     kubectl --namespace $namespace apply --filename - <<END
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonCluster
+kind: ImCluster
 metadata: {name: chat}
 spec:
   version: $(sed -n 's/^appVersion: "\?\([^"]*\).*/\1/p' charts/carillon/Chart.yaml)
@@ -40,7 +40,7 @@ spec:
 END
 done
 for namespace in retained deleted; do
-    kubectl --namespace $namespace wait --timeout $TIMEOUT --for condition=Ready carilloncluster/chat
+    kubectl --namespace $namespace wait --timeout $TIMEOUT --for condition=Ready imcluster/chat
 done
 data=(persistentvolumeclaim/data-chat-0 secret/chat-ca)
 data_before=$(objects "${data[@]}")
@@ -50,15 +50,15 @@ pods_before=$(objects pods)
 kubectl --namespace carillon-system wait --timeout $TIMEOUT --for delete pods --all
 expect "the uninstallation has stopped a member" "$pods_before" "$(objects pods)"
 kubectl delete --timeout $TIMEOUT namespace deleted
-kubectl --namespace retained delete --timeout $TIMEOUT carilloncluster chat
+kubectl --namespace retained delete --timeout $TIMEOUT imcluster chat
 kubectl --namespace retained wait --timeout $TIMEOUT --for delete pod/chat-0
 # A cluster that exists when its definition is deleted.
 kubectl --namespace retained apply --filename - <<END
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonCluster
+kind: ImCluster
 metadata: {name: late}
 spec: {version: 0.0.1, storage: {size: 1Gi}, auth: {apiKeys: {name: keys, key: keys.toml}}}
 END
-kubectl delete --timeout $TIMEOUT crd {carillonclusters,carillonbackups,carillonbackupschedules}.carillon.dev
+kubectl delete --timeout $TIMEOUT crd {imclusters,imbackups,imbackupschedules}.carillon.dev
 expect "the data is gone" "$data_before" "$(objects "${data[@]}")"
 echo "without the operator all deletions end, and the data stays ($SECONDS s)"

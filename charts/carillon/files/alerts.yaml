@@ -317,7 +317,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'the CarillonCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace }} is not Ready: {{ $labels.reason }}'
+          summary: 'the ImCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace }} is not Ready: {{ $labels.reason }}'
           description: For 30 minutes the operator has not brought the cluster into the state that its spec describes.
           runbook_url: docs/runbooks/CarillonClusterNotReady.md
       - alert: CarillonBackupFailing
@@ -326,7 +326,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'the CarillonBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace }} makes no backups: {{ $labels.reason }}'
+          summary: 'the ImBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace }} makes no backups: {{ $labels.reason }}'
           description: A restore would lose the changes since the last complete backup.
           runbook_url: docs/runbooks/CarillonBackupFailing.md
       - alert: CarillonOperatorWatchErrors

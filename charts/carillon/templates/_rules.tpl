@@ -1,21 +1,21 @@
 {{/* The permissions of the operator in a namespace. It lists and watches objects, and applies its own.
      The watches of its own objects select them by label and request only metadata. It reads Secrets
-     by name: its own, and those that CarillonClusters refer to. A watch needs `list` for Secrets, too;
+     by name: its own, and those that ImClusters refer to. A watch needs `list` for Secrets, too;
      anyone who may create Pods can read them anyway. */}}
 {{- define "carillon.rules" -}}
 - apiGroups: [carillon.dev]
-  resources: [carillonclusters, carillonbackupschedules]
+  resources: [imclusters, imbackupschedules]
   verbs: [get, list, watch]
 # Schedules create and purge backups.
 - apiGroups: [carillon.dev]
-  resources: [carillonbackups]
+  resources: [imbackups]
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [carillon.dev]
-  resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
+  resources: [imclusters/status, imbackups/status, imbackupschedules/status]
   verbs: [get, update, patch]
 # For owner references with blockOwnerDeletion.
 - apiGroups: [carillon.dev]
-  resources: [carillonclusters/finalizers]
+  resources: [imclusters/finalizers]
   verbs: [update]
 - apiGroups: [""]
   resources: [pods, persistentvolumeclaims]

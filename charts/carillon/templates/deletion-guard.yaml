@@ -1,6 +1,6 @@
 {{- if .Values.crds.install }}
 {{- $name := printf "%s-%s-retain" (include "carillon.name" .) .Release.Namespace }}
-# The garbage collector deletes volumes that a CarillonCluster owns. After a change to the policy Retain,
+# The garbage collector deletes volumes that an ImCluster owns. After a change to the policy Retain,
 # it owns them until the operator has released them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -14,7 +14,7 @@ spec:
       - apiGroups: [carillon.dev]
         apiVersions: ["*"]
         operations: [DELETE]
-        resources: [carillonclusters]
+        resources: [imclusters]
   validations:
     - expression: >-
         oldObject.spec.deletionPolicy == 'Delete'

@@ -61,7 +61,7 @@ subjects:
     namespace: {{ $release }}
 {{- if eq .Values.scope "cluster" }}
 ---
-# CarillonClusters and their objects in all namespaces.
+# ImClusters and their objects in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -84,7 +84,7 @@ subjects:
     namespace: {{ $release }}
 {{- else }}
 ---
-# CarillonClusters and their objects in one namespace.
+# ImClusters and their objects in one namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -120,7 +120,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -132,6 +132,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch]
 {{- end }}

@@ -497,7 +497,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: n, cluster_namespace: im, cluster: chat, reason: CanaryFailed, severity: warning}
             exp_annotations:
-              summary: "the CarillonCluster chat in im is not Ready: CanaryFailed"
+              summary: "the ImCluster chat in im is not Ready: CanaryFailed"
               description: For 30 minutes the operator has not brought the cluster into the state that its spec describes.
               runbook_url: docs/runbooks/CarillonClusterNotReady.md
 
@@ -637,7 +637,7 @@ tests:
         exp_alerts:
           - exp_labels: {namespace: n, cluster_namespace: chat, schedule: nightly, reason: BackupFailed, severity: warning}
             exp_annotations:
-              summary: 'the CarillonBackupSchedule nightly in chat makes no backups: BackupFailed'
+              summary: 'the ImBackupSchedule nightly in chat makes no backups: BackupFailed'
               description: A restore would lose the changes since the last complete backup.
               runbook_url: docs/runbooks/CarillonBackupFailing.md
       - {eval_time: 25m, alertname: CarillonBackupFailing}

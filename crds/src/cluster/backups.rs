@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::schema::{DURATION_PATTERN, STORE_PATTERN};
 use super::security::SecretRef;
 
-/// Access to the object stores of backups, for CarillonBackups and spec.restore. If unset,
+/// Access to the object stores of backups, for ImBackups and spec.restore. If unset,
 /// the nodes use the settings of spec.cold, or the identity of the Pods. A change restarts the
 /// nodes one by one.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
@@ -99,7 +99,7 @@ pub struct Restore {
         length(max = 255)
     )]
     pub store: String,
-    /// The backup, CLUSTER/NAME, from status.backup of a CarillonBackup. If unset: the newest
+    /// The backup, CLUSTER/NAME, from status.backup of an ImBackup. If unset: the newest
     /// one. Required if the store has backups of several clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(

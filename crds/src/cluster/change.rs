@@ -182,10 +182,10 @@ impl Default for FailureReplacement {
     }
 }
 
-/// What happens to the volumes when the CarillonCluster is deleted.
+/// What happens to the volumes when the ImCluster is deleted.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DeletionPolicy {
-    /// The volumes remain. A new CarillonCluster of the same name in the same namespace uses them.
+    /// The volumes remain. A new ImCluster of the same name in the same namespace uses them.
     #[default]
     Retain,
     /// The volumes are deleted, with all messages.

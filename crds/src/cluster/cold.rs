@@ -34,7 +34,7 @@ pub struct ColdTier {
     /// Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
     /// AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
     /// AZURE_STORAGE_ACCOUNT_KEY. Nodes read changed credentials when they restart. If unset, the
-    /// Pods use the identity of their ServiceAccount, which has the name of the CarillonCluster.
+    /// Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
     /// Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl

@@ -34,7 +34,7 @@ pub struct Media {
     pub endpoint: Option<String>,
     /// Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Nodes read changed keys
     /// when they restart. If unset, the Pods use the identity of their ServiceAccount, which has
-    /// the name of the CarillonCluster.
+    /// the name of the ImCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
     /// Maximum size of a file, up to 5Gi.

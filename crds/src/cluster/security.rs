@@ -90,7 +90,7 @@ pub struct ServingCertificate {
     pub secret: SecretRef,
 }
 
-/// A Secret in the namespace of the CarillonCluster.
+/// A Secret in the namespace of the ImCluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretRef {
@@ -99,7 +99,7 @@ pub struct SecretRef {
     pub name: String,
 }
 
-/// A key of a Secret in the namespace of the CarillonCluster.
+/// A key of a Secret in the namespace of the ImCluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretKey {

@@ -1,4 +1,4 @@
-//! The spec of a `CarillonCluster`, except for its sections about changes, security and stores.
+//! The spec of an `ImCluster`, except for its sections about changes, security and stores.
 
 use std::collections::BTreeMap;
 
@@ -14,21 +14,21 @@ use super::media::Media;
 use super::pod_template::PodTemplate;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
-use super::status::{CarillonClusterStatus, Condition};
+use super::status::{Condition, ImClusterStatus};
 use super::web::Web;
 use super::webhooks::Webhooks;
 use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
 
-/// Desired state of a Carillon cluster. `kubectl explain carilloncluster.spec` lists all fields.
+/// Desired state of a Carillon cluster. `kubectl explain imcluster.spec` lists all fields.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "carillon.dev",
     version = "v1alpha1",
-    kind = "CarillonCluster",
+    kind = "ImCluster",
     namespaced,
-    status = "CarillonClusterStatus",
+    status = "ImClusterStatus",
     derive = "PartialEq",
-    shortname = "ccl",
+    shortname = "imc",
     category = "carillon",
     doc = "A Carillon cluster: nodes that store and deliver chat messages, with their Kubernetes objects.",
     scale(
@@ -46,8 +46,8 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     printcolumn(name = "Moving", type_ = "integer", json_path = ".status.shards.moving", priority = 1, description = "Replicas that are being moved."),
     printcolumn(name = "Operation", type_ = "string", json_path = ".status.operation.summary", priority = 1, description = "Current operation."),
     validation = Rule::new(format!("size(self.metadata.name) <= {NAME_BYTES_MAX} && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")).message("metadata.name must be at most 40 lower-case letters, digits and '-', and begin with a letter: Services are named after it"),
-    validation = Rule::new("!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + '-ca'").message("spec.tls.secret.name must not be the name of the CarillonCluster and -ca: the operator stores its own CA there"),
-    validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the CarillonCluster, '-' and a number"),
+    validation = Rule::new("!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + '-ca'").message("spec.tls.secret.name must not be the name of the ImCluster and -ca: the operator stores its own CA there"),
+    validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the ImCluster, '-' and a number"),
     validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster, and cannot be withdrawn once it runs"),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
@@ -59,7 +59,7 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new("has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)").message("spec.shards cannot be changed: it is the initial number; the cluster splits and merges shards automatically, and so does 'carillon admin'")
 )]
 #[serde(rename_all = "camelCase")]
-pub struct CarillonClusterSpec {
+pub struct ImClusterSpec {
     /// Release of Carillon, such as 0.3.0. A change starts a rolling upgrade or rollback. If the
     /// cluster does not support the change, nothing restarts, and the condition UpgradeBlocked says
     /// why.
@@ -160,7 +160,7 @@ pub struct CarillonClusterSpec {
     /// Additional fields of the nodes' Pods. A change restarts the nodes one by one.
     #[serde(default)]
     pub pod_template: PodTemplate,
-    /// What happens to the volumes when the CarillonCluster is deleted. Volumes of removed or
+    /// What happens to the volumes when the ImCluster is deleted. Volumes of removed or
     /// replaced nodes are always deleted, once the cluster has their data elsewhere.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
@@ -170,7 +170,7 @@ pub struct CarillonClusterSpec {
     pub paused: bool,
 }
 
-impl CarillonCluster {
+impl ImCluster {
     /// Returns a condition if it is true for the current spec.
     pub fn true_condition(&self, kind: &str) -> Option<&Condition> {
         let mut conditions = self.status.iter().flat_map(|status| &status.conditions);

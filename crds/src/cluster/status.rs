@@ -1,4 +1,4 @@
-//! The status of a `CarillonCluster`, as the operator last observed it. The admin API has the
+//! The status of an `ImCluster`, as the operator last observed it. The admin API has the
 //! details of each shard.
 
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -11,7 +11,7 @@ use super::change::DeletionPolicy;
 /// Current state of the cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
-pub struct CarillonClusterStatus {
+pub struct ImClusterStatus {
     /// Generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
@@ -64,7 +64,7 @@ pub struct CarillonClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 24))]
     pub warm_volume_size: Option<String>,
-    /// What you can restore, if there is a complete CarillonBackup or a log archive.
+    /// What you can restore, if there is a complete ImBackup or a log archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupsStatus>,
     /// Certificates that the operator has issued.
@@ -86,9 +86,9 @@ pub struct CarillonClusterStatus {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupsStatus {
-    /// The earliest point in time that a CarillonBackup or the log archive can restore.
+    /// The earliest point in time that an ImBackup or the log archive can restore.
     pub recoverable_since: Time,
-    /// Name of the newest complete CarillonBackup.
+    /// Name of the newest complete ImBackup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success: Option<String>,
     /// Its point in time.

@@ -1,6 +1,6 @@
 # A backup each night. The last seven stay, and all of the last 30 days.
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonBackupSchedule
+kind: ImBackupSchedule
 metadata:
   name: nightly
 spec:
@@ -14,7 +14,7 @@ spec:
 ---
 # One backup now. It stays until you set spec.purge.
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonBackup
+kind: ImBackup
 metadata:
   name: before-upgrade
 spec:

@@ -1,7 +1,7 @@
 # The smallest cluster: one node, one replica of each shard. For trying out; a lost volume is lost
 # data, and every restart is an interruption.
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonCluster
+kind: ImCluster
 metadata:
   name: small
 spec:

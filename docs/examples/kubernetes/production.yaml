@@ -2,7 +2,7 @@
 # signed with the keys in the Secret chat-keys, and see the certificate in chat-public-tls. Files
 # that they send are in an S3 bucket, whose credentials are in chat-media, and so are old messages.
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonCluster
+kind: ImCluster
 metadata:
   name: chat
 spec:

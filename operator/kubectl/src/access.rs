@@ -2,7 +2,7 @@
 //! operator's Secret. Nothing is written to disk.
 
 use carillon_client::{ClientError, Credentials};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 
@@ -19,8 +19,8 @@ const KEY: &str = "tls.key";
 
 /// A connection to the admin API of a cluster. The port-forward closes when this value is dropped.
 pub(super) struct AdminConnection {
-    /// The CarillonCluster with its current status.
-    pub(super) seen: CarillonCluster,
+    /// The ImCluster with its current status.
+    pub(super) seen: ImCluster,
     /// Address and credentials for calls.
     pub(super) cluster: Cluster,
     forward: Forward,

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use carillon_crds::backup::BackupPhase;
-use carillon_crds::{CarillonBackup, CarillonCluster};
+use carillon_crds::{ImBackup, ImCluster};
 use clap::Args;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
@@ -20,14 +20,14 @@ const RESTARTED: &str = "carillon.dev/restarted-at";
 
 #[derive(Debug, Args)]
 pub struct NameArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
 }
 
 #[derive(Debug, Args)]
 pub struct ScaleArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// New number of nodes
@@ -44,7 +44,7 @@ pub struct ScaleArguments {
 
 #[derive(Debug, Args)]
 pub struct UpgradeArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// Release, such as 0.4.0
@@ -61,7 +61,7 @@ pub struct UpgradeArguments {
 
 #[derive(Debug, Args)]
 pub struct RestartArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
@@ -70,13 +70,13 @@ pub struct RestartArguments {
 
 #[derive(Debug, Args)]
 pub struct RestoreArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
-    /// Name of a CarillonBackup in this namespace
+    /// Name of an ImBackup in this namespace
     #[arg(long, value_name = "NAME")]
     backup: String,
-    /// Name of the CarillonCluster again, instead of a question
+    /// Name of the ImCluster again, instead of a question
     #[arg(long, value_name = "NAME")]
     confirm: Option<String>,
     #[command(flatten)]
@@ -101,9 +101,8 @@ pub(super) async fn restore(
         let advice = "delete it, and create it again with spec.restore";
         advised(format!("{name} has not been created yet"), advice)
     })?;
-    let found = connection.all::<CarillonBackup>().get_opt(backup).await;
-    let found =
-        found.map_err(|error| connection.resource_error("get", "carillonbackups", error))?;
+    let found = connection.all::<ImBackup>().get_opt(backup).await;
+    let found = found.map_err(|error| connection.resource_error("get", "imbackups", error))?;
     let complete = found.filter(|found| !found.spec.purge).and_then(|found| {
         let status = found
             .status
@@ -111,11 +110,8 @@ pub(super) async fn restore(
         Some((found.spec, status.backup?, status.point_in_time?))
     });
     let (source, stored_name, time) = complete.ok_or_else(|| {
-        let advice = "choose one from: kubectl get carillonbackups";
-        advised(
-            format!("there is no complete CarillonBackup {backup}"),
-            advice,
-        )
+        let advice = "choose one from: kubectl get imbackups";
+        advised(format!("there is no complete ImBackup {backup}"), advice)
     })?;
     let warning = format!(
         "This deletes all data of {name}, and restores the data of {} as of {}.",
@@ -149,7 +145,7 @@ pub(super) async fn scale(
 }
 
 /// Builds the patch. Fails if a member to remove does not exist.
-fn scaled(cluster: &CarillonCluster, nodes: u32, remove: &[String]) -> anyhow::Result<Value> {
+fn scaled(cluster: &ImCluster, nodes: u32, remove: &[String]) -> anyhow::Result<Value> {
     if remove.is_empty() {
         return Ok(json!({ "nodes": nodes }));
     }
@@ -209,11 +205,7 @@ pub(super) async fn pause(
     told(&changed, &what, output)
 }
 
-async fn patch(
-    connection: &Connection,
-    name: &str,
-    spec: Value,
-) -> anyhow::Result<CarillonCluster> {
+async fn patch(connection: &Connection, name: &str, spec: Value) -> anyhow::Result<ImCluster> {
     let patch = Patch::Merge(json!({ "spec": spec }));
     let parameters = PatchParams::default();
     let changed = connection.clusters().patch(name, &parameters, &patch).await;
@@ -239,7 +231,7 @@ async fn change(
     }
     // Compare with the stored spec, in which the API server has filled in defaults.
     let stored = as_json(&changed)?["spec"].take();
-    let check = |now: &CarillonCluster| {
+    let check = |now: &ImCluster| {
         let Some(field) = changed_field(&spec, &stored, &as_json(now)?["spec"]) else {
             return Ok(());
         };
@@ -262,7 +254,7 @@ fn changed_field(patch: &Value, before: &Value, after: &Value) -> Option<String>
     })
 }
 
-fn told(changed: &CarillonCluster, what: &str, output: Output) -> anyhow::Result<()> {
+fn told(changed: &ImCluster, what: &str, output: Output) -> anyhow::Result<()> {
     match output {
         Output::Table => output::line(what)?,
         Output::Json => output::json(&as_json(changed)?)?,
@@ -274,18 +266,18 @@ fn told(changed: &CarillonCluster, what: &str, output: Output) -> anyhow::Result
 mod tests {
     use super::*;
 
-    fn cluster(members: &[&str]) -> CarillonCluster {
+    fn cluster(members: &[&str]) -> ImCluster {
         let members = members
             .iter()
             .map(|name| json!({"name": name, "state": "Ready", "updated": true}));
         let object = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat"},
             "spec": {"version": "0.3.0", "storage": {"size": "10Gi"}},
             "status": {"members": members.collect::<Vec<_>>()},
         });
-        serde_json::from_value(object).expect("a CarillonCluster")
+        serde_json::from_value(object).expect("an ImCluster")
     }
 
     #[test]

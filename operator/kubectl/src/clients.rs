@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use clap::Args;
 use serde_json::json;
 use tokio::signal::ctrl_c;
@@ -20,7 +20,7 @@ use carillon_cli::output;
 
 #[derive(Debug, Args)]
 pub struct PortForwardArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// Local port (default: any free port)
@@ -38,7 +38,7 @@ pub struct PortForwardArguments {
 
 #[derive(Debug, Args)]
 pub struct ClusterChatArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
@@ -47,7 +47,7 @@ pub struct ClusterChatArguments {
 
 #[derive(Debug, Args)]
 pub struct ClusterBenchArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
@@ -124,7 +124,7 @@ fn news(before: &State, now: &State) -> Option<String> {
         .then(|| format!("forwarding connections to {through}"))
 }
 
-fn how_to(name: &str, endpoint: &str, ca: Option<&Path>, cluster: &CarillonCluster) -> Vec<String> {
+fn how_to(name: &str, endpoint: &str, ca: Option<&Path>, cluster: &ImCluster) -> Vec<String> {
     let mut lines = vec![format!(
         "forwarding {endpoint} (127.0.0.1 only) to {name}; press Ctrl-C to stop"
     )];
@@ -148,7 +148,7 @@ fn how_to(name: &str, endpoint: &str, ca: Option<&Path>, cluster: &CarillonClust
 
 /// Fails if the cluster has a serving certificate: that one does not include the host name of a
 /// port-forward.
-fn require_own_ca(cluster: &CarillonCluster) -> anyhow::Result<()> {
+fn require_own_ca(cluster: &ImCluster) -> anyhow::Result<()> {
     match &cluster.spec.tls.serving_certificate {
         None => Ok(()),
         Some(_) => Err(advised(
@@ -245,14 +245,14 @@ mod tests {
 
     #[test]
     fn connect_instructions_use_the_given_ca_file() {
-        let cluster = |tls: serde_json::Value| -> CarillonCluster {
+        let cluster = |tls: serde_json::Value| -> ImCluster {
             serde_json::from_value(json!({
                 "apiVersion": "carillon.dev/v1alpha1",
-                "kind": "CarillonCluster",
+                "kind": "ImCluster",
                 "metadata": {"name": "chat"},
                 "spec": {"version": "0.3.0", "storage": {"size": "10Gi"}, "tls": tls},
             }))
-            .expect("a CarillonCluster")
+            .expect("an ImCluster")
         };
         let own = cluster(json!({}));
         let lines = how_to("chat", "localhost:4711", Some(Path::new("my.pem")), &own);

@@ -1,7 +1,7 @@
 //! The connection to the Kubernetes API server, configured like kubectl, and explanations of its
 //! errors.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::events::v1::Event;
@@ -60,8 +60,8 @@ impl Connection {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
-    /// Returns the API for CarillonClusters in the namespace.
-    pub(super) fn clusters(&self) -> Api<CarillonCluster> {
+    /// Returns the API for ImClusters in the namespace.
+    pub(super) fn clusters(&self) -> Api<ImCluster> {
         self.all()
     }
 
@@ -76,15 +76,15 @@ impl Connection {
         Ok(pods)
     }
 
-    /// Returns one CarillonCluster.
-    pub(super) async fn cluster(&self, name: &str) -> anyhow::Result<CarillonCluster> {
+    /// Returns one ImCluster.
+    pub(super) async fn cluster(&self, name: &str) -> anyhow::Result<ImCluster> {
         let found = self.clusters().get(name).await;
         found.map_err(|error| self.explained(name, error))
     }
 
-    /// Returns the events of a CarillonCluster, oldest first.
+    /// Returns the events of an ImCluster, oldest first.
     pub(super) async fn events(&self, name: &str) -> anyhow::Result<Vec<Event>> {
-        let about = format!("regarding.kind=CarillonCluster,regarding.name={name}");
+        let about = format!("regarding.kind=ImCluster,regarding.name={name}");
         Ok(self.events_of(ListParams::default().fields(&about)).await?)
     }
 
@@ -105,25 +105,25 @@ impl Connection {
         Ok(events)
     }
 
-    /// Explains an API server error about one CarillonCluster, with advice.
+    /// Explains an API server error about one ImCluster, with advice.
     pub(super) fn explained(&self, name: &str, error: kube::Error) -> anyhow::Error {
         let kube::Error::Api(status) = &error else {
             return unreachable(error);
         };
-        let of = format!("carilloncluster {name} in namespace {}", self.namespace);
+        let of = format!("imcluster {name} in namespace {}", self.namespace);
         match status.code {
             404 if status
                 .message
                 .contains("cannot find the requested resource") =>
             {
                 advised(
-                    "this Kubernetes cluster does not have the resource CarillonCluster",
+                    "this Kubernetes cluster does not have the resource ImCluster",
                     "install the operator; see docs/kubernetes.md",
                 )
             }
             404 => advised(
                 format!("{of} does not exist"),
-                "list all with: kubectl get carilloncluster --all-namespaces; then select the \
+                "list all with: kubectl get imcluster --all-namespaces; then select the \
                  namespace with --namespace",
             ),
             403 => advised(
@@ -199,7 +199,7 @@ pub(super) fn when(event: &Event) -> i64 {
     last.map_or(0, |time| time.0.as_microsecond())
 }
 
-/// Converts a CarillonCluster to the JSON that kubectl shows.
-pub(super) fn json(cluster: &CarillonCluster) -> anyhow::Result<Value> {
+/// Converts an ImCluster to the JSON that kubectl shows.
+pub(super) fn json(cluster: &ImCluster) -> anyhow::Result<Value> {
     Ok(serde_json::to_value(cluster)?)
 }

@@ -40,7 +40,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct LogsArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// Show only this member, such as chat-1
@@ -80,7 +80,7 @@ pub(super) async fn run(
     let LogsArguments { name, .. } = arguments;
     let all = connection.member_pods(name).await?;
     if all.is_empty() {
-        // Fails if the CarillonCluster does not exist. Otherwise it has no Pods yet.
+        // Fails if the ImCluster does not exist. Otherwise it has no Pods yet.
         connection.cluster(name).await?;
     }
     let members: Vec<String> = all

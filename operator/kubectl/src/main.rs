@@ -1,5 +1,5 @@
 //! `kubectl carillon`, also `carillon kubernetes`: shows and changes a cluster through its
-//! `CarillonCluster`. The operator does the work. This program requests it, waits for it and shows
+//! `ImCluster`. The operator does the work. This program requests it, waits for it and shows
 //! its progress.
 //!
 //! The program has no state. A change is a merge patch of a single field, so it does not undo
@@ -59,7 +59,7 @@ fn as_command(mut typed: Vec<OsString>) -> Vec<OsString> {
 
 #[derive(Debug, Args)]
 struct KubernetesArguments {
-    /// Namespace of the CarillonCluster (default: of the context)
+    /// Namespace of the ImCluster (default: of the context)
     #[arg(short, long, global = true, value_name = "NAME")]
     namespace: Option<String>,
     /// Context of the kubeconfig (default: the current one)
@@ -121,7 +121,7 @@ enum KubernetesCommand {
 
 #[derive(Debug, Args)]
 struct StatusArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
 }

@@ -8,7 +8,7 @@
 use std::process::ExitCode;
 
 use carillon_client::admin_proto::NodeState;
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use clap::Args;
 
 use super::access::AdminConnection;
@@ -22,7 +22,7 @@ use carillon_cli::output;
 
 #[derive(Debug, Args)]
 pub struct ClusterAdminArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub struct ClusterAdminArguments {
 
 #[derive(Debug, Args)]
 pub struct MemberArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// Member, such as chat-1
@@ -51,7 +51,7 @@ pub struct MemberDrainArguments {
 
 #[derive(Debug, Args)]
 pub struct TransferLeaderArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// Shard ID; 0 is the meta group
@@ -135,7 +135,7 @@ pub(super) async fn transfer_leader(
     done.map_err(|error| reached.explained(error))
 }
 
-fn selector(cluster: &CarillonCluster, member: &str) -> anyhow::Result<NodeSelector> {
+fn selector(cluster: &ImCluster, member: &str) -> anyhow::Result<NodeSelector> {
     Ok(NodeSelector {
         node: node_of(cluster, member)?,
         member: Some(member.to_owned()),
@@ -143,7 +143,7 @@ fn selector(cluster: &CarillonCluster, member: &str) -> anyhow::Result<NodeSelec
 }
 
 /// Fails unless the operator is paused, because otherwise it would end the drain.
-fn holds_still(cluster: &CarillonCluster, member: &str) -> anyhow::Result<()> {
+fn holds_still(cluster: &ImCluster, member: &str) -> anyhow::Result<()> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let status = cluster.status.as_ref();
     let observed = status.and_then(|status| status.observed_generation);
@@ -161,7 +161,7 @@ fn holds_still(cluster: &CarillonCluster, member: &str) -> anyhow::Result<()> {
         format!(
             "to move its Pod, run: kubectl delete pod {member}; to remove the member, run: kubectl \
              carillon scale {name} NODES --remove {member}; to drain it by hand, first pause the \
-             operator with: kubectl patch ccl {name} --type merge -p \
+             operator with: kubectl patch imc {name} --type merge -p \
              '{{\"spec\":{{\"paused\":true}}}}', and set it to false afterwards"
         ),
     ))
@@ -172,15 +172,15 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn cluster(paused: bool, observed: i64) -> CarillonCluster {
+    fn cluster(paused: bool, observed: i64) -> ImCluster {
         serde_json::from_value(json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat", "generation": 2},
             "spec": {"version": "0.3.0", "storage": {"size": "10Gi"}, "paused": paused},
             "status": {"observedGeneration": observed},
         }))
-        .expect("a CarillonCluster")
+        .expect("an ImCluster")
     }
 
     #[test]

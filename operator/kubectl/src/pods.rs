@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 
 use carillon_cli::failure::advised;
@@ -132,7 +132,7 @@ impl Choice {
 }
 
 /// Returns the node ID of a member.
-pub(super) fn node_of(cluster: &CarillonCluster, member: &str) -> anyhow::Result<u64> {
+pub(super) fn node_of(cluster: &ImCluster, member: &str) -> anyhow::Result<u64> {
     let members = cluster.status.iter().flat_map(|status| &status.members);
     let Some(found) = members.clone().find(|one| one.name == member) else {
         let there: Vec<&str> = members.map(|one| one.name.as_str()).collect();
@@ -231,9 +231,9 @@ mod tests {
 
     #[test]
     fn node_id_is_found_by_member_name() {
-        let cluster: CarillonCluster = serde_json::from_value(json!({
+        let cluster: ImCluster = serde_json::from_value(json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat"},
             "spec": {"version": "0.3.0", "storage": {"size": "10Gi"}},
             "status": {"members": [
@@ -241,7 +241,7 @@ mod tests {
                 {"name": "chat-1", "state": "Starting", "updated": true},
             ]},
         }))
-        .expect("a CarillonCluster");
+        .expect("an ImCluster");
         assert_eq!(node_of(&cluster, "chat-0").expect("chat-0 exists"), 4);
         let error = node_of(&cluster, "chat-1").expect_err("chat-1 has not joined");
         assert_eq!(error.to_string(), "chat-1 has no node in the cluster yet");

@@ -5,8 +5,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use carillon_crds::CarillonCluster;
-use carillon_crds::cluster::{CarillonClusterStatus, Condition, MemberState, MemberStatus};
+use carillon_crds::ImCluster;
+use carillon_crds::cluster::{Condition, ImClusterStatus, MemberState, MemberStatus};
 use k8s_openapi::api::events::v1::Event;
 use serde_json::json;
 
@@ -80,7 +80,7 @@ fn event_json(event: &Event) -> serde_json::Value {
 }
 
 /// Returns the state and the current operation.
-fn head(cluster: &CarillonCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<String> {
+fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<String> {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let Some(status) = &cluster.status else {
         let health = paint.warn("the operator has not observed it yet");
@@ -145,7 +145,7 @@ fn head(cluster: &CarillonCluster, namespace: &str, now_s: i64, paint: Paint) ->
     lines
 }
 
-fn health(cluster: &CarillonCluster, status: &CarillonClusterStatus, paint: Paint) -> String {
+fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String {
     let of = |kind: &str| status.conditions.iter().find(|one| one.type_ == kind);
     if is_ready(cluster) {
         return paint.good("matches its spec");
@@ -206,7 +206,7 @@ fn state(state: MemberState) -> &'static str {
 }
 
 /// Returns conditions with problems, and the last events.
-fn foot(cluster: &CarillonCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<String> {
+fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<String> {
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let concern = |one: &&Condition| {
         let is = |(kind, status): &(&str, &str)| one.type_ == *kind && one.status == *status;
@@ -254,15 +254,15 @@ mod tests {
 
     const NOW_S: i64 = 1_800_000_000;
 
-    fn cluster(status: Value) -> CarillonCluster {
+    fn cluster(status: Value) -> ImCluster {
         let object = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": "chat", "generation": 2},
             "spec": {"version": "0.4.0", "storage": {"size": "10Gi"}},
             "status": status,
         });
-        serde_json::from_value(object).expect("a CarillonCluster")
+        serde_json::from_value(object).expect("an ImCluster")
     }
 
     fn condition(kind: &str, status: &str, generation: i64) -> Value {

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use clap::Args;
 use futures_util::TryStreamExt as _;
 use kube::runtime::watcher;
@@ -23,7 +23,7 @@ const STALL_MIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub struct WaitArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// Maximum time to wait, seconds
@@ -67,7 +67,7 @@ pub(super) async fn run(
     arguments: &WaitArguments,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    // Fails if the CarillonCluster does not exist.
+    // Fails if the ImCluster does not exist.
     connection.cluster(&arguments.name).await?;
     let limit = Duration::from_secs(arguments.timeout);
     until_ready(connection, &arguments.name, limit, output, |_| Ok(())).await
@@ -80,7 +80,7 @@ pub(super) async fn until_ready(
     name: &str,
     limit: Duration,
     output: Output,
-    check: impl Fn(&CarillonCluster) -> anyhow::Result<()>,
+    check: impl Fn(&ImCluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
     let mut seen = std::pin::pin!(watcher::watch_object(connection.clusters(), name));
     let mut said = String::new();
@@ -98,7 +98,7 @@ pub(super) async fn until_ready(
             };
             let Some(cluster) = next else { break };
             let Some(cluster) = cluster else {
-                anyhow::bail!("carilloncluster {name} was deleted");
+                anyhow::bail!("imcluster {name} was deleted");
             };
             check(&cluster)?;
             if is_ready(&cluster) {
@@ -117,7 +117,7 @@ pub(super) async fn until_ready(
             }
             said = now;
         }
-        anyhow::bail!("the API server closed the watch of carilloncluster {name}")
+        anyhow::bail!("the API server closed the watch of imcluster {name}")
     };
     let Ok(ready) = tokio::time::timeout(limit, ready).await else {
         if output == Output::Table {
@@ -137,12 +137,12 @@ pub(super) async fn until_ready(
 }
 
 /// Whether the cluster is Ready for its current spec, not for an older one.
-pub(super) fn is_ready(cluster: &CarillonCluster) -> bool {
+pub(super) fn is_ready(cluster: &ImCluster) -> bool {
     cluster.true_condition("Ready").is_some()
 }
 
 /// Returns the current operation, or why there is none.
-fn what(cluster: &CarillonCluster) -> String {
+fn what(cluster: &ImCluster) -> String {
     let Some(status) = &cluster.status else {
         return "waiting for the operator".to_owned();
     };

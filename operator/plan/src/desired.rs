@@ -7,7 +7,7 @@ use crate::observed::{MemberName, ObservedState, Revision};
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DesiredState {
-    /// Name of the CarillonCluster; the names of members derive from it.
+    /// Name of the ImCluster; the names of members derive from it.
     pub cluster: String,
     /// Number of members.
     pub nodes: u32,

@@ -183,7 +183,7 @@ pub struct ClusterSettings {
 pub struct NodeObservation {
     pub id: NodeId,
     /// The member at the node's address; `None` if the node does not belong to this
-    /// CarillonCluster.
+    /// ImCluster.
     pub member: Option<MemberName>,
     /// The node is reachable.
     pub up: bool,

@@ -9,9 +9,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use carillon_crds::backup::{BackupPhase, CarillonBackupScheduleStatus, CarillonBackupSpec};
+use carillon_crds::backup::{BackupPhase, ImBackupScheduleStatus, ImBackupSpec};
 use carillon_crds::schedule::Schedule;
-use carillon_crds::{CarillonBackup, CarillonBackupSchedule};
+use carillon_crds::{ImBackup, ImBackupSchedule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -25,24 +25,24 @@ const FAILED_KEPT: usize = 3;
 
 /// The changes that a schedule needs now.
 pub struct SchedulePlan<'a> {
-    pub create: Option<CarillonBackup>,
-    pub purge: Vec<&'a CarillonBackup>,
-    pub status: CarillonBackupScheduleStatus,
+    pub create: Option<ImBackup>,
+    pub purge: Vec<&'a ImBackup>,
+    pub status: ImBackupScheduleStatus,
 }
 
 /// Plans a schedule. `backups` are those with its label.
 pub fn plan<'a>(
-    resource: &CarillonBackupSchedule,
-    backups: &'a [CarillonBackup],
+    resource: &ImBackupSchedule,
+    backups: &'a [ImBackup],
     has_cluster: bool,
     now: Timestamp,
 ) -> SchedulePlan<'a> {
     let (spec, before) = (&resource.spec, resource.status.clone().unwrap_or_default());
     // Backups of another cluster or in another store are from an earlier spec, and stay.
-    let is_current = |one: &&CarillonBackup| {
+    let is_current = |one: &&ImBackup| {
         !one.spec.purge && (&one.spec.cluster, &one.spec.store) == (&spec.cluster, &spec.store)
     };
-    let mut backups: Vec<&CarillonBackup> = backups.iter().filter(is_current).collect();
+    let mut backups: Vec<&ImBackup> = backups.iter().filter(is_current).collect();
     backups.sort_by_key(|one| Reverse((one.creation_timestamp(), one.name_any())));
 
     let schedule = Schedule::parse(&spec.schedule, spec.time_zone.as_deref());
@@ -67,13 +67,13 @@ pub fn plan<'a>(
         (Ok(_), _) if spec.suspend => (true, "Suspended", "spec.suspend is true".to_owned()),
         (Ok(_), _) if !has_cluster => {
             let message = format!(
-                "the CarillonCluster {} does not exist in this namespace",
+                "the ImCluster {} does not exist in this namespace",
                 spec.cluster
             );
             (false, "ClusterNotFound", message)
         }
         (Ok(_), Some((backup, ready))) => {
-            let message = format!("CarillonBackup {}: {}", backup.name_any(), ready.message);
+            let message = format!("ImBackup {}: {}", backup.name_any(), ready.message);
             (false, "BackupFailed", message)
         }
         (Ok(_), None) => (true, "Scheduled", "the next backup is scheduled".to_owned()),
@@ -93,7 +93,7 @@ pub fn plan<'a>(
         purge: active
             .map(|_| expired(resource, &backups, now))
             .unwrap_or_default(),
-        status: CarillonBackupScheduleStatus {
+        status: ImBackupScheduleStatus {
             observed_generation: generation,
             last_schedule_time: due.map(Time).or(before.last_schedule_time),
             next_schedule_time: active.and_then(|schedule| schedule.next(now)).map(Time),
@@ -103,17 +103,17 @@ pub fn plan<'a>(
     }
 }
 
-fn ready(backup: &CarillonBackup) -> Option<&Condition> {
+fn ready(backup: &ImBackup) -> Option<&Condition> {
     let mut conditions = backup.status.as_ref()?.conditions.iter();
     conditions.find(|one| one.type_ == "Ready")
 }
 
 /// Returns the backups that the retention does not keep. `backups` begins with the newest.
 fn expired<'a>(
-    resource: &CarillonBackupSchedule,
-    backups: &[&'a CarillonBackup],
+    resource: &ImBackupSchedule,
+    backups: &[&'a ImBackup],
     now: Timestamp,
-) -> Vec<&'a CarillonBackup> {
+) -> Vec<&'a ImBackup> {
     let retention = &resource.spec.retention;
     let in_phase = |wanted| {
         backups
@@ -121,7 +121,7 @@ fn expired<'a>(
             .copied()
             .filter(move |one| phase(one) == wanted)
     };
-    let is_recent = |backup: &CarillonBackup| {
+    let is_recent = |backup: &ImBackup| {
         let age = point_in_time(backup).map(|at| now.duration_since(at).unsigned_abs());
         age.zip(retention.keep_within)
             .is_some_and(|(age, within)| age < std::time::Duration::from(within))
@@ -141,15 +141,15 @@ fn expired<'a>(
 }
 
 /// The backup has no owner: it describes files that outlive the schedule.
-fn backup(resource: &CarillonBackupSchedule, due: Timestamp) -> CarillonBackup {
-    let spec = CarillonBackupSpec {
+fn backup(resource: &ImBackupSchedule, due: Timestamp) -> ImBackup {
+    let spec = ImBackupSpec {
         cluster: resource.spec.cluster.clone(),
         store: resource.spec.store.clone(),
         max_upload_rate: resource.spec.max_upload_rate.clone(),
         purge: false,
     };
     let name = format!("{}-{}", resource.name_any(), due.strftime("%Y%m%d-%H%M"));
-    let mut backup = CarillonBackup::new(&name, spec);
+    let mut backup = ImBackup::new(&name, spec);
     backup
         .labels_mut()
         .insert(SCHEDULE_LABEL.to_owned(), resource.name_any());
@@ -166,7 +166,7 @@ mod tests {
         format!("2027-01-{day:02}T03:00:00Z")
     }
 
-    fn nightly(change: Value) -> CarillonBackupSchedule {
+    fn nightly(change: Value) -> ImBackupSchedule {
         let mut spec = json!({"cluster": "chat", "store": "s3://b", "schedule": "0 3 * * *"});
         spec.as_object_mut()
             .expect("an object")
@@ -176,7 +176,7 @@ mod tests {
     }
 
     /// One backup for each night from January 2 on.
-    fn backups(phases: &[&str]) -> Vec<CarillonBackup> {
+    fn backups(phases: &[&str]) -> Vec<ImBackup> {
         let backup = |(day, phase): (u32, &&str)| {
             let point_in_time = (*phase == "Succeeded").then(|| night(day));
             let ready = json!({"type": "Ready", "status": "", "reason": phase, "message": "", "lastTransitionTime": night(day)});
@@ -189,7 +189,7 @@ mod tests {
         serde_json::from_value((2..).zip(phases).map(backup).collect()).expect("valid")
     }
 
-    fn created(resource: &mut CarillonBackupSchedule, phases: &[&str], day: u32) -> Option<String> {
+    fn created(resource: &mut ImBackupSchedule, phases: &[&str], day: u32) -> Option<String> {
         let backups = backups(phases);
         let plan = plan(
             resource,

@@ -1,8 +1,8 @@
 //! Derives the status of a backup, and the backups in the status of a cluster. Pure.
 
-use carillon_crds::backup::{BackupPhase, CarillonBackupStatus};
+use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::cluster::BackupsStatus;
-use carillon_crds::{CarillonBackup, quantity};
+use carillon_crds::{ImBackup, quantity};
 use carillon_proto::admin::Backup;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -21,7 +21,7 @@ const RUNNING: (&str, &str) = ("Running", "the nodes copy their data");
 const UID_CHARACTERS: usize = 8;
 
 /// The name of a backup in its store. It begins with the time, because backups are sorted by name.
-pub fn name_in_store(backup: &CarillonBackup) -> String {
+pub fn name_in_store(backup: &ImBackup) -> String {
     let uid: String = backup
         .uid()
         .unwrap_or_default()
@@ -49,11 +49,11 @@ fn time(at: Timestamp) -> Time {
 }
 
 fn in_phase(
-    backup: &CarillonBackup,
+    backup: &ImBackup,
     phase: BackupPhase,
     (reason, message): (&str, &str),
     now: Timestamp,
-) -> CarillonBackupStatus {
+) -> ImBackupStatus {
     let before = backup.status.clone().unwrap_or_default();
     let is_ready = phase == BackupPhase::Succeeded && !backup.spec.purge;
     let states = [
@@ -61,7 +61,7 @@ fn in_phase(
         condition_state("Stalled", phase == BackupPhase::Failed, reason, message),
     ];
     let generation = backup.metadata.generation;
-    CarillonBackupStatus {
+    ImBackupStatus {
         observed_generation: generation,
         phase,
         conditions: conditions::with_times(states, generation, &time(now), &before.conditions),
@@ -70,36 +70,32 @@ fn in_phase(
 }
 
 /// The status while another backup of the cluster runs. That time does not count as a stall.
-pub fn waiting(backup: &CarillonBackup, now: Timestamp) -> CarillonBackupStatus {
+pub fn waiting(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
     let why = ("Waiting", "another backup of the cluster runs");
-    CarillonBackupStatus {
+    ImBackupStatus {
         last_progress_time: None,
         ..in_phase(backup, BackupPhase::Pending, why, now)
     }
 }
 
 /// The status before an attempt. The error of the last one stays until there is progress.
-pub fn started(backup: &CarillonBackup, stored: String, now: Timestamp) -> CarillonBackupStatus {
+pub fn started(backup: &ImBackup, stored: String, now: Timestamp) -> ImBackupStatus {
     let retried = backup
         .status
         .clone()
         .filter(|one| one.last_progress_time.is_some());
-    let first = || CarillonBackupStatus {
+    let first = || ImBackupStatus {
         last_progress_time: Some(time(now)),
         ..in_phase(backup, BackupPhase::Running, RUNNING, now)
     };
-    CarillonBackupStatus {
+    ImBackupStatus {
         backup: Some(stored),
         ..retried.unwrap_or_else(first)
     }
 }
 
 /// The status during an attempt. Only what no earlier attempt has reached counts as progress.
-pub fn running(
-    backup: &CarillonBackup,
-    progress: BackupProgress,
-    now: Timestamp,
-) -> CarillonBackupStatus {
+pub fn running(backup: &ImBackup, progress: BackupProgress, now: Timestamp) -> ImBackupStatus {
     if let Some(before) = backup
         .status
         .as_ref()
@@ -121,9 +117,9 @@ pub fn running(
     status
 }
 
-pub fn succeeded(backup: &CarillonBackup, done: &Backup, now: Timestamp) -> CarillonBackupStatus {
+pub fn succeeded(backup: &ImBackup, done: &Backup, now: Timestamp) -> ImBackupStatus {
     let why = ("Succeeded", "the backup is complete");
-    CarillonBackupStatus {
+    ImBackupStatus {
         percent: 100,
         last_progress_time: Some(time(now)),
         size: Some(size(done.bytes)),
@@ -135,11 +131,11 @@ pub fn succeeded(backup: &CarillonBackup, done: &Backup, now: Timestamp) -> Cari
 
 /// The status after a failed attempt. `is_final` means that another one cannot succeed.
 pub fn after_error(
-    backup: &CarillonBackup,
+    backup: &ImBackup,
     error: &str,
     is_final: bool,
     now: Timestamp,
-) -> CarillonBackupStatus {
+) -> ImBackupStatus {
     let progress = backup
         .status
         .as_ref()
@@ -153,7 +149,7 @@ pub fn after_error(
     } else {
         (BackupPhase::Pending, RETRYING)
     };
-    CarillonBackupStatus {
+    ImBackupStatus {
         last_progress_time: Some(time(progress)),
         ..in_phase(backup, phase, (reason, error), now)
     }
@@ -162,11 +158,11 @@ pub fn after_error(
 /// What the backups of the cluster with this ID, and its log archive, can restore.
 pub fn summary(
     cluster_id: &str,
-    backups: &[CarillonBackup],
+    backups: &[ImBackup],
     archived_since: Option<Timestamp>,
 ) -> Option<BackupsStatus> {
     // An earlier cluster may have had the same name.
-    let is_its = |one: &&CarillonBackup| stored_as(one).is_some_and(|(id, _)| id == cluster_id);
+    let is_its = |one: &&ImBackup| stored_as(one).is_some_and(|(id, _)| id == cluster_id);
     let complete = backups.iter().filter(is_its);
     let complete = complete.filter_map(|one| Some((point_in_time(one)?, one.name_any())));
     let times = complete.clone().map(|(at, _)| at);
@@ -190,7 +186,7 @@ mod tests {
             "metadata": {"name": "b", "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z"},
             "spec": {"cluster": "chat", "store": "s3://b"},
         });
-        let mut backup: CarillonBackup = serde_json::from_value(backup).expect("valid");
+        let mut backup: ImBackup = serde_json::from_value(backup).expect("valid");
         assert_eq!(name_in_store(&backup), "2027-01-05T03-00-00Z-0123abcd");
         let at = |time: &str| format!("2027-01-05T{time}:00Z").parse().expect("a time");
         let phase =

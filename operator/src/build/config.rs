@@ -4,7 +4,7 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    CarillonClusterSpec, ColdTier, FailurePolicy, Media, NodeConfig, Review, WebhookEvent, Webhooks,
+    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, WebhookEvent, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -32,7 +32,7 @@ const STOP_PARTS: u32 = 3;
 const STOP_S_MAX: u32 = 30;
 
 /// Maximum time for a drained node to stop, in seconds.
-pub fn stop_s(spec: &CarillonClusterSpec) -> u32 {
+pub fn stop_s(spec: &ImClusterSpec) -> u32 {
     let grace_s = spec.pod_template.termination_grace_period_seconds;
     (grace_s / STOP_PARTS).min(STOP_S_MAX)
 }

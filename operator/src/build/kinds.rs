@@ -64,12 +64,12 @@ pub const POD_MONITOR: Kind = Kind {
 pub const BACKUP: Kind = Kind {
     group: "carillon.dev",
     version: "v1alpha1",
-    kind: "CarillonBackup",
-    plural: "carillonbackups",
+    kind: "ImBackup",
+    plural: "imbackups",
 };
 pub const BACKUP_SCHEDULE: Kind = Kind {
-    kind: "CarillonBackupSchedule",
-    plural: "carillonbackupschedules",
+    kind: "ImBackupSchedule",
+    plural: "imbackupschedules",
     ..BACKUP
 };
 

@@ -1,4 +1,4 @@
-//! Names of objects. They depend only on the name of the CarillonCluster, so the operator always
+//! Names of objects. They depend only on the name of the ImCluster, so the operator always
 //! finds its objects again.
 
 use carillon_operator_plan::{MemberName, Volume};
@@ -58,7 +58,7 @@ pub fn host(service: &str, namespace: &str) -> String {
 }
 
 /// The cluster's name in its configuration and certificates. It contains the namespace, and stays
-/// the same if the CarillonCluster is recreated.
+/// the same if the ImCluster is recreated.
 pub fn cluster(namespace: &str, name: &str) -> String {
     let whole = format!("{namespace}.{name}");
     match whole.len() <= CLUSTER_NAME_BYTES_MAX {

@@ -1,7 +1,7 @@
 //! The Pod and the volume claims of a member.
 
 use carillon_crds::cluster::{Media, Spread};
-use carillon_crds::{CarillonCluster, quantity};
+use carillon_crds::{ImCluster, quantity};
 use carillon_operator_plan::{MemberName, Revision, Start, Volume};
 use serde_json::{Value, json};
 
@@ -575,7 +575,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
     Value::Array(all)
 }
 
-/// A claim of a member. The deletion policy decides whether the CarillonCluster owns it.
+/// A claim of a member. The deletion policy decides whether the ImCluster owns it.
 pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: u64) -> Object {
     let name = names::claim(member, volume);
     let is_owned = super::owns_volumes(context.cluster);
@@ -595,7 +595,7 @@ pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: 
 }
 
 /// The storage class of the spec; `None` for the default class.
-pub fn storage_class(cluster: &CarillonCluster, volume: Volume) -> Option<&String> {
+pub fn storage_class(cluster: &ImCluster, volume: Volume) -> Option<&String> {
     match volume {
         Volume::Data => cluster.spec.storage.class_name.as_ref(),
         Volume::Warm => cluster.spec.storage.warm.as_ref()?.class_name.as_ref(),

@@ -1,4 +1,4 @@
-//! Certificates of one CarillonCluster, as part of its reconciliation. The operator issues and
+//! Certificates of one ImCluster, as part of its reconciliation. The operator issues and
 //! renews leaf certificates, and rotates the CA step by step ([`crate::rotation`]).
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
-//! Keeps a CarillonCluster and other objects apart: finds names that are taken, and sets the owners
+//! Keeps an ImCluster and other objects apart: finds names that are taken, and sets the owners
 //! of Pods, claims and the CA Secret.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_operator_plan::{MemberName, Plan, Step, Volume};
 use kube::{Resource, ResourceExt};
 
@@ -34,7 +34,7 @@ fn used_by(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Vec
 impl<C: Connect> Reconciler<C> {
     async fn first_conflict(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         objects: impl IntoIterator<Item = (Kind, String)>,
     ) -> Result<Option<NameConflict>, ApplyError> {
         for (kind, name) in objects {
@@ -81,7 +81,7 @@ impl<C: Connect> Reconciler<C> {
     /// Adopts and releases objects, so that the garbage collector follows the deletion policy.
     pub(super) async fn update_owners(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         objects: &Objects,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {

@@ -1,6 +1,6 @@
 //! Runs the steps of a plan.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_operator_plan::{
     DesiredState, MemberDisposition, MemberName, Members, ObservedState, Plan, Preflight, Start,
     Step, Volume, plan,
@@ -27,7 +27,7 @@ use crate::placement;
 use crate::resolve::{self, Target};
 
 /// Marks an object of a cluster that comes from a restore in place, so that this restore spares it.
-fn mark_restore(cluster: &CarillonCluster, observed: &ObservedState, object: &mut Object) {
+fn mark_restore(cluster: &ImCluster, observed: &ObservedState, object: &mut Object) {
     if let Some((_, restore)) = restore_in_place(cluster).filter(|_| !observed.is_replaced) {
         object.body["metadata"]["annotations"][RESTORE_ANNOTATION] = json!(restore);
     }
@@ -36,16 +36,16 @@ fn mark_restore(cluster: &CarillonCluster, observed: &ObservedState, object: &mu
 /// If the preflight has rejected the spec, returns the one that a ready member runs with. A Pod that
 /// dies meanwhile starts with that one.
 fn running_spec<A>(
-    cluster: &CarillonCluster,
+    cluster: &ImCluster,
     (desired, observation): (&DesiredState, &Observation<A>),
-) -> Option<(CarillonCluster, Target)> {
+) -> Option<(ImCluster, Target)> {
     let Preflight::Failed(_) = desired.preflight else {
         return None;
     };
     let mut pods = observation.observed.pods.values();
     let ready = pods.find(|pod| pod.ready_since_s.is_some() && pod.revision != desired.revision)?;
     let (spec, image) = observation.kubernetes.specs.get(&ready.revision)?;
-    let cluster = CarillonCluster {
+    let cluster = ImCluster {
         spec: serde_json::from_str(spec).ok()?,
         metadata: cluster.metadata.clone(),
         status: None,
@@ -88,7 +88,7 @@ impl<C: Connect> Reconciler<C> {
     /// again. The step runs only if the new plan still contains it.
     pub(super) async fn execute(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         desired: &DesiredState,
         planned: &Plan,
         observation: &Observation<C::Admin>,
@@ -156,7 +156,7 @@ impl<C: Connect> Reconciler<C> {
 
     fn desire(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         observation: &Observation<C::Admin>,
     ) -> Result<(DesiredState, NodeFiles, Target), ReconcileError> {
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -168,14 +168,14 @@ impl<C: Connect> Reconciler<C> {
     }
 
     /// Reads everything from the API server instead of the caches. Returns `None` if the
-    /// CarillonCluster has changed, or no longer exists.
+    /// ImCluster has changed, or no longer exists.
     async fn observe_again(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         cache: &ApplyCache,
-    ) -> Result<Option<(CarillonCluster, Observation<C::Admin>)>, ReconcileError> {
+    ) -> Result<Option<(ImCluster, Observation<C::Admin>)>, ReconcileError> {
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let clusters: Api<CarillonCluster> = Api::namespaced(self.client.clone(), &namespace);
+        let clusters: Api<ImCluster> = Api::namespaced(self.client.clone(), &namespace);
         let Some(fresh) = clusters.get_opt(&name).await? else {
             return Ok(None);
         };
@@ -229,7 +229,7 @@ impl<C: Connect> Reconciler<C> {
 
     async fn take(
         &self,
-        cluster: &CarillonCluster,
+        cluster: &ImCluster,
         target: &Target,
         files: &NodeFiles,
         step: &Step,

@@ -1,6 +1,6 @@
 //! A cluster that uses all features, and the objects that the operator generates for it.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_operator::build::config::{self, NodeFiles};
 use carillon_operator::build::kinds::Object;
 use carillon_operator::build::objects::{self, ObjectInputs};
@@ -8,10 +8,10 @@ use carillon_operator::build::{Context, pod};
 use carillon_operator_plan::{MemberName, NodeId, Start, Volume};
 use serde_json::{Value, json};
 
-pub(crate) fn cluster(change: impl Fn(&mut Value)) -> CarillonCluster {
+pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
     let mut object = json!({
         "apiVersion": "carillon.dev/v1alpha1",
-        "kind": "CarillonCluster",
+        "kind": "ImCluster",
         "metadata": {"name": "chat", "namespace": "prod", "uid": "1-2-3"},
         "spec": {
             "version": "0.3.0",
@@ -85,10 +85,10 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> CarillonCluster {
         }
     });
     change(&mut object);
-    serde_json::from_value(object).expect("valid CarillonCluster")
+    serde_json::from_value(object).expect("valid ImCluster")
 }
 
-pub(crate) fn context(cluster: &CarillonCluster) -> Context<'_> {
+pub(crate) fn context(cluster: &ImCluster) -> Context<'_> {
     Context {
         cluster,
         name: "chat",
@@ -106,7 +106,7 @@ fn members() -> Vec<MemberName> {
     (0..3).map(|index| MemberName::new("chat", index)).collect()
 }
 
-pub(crate) fn all(cluster: &CarillonCluster) -> Vec<Object> {
+pub(crate) fn all(cluster: &ImCluster) -> Vec<Object> {
     let context = context(cluster);
     let files = files(&context);
     let inputs = ObjectInputs {

@@ -1,6 +1,6 @@
 //! Kubernetes knows all fields of the objects, and references between them are valid.
 
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_operator::build::kinds::{DISRUPTION_BUDGET, Kind, Object};
 use carillon_operator::build::pod;
 use carillon_operator_plan::{MemberName, Volume};
@@ -180,8 +180,7 @@ fn disruption_budget_counts_existing_members() {
 
 #[test]
 fn single_replica_cluster_has_no_disruption_budget() {
-    let has =
-        |object: &CarillonCluster| all(object).iter().any(|one| one.kind == DISRUPTION_BUDGET);
+    let has = |object: &ImCluster| all(object).iter().any(|one| one.kind == DISRUPTION_BUDGET);
     assert!(has(&cluster(|_| ())));
     assert!(!has(&cluster(|object| {
         object["spec"]["nodes"] = json!(1);

@@ -20,14 +20,14 @@ END
 }
 cluster="version: $NEW_VERSION, nodes: 1, replicationFactor: 1, storage: {size: 1Gi}"
 store="store: $BACKUP_STORE-health"
-add Degraded CarillonCluster no-secret "$cluster, auth: {apiKeys: {name: missing, key: keys.toml}}"
-add Suspended CarillonCluster paused "$cluster, paused: true"
-add Healthy CarillonBackup complete "cluster: chat, $store"
-add Progressing CarillonBackup waiting "cluster: paused, $store"
-add Degraded CarillonBackup no-bucket "cluster: chat, store: s3://missing/chat" team-06
-add Healthy CarillonBackupSchedule yearly "cluster: chat, $store, schedule: 0 0 1 1 *"
-add Suspended CarillonBackupSchedule suspended "cluster: chat, $store, schedule: 0 0 1 1 *, suspend: true"
-add Degraded CarillonBackupSchedule invalid "cluster: chat, $store, schedule: 0 0 1 1 *, timeZone: Moon/Base"
+add Degraded ImCluster no-secret "$cluster, auth: {apiKeys: {name: missing, key: keys.toml}}"
+add Suspended ImCluster paused "$cluster, paused: true"
+add Healthy ImBackup complete "cluster: chat, $store"
+add Progressing ImBackup waiting "cluster: paused, $store"
+add Degraded ImBackup no-bucket "cluster: chat, store: s3://missing/chat" team-06
+add Healthy ImBackupSchedule yearly "cluster: chat, $store, schedule: 0 0 1 1 *"
+add Suspended ImBackupSchedule suspended "cluster: chat, $store, schedule: 0 0 1 1 *, suspend: true"
+add Degraded ImBackupSchedule invalid "cluster: chat, $store, schedule: 0 0 1 1 *, timeZone: Moon/Base"
 git add --all
 git commit --quiet --message "Add a resource for each health"
 git push --quiet origin HEAD:main
@@ -35,7 +35,7 @@ git push --quiet origin HEAD:main
 application=(--namespace argocd applications.argoproj.io/chat)
 kubectl annotate "${application[@]}" --overwrite argocd.argoproj.io/refresh=normal >/dev/null
 # A backup fails after an hour without progress. Let that hour have passed.
-failing=(--namespace team-06 carillonbackup/no-bucket)
+failing=(--namespace team-06 imbackup/no-bucket)
 kubectl wait "${failing[@]}" --timeout 2m --for create >/dev/null
 kubectl wait "${failing[@]}" --timeout 2m --for 'jsonpath={.status.conditions[?(@.type=="Ready")].reason}=Retrying' >/dev/null
 kubectl patch "${failing[@]}" --subresource status --type merge \

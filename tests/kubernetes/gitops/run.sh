@@ -124,7 +124,7 @@ printf '%s=test\n' AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY >"$BACKUP_CREDENTIALS
 
 echo "running the GitOps example with $tool"
 if ! { docs/examples/kubernetes/gitops/fleet.sh && { [ "$GITOPS" != argocd ] || "$here/health.sh"; }; }; then
-    kubectl get carillonclusters,carillonbackups --all-namespaces --output wide >&2 || true
+    kubectl get imclusters,imbackups --all-namespaces --output wide >&2 || true
     tail -n 5 "$work"/*.log | cut -c 1-500 >&2
     exit 1
 fi

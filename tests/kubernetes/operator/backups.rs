@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::backup::BackupPhase;
-use carillon_crds::{CarillonBackup, CarillonBackupSchedule, CarillonCluster};
+use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
 use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason};
 use carillon_e2e::{Cluster, Order, turn, until, until_gone};
 use carillon_tests::rpc;
@@ -58,23 +58,23 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         "metadata": {"name": "misspelt"},
         "spec": {"cluster": NAME, "store": "s3://no-such-bucket"},
     });
-    chat.namespace.create::<CarillonBackup>(misspelt).await?;
+    chat.namespace.create::<ImBackup>(misspelt).await?;
 
     // The retention counts a backup with the schedule's label, also one from a user.
-    let all = chat.namespace.api::<CarillonBackup>();
+    let all = chat.namespace.api::<ImBackup>();
     let labels = json!({"carillon.dev/schedule": SCHEDULE});
     let first = json!({
         "metadata": {"name": "first", "labels": labels},
         "spec": {"cluster": NAME, "store": store},
     });
-    chat.namespace.create::<CarillonBackup>(first).await?;
-    let is_complete = |seen: &CarillonBackup| {
+    chat.namespace.create::<ImBackup>(first).await?;
+    let is_complete = |seen: &ImBackup| {
         seen.status
             .iter()
             .any(|one| one.phase == BackupPhase::Succeeded)
     };
     let first = until(&all, "first", "to succeed", BACKUP_LIMIT, is_complete).await?;
-    let is_explained = |seen: &CarillonBackup| {
+    let is_explained = |seen: &ImBackup| {
         let mut conditions = seen.status.iter().flat_map(|one| &one.conditions);
         conditions.any(|one| one.message.contains("no-such-bucket"))
     };
@@ -102,17 +102,15 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         "metadata": {"name": SCHEDULE},
         "spec": {"cluster": NAME, "store": store, "schedule": "* * * * *", "retention": {"keepLast": 1}},
     });
-    chat.namespace
-        .create::<CarillonBackupSchedule>(schedule)
-        .await?;
+    chat.namespace.create::<ImBackupSchedule>(schedule).await?;
     until_gone(&all, "first", BACKUP_LIMIT).await?;
     // From here on no further backup displaces the one to restore.
-    let schedules = chat.namespace.api::<CarillonBackupSchedule>();
+    let schedules = chat.namespace.api::<ImBackupSchedule>();
     let suspend = Patch::Merge(json!({"spec": {"suspend": true}}));
     schedules
         .patch(SCHEDULE, &PatchParams::default(), &suspend)
         .await?;
-    let is_suspended = |seen: &CarillonBackupSchedule| {
+    let is_suspended = |seen: &ImBackupSchedule| {
         seen.status
             .iter()
             .any(|one| one.observed_generation == seen.metadata.generation)
@@ -130,7 +128,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     let last = complete.pop().context("no backup is left")?;
     let (last_name, last) = (last.name_any(), last.status.context("no status")?);
     ensure!(last.percent == 100 && last.size.is_some(), "{last:?}");
-    let has_backup = |seen: &CarillonCluster| {
+    let has_backup = |seen: &ImCluster| {
         let backups = seen.status.as_ref().and_then(|one| one.backups.as_ref());
         backups
             .and_then(|one| one.last_success.as_ref())
@@ -166,7 +164,7 @@ async fn restore_after_data_loss(chat: &ChatCluster) -> anyhow::Result<()> {
     );
     claims.delete("data-chat-0", &now).await?;
     chat.namespace.api::<Pod>().delete("chat-0", &now).await?;
-    let is_lost = |seen: &CarillonCluster| reason(seen) == "DataLost";
+    let is_lost = |seen: &ImCluster| reason(seen) == "DataLost";
     let seen = chat
         .until("to report the loss", READY_LIMIT, is_lost)
         .await?;
@@ -177,7 +175,7 @@ async fn restore_after_data_loss(chat: &ChatCluster) -> anyhow::Result<()> {
 }
 
 async fn restore_in_place(chat: &ChatCluster, store: &str, backup: &str) -> anyhow::Result<()> {
-    let id = |seen: CarillonCluster| seen.status.and_then(|status| status.cluster_id);
+    let id = |seen: ImCluster| seen.status.and_then(|status| status.cluster_id);
     let old_id = id(chat.ready().await?);
     let later = || rpc::as_user(ANN, said("later"));
     client(chat).await?.send_message(later()).await?;
@@ -206,7 +204,7 @@ async fn restore_in_place(chat: &ChatCluster, store: &str, backup: &str) -> anyh
     // A backup that does not exist deletes nothing.
     let missing = json!({"store": store, "backup": "no/backup", "replacesCluster": old_id});
     chat.change(json!({"restore": missing})).await?;
-    let has_failed = |seen: &CarillonCluster| message(seen, "Stalled").contains("has no backup");
+    let has_failed = |seen: &ImCluster| message(seen, "Stalled").contains("has no backup");
     chat.until("to miss the backup", READY_LIMIT, has_failed)
         .await?;
     reads(chat, "later").await?;

@@ -9,7 +9,7 @@ use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, NAME, READY_LIMIT, Test, Trial};
 use carillon_e2e::until;
 use k8s_openapi::ByteString;
@@ -115,12 +115,7 @@ async fn cli_shows_and_changes_cluster() -> anyhow::Result<()> {
             for said in ["chat-0", "chat-1", "chat-2", "matches its spec"] {
                 ensure!(steps.contains(said), "the steps do not contain {said}");
             }
-            rejected(
-                trial,
-                &["status", "other"],
-                "carilloncluster other in namespace",
-            )
-            .await?;
+            rejected(trial, &["status", "other"], "imcluster other in namespace").await?;
             rejected(
                 trial,
                 &["scale", NAME, "2"],
@@ -206,7 +201,7 @@ fn token_file(trial: &Trial, folder: &Folder) -> anyhow::Result<String> {
     Ok(path)
 }
 
-fn node_of(cluster: &CarillonCluster, member: &str) -> anyhow::Result<u64> {
+fn node_of(cluster: &ImCluster, member: &str) -> anyhow::Result<u64> {
     let mut members = cluster.status.iter().flat_map(|status| &status.members);
     let found = members.find(|one| one.name == member);
     let id = found.and_then(|one| one.node_id);
@@ -278,7 +273,7 @@ async fn drain(trial: &Trial) -> anyhow::Result<()> {
     let wanted = ["drain", NAME, "chat-0", "--wait"];
     rejected(trial, &wanted, "would end the drain of chat-0").await?;
     trial.chat.change(json!({"paused": true})).await?;
-    let seen = |seen: &CarillonCluster| {
+    let seen = |seen: &ImCluster| {
         let observed = seen
             .status
             .as_ref()
@@ -492,7 +487,7 @@ async fn support_bundle_is_complete_and_has_no_secrets() -> anyhow::Result<()> {
             .await?;
             let names = tar("-tzf", Path::new(&file)).await?;
             for name in [
-                "carilloncluster.json",
+                "imcluster.json",
                 "events.json",
                 "pods.json",
                 "persistentvolumeclaims.json",

@@ -1,4 +1,4 @@
-//! A new `CarillonCluster` with an own CA, up to clients that chat.
+//! A new `ImCluster` with an own CA, up to clients that chat.
 
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, Test, Trial, is, is_ready};
 use carillon_e2e::{until_gone, while_operators_are_killed};
 use carillon_tests::harness::fill_disk_except;
@@ -63,7 +63,7 @@ async fn volumes_grow_without_interrupting_clients() -> anyhow::Result<()> {
         .await
 }
 
-fn volumes(seen: &CarillonCluster) -> Vec<Option<&str>> {
+fn volumes(seen: &ImCluster) -> Vec<Option<&str>> {
     let members = seen.status.iter().flat_map(|status| &status.members);
     members.map(|member| member.volume.as_deref()).collect()
 }
@@ -102,7 +102,7 @@ async fn full_volumes_grow_automatically() -> anyhow::Result<()> {
                 "the volumes have already grown: {:?}",
                 volumes(&before)
             );
-            let grown = |seen: &CarillonCluster| {
+            let grown = |seen: &ImCluster| {
                 is_ready(seen) && volumes(seen).iter().all(|one| *one != Some(SMALL))
             };
             let growing = async {
@@ -146,7 +146,7 @@ async fn volume_grows_when_node_cannot_start_on_it() -> anyhow::Result<()> {
             fill_volume(trial, "chat-1", 0).await?;
 
             chat.change(json!({"paused": false})).await?;
-            let grown = |seen: &CarillonCluster| {
+            let grown = |seen: &ImCluster| {
                 is_ready(seen) && volumes(seen) == [SMALL, "1Gi", SMALL].map(Some)
             };
             chat.until("the full volume to grow by one step", GROW_LIMIT, grown)

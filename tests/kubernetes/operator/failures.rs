@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, Kind, READY_LIMIT, Test, Trial, is, is_ready, message};
 use carillon_e2e::{
     Cluster, Fault, Order, is_running, turn, until, until_any, until_gone,
@@ -114,8 +114,7 @@ async fn member_with_deleted_volume_is_replaced() -> anyhow::Result<()> {
                     let pods = trial.chat.namespace.api::<Pod>();
                     claims.delete(volume, &DeleteParams::default()).await?;
                     pods.delete(member, &DeleteParams::default()).await?;
-                    let other =
-                        |seen: &CarillonCluster| is_ready(seen) && ids(seen) != ids(&before);
+                    let other = |seen: &ImCluster| is_ready(seen) && ids(seen) != ids(&before);
                     let what = "to be Ready with another node";
                     trial.chat.until(what, REPLACE_LIMIT, other).await
                 };
@@ -148,7 +147,7 @@ async fn members_are_bounded_while_claims_are_pruned() -> anyhow::Result<()> {
                 let pods = trial.chat.pods().await?.len();
                 ensure!(pods <= 2 * before.len(), "the cluster has {pods} Pods");
             }
-            let has_moved = |seen: &CarillonCluster| {
+            let has_moved = |seen: &ImCluster| {
                 is_ready(seen) && ids(seen).iter().all(|id| !before.contains(id))
             };
             let what = "to be Ready on new volumes";
@@ -161,7 +160,7 @@ async fn members_are_bounded_while_claims_are_pruned() -> anyhow::Result<()> {
         .await
 }
 
-fn ids(seen: &CarillonCluster) -> Vec<Option<u64>> {
+fn ids(seen: &ImCluster) -> Vec<Option<u64>> {
     let members = seen.status.iter().flat_map(|status| &status.members);
     members.map(|member| member.node_id).collect()
 }
@@ -310,15 +309,14 @@ async fn member_on_lost_node_is_replaced() -> anyhow::Result<()> {
             let before = trial.chat.becomes(soon).await?;
             let replacing = async {
                 bed.node(3, Fault::PowerOff).await?;
-                let other = |seen: &CarillonCluster| is_ready(seen) && ids(seen) != ids(&before);
+                let other = |seen: &ImCluster| is_ready(seen) && ids(seen) != ids(&before);
                 let what = "to be Ready with another node";
                 let replaced = trial.chat.until(what, REPLACE_LIMIT, other).await;
                 bed.node(3, Fault::PowerOn).await?;
                 replaced?;
                 wait_recovered(trial).await?;
                 // The new member shares a zone, until the third one is back.
-                let is_spread =
-                    |seen: &CarillonCluster| is_ready(seen) && is(seen, "Spread", "True");
+                let is_spread = |seen: &ImCluster| is_ready(seen) && is(seen, "Spread", "True");
                 trial
                     .chat
                     .until("to be spread again", REPLACE_LIMIT, is_spread)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec};
 use carillon_e2e::{Bed, Cluster, Order, turn, until};
 use http::Request;
@@ -86,17 +86,17 @@ async fn rejects_invalid_specs_with_reason() -> anyhow::Result<()> {
     let _turn = turn(0, Order::Normal).await?;
     let cluster = Cluster::connect().await?;
     let namespace = cluster.namespace("wrong").await?;
-    let all = namespace.api::<CarillonCluster>();
+    let all = namespace.api::<ImCluster>();
     for (wrong, said) in wrong_from_the_start() {
         let object = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": NAME, "namespace": namespace.name},
             "spec": spec(&wrong)?,
         });
         // Strict validation, as kubectl requests it.
         let uri = format!(
-            "/apis/carillon.dev/v1alpha1/namespaces/{}/carillonclusters?fieldValidation=Strict",
+            "/apis/carillon.dev/v1alpha1/namespaces/{}/imclusters?fieldValidation=Strict",
             namespace.name
         );
         let request = Request::post(uri).header("content-type", "application/json");
@@ -108,11 +108,11 @@ async fn rejects_invalid_specs_with_reason() -> anyhow::Result<()> {
     // A paused cluster: the operator creates nothing, and the API server still validates changes.
     let object = json!({
         "apiVersion": "carillon.dev/v1alpha1",
-        "kind": "CarillonCluster",
+        "kind": "ImCluster",
         "metadata": {"name": NAME},
         "spec": spec(&json!({"paused": true}))?,
     });
-    namespace.create::<CarillonCluster>(object).await?;
+    namespace.create::<ImCluster>(object).await?;
     for (wrong, said) in wrong_later() {
         let patch = Patch::Merge(json!({ "spec": wrong }));
         let rejected = all.patch(NAME, &PatchParams::default(), &patch).await.err();
@@ -139,7 +139,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         "podTemplate": {"nodeSelector": {"carillon.test/nowhere": "true"}},
     });
     let chat = ChatCluster::create(&cluster, "unplaced", &wanted).await?;
-    let said = |seen: &CarillonCluster| {
+    let said = |seen: &ImCluster| {
         is(seen, "Ready", "False") && message(seen, "Ready").contains("didn't match")
     };
     let what = "to report why the Pod cannot be scheduled";
@@ -188,7 +188,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         ),
     ] {
         chat.change(wrong).await?;
-        let is_rejected = |seen: &CarillonCluster| {
+        let is_rejected = |seen: &ImCluster| {
             reason(seen) == "PreflightFailed" && message(seen, "Ready").contains(said)
         };
         chat.until(said, SAID_LIMIT, is_rejected).await?;
@@ -198,7 +198,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
 
     if Bed::find().is_some() {
         chat.change(json!({"storage": {"size": "2Gi"}})).await?;
-        let is_rejected = |seen: &CarillonCluster| reason(seen) == "VolumeNotExpandable";
+        let is_rejected = |seen: &ImCluster| reason(seen) == "VolumeNotExpandable";
         chat.until("to report its storage class", SAID_LIMIT, is_rejected)
             .await?;
         chat.becomes(json!({"storage": {"size": "1Gi"}})).await?;
@@ -212,7 +212,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
     let pods = chat.namespace.api::<Pod>();
     pods.delete("chat-0", &DeleteParams::default().grace_period(0))
         .await?;
-    let is_lost = |seen: &CarillonCluster| reason(seen) == "DataLost";
+    let is_lost = |seen: &ImCluster| reason(seen) == "DataLost";
     chat.until("to report the loss", SAID_LIMIT, is_lost)
         .await?;
     chat.remove().await

@@ -1,7 +1,7 @@
 //! What a new operator would change in Pods waits for the cluster's maintenance window.
 
 use anyhow::ensure;
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, READY_LIMIT, is, is_ready};
 use carillon_e2e::{Cluster, Order, turn};
 use k8s_openapi::api::core::v1::Pod;
@@ -48,7 +48,7 @@ async fn pod_of_an_earlier_operator_restarts_only_in_the_maintenance_window() ->
     let pods = chat.namespace.api::<Pod>();
     pods.patch("chat-0", &PatchParams::default(), &older)
         .await?;
-    let waits = |seen: &CarillonCluster| is_ready(seen) && is(seen, "UpdatePending", "True");
+    let waits = |seen: &ImCluster| is_ready(seen) && is(seen, "UpdatePending", "True");
     chat.until("to report the pending update", READY_LIMIT, waits)
         .await?;
     chat.change(json!({"service": {"type": "NodePort"}}))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, NAME, READY_LIMIT, Test, is_ready};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::LogParams;
@@ -57,7 +57,7 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
             let id = containers.and_then(|mut all| all.pop()?.container_id);
             let (host, id) = host.zip(id).context("the container does not run")?;
             bed.kill_container(&host, &id).await?;
-            let has_restarted = |seen: &CarillonCluster| {
+            let has_restarted = |seen: &ImCluster| {
                 let mut members = seen.status.iter().flat_map(|status| &status.members);
                 is_ready(seen) && members.any(|one| one.restarts == 1)
             };

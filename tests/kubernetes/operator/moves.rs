@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, Test, is, message, reason};
 use carillon_e2e::while_operators_are_killed;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -30,7 +30,7 @@ async fn members_move_to_another_storage_class() -> anyhow::Result<()> {
             let before = pod_uids(chat).await?;
             let misspelt = json!({"storage": {"className": "zonl"}});
             chat.change(misspelt).await?;
-            let waits = |seen: &CarillonCluster| reason(seen) == "PodNotStarting";
+            let waits = |seen: &ImCluster| reason(seen) == "PodNotStarting";
             chat.until("to report its new member", REPORT_LIMIT, waits)
                 .await?;
             let now = pod_uids(chat).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{message, reason, spec};
 use carillon_e2e::{Cluster, Namespace, Order, WatchableObject, turn, until};
 use k8s_openapi::NamespaceResourceScope;
@@ -29,17 +29,17 @@ async fn create(namespace: &Namespace, name: &str) -> anyhow::Result<()> {
     });
     let object = json!({
         "apiVersion": "carillon.dev/v1alpha1",
-        "kind": "CarillonCluster",
+        "kind": "ImCluster",
         "metadata": {"name": name},
         "spec": spec(&unschedulable)?,
     });
-    namespace.create::<CarillonCluster>(object).await.map(drop)
+    namespace.create::<ImCluster>(object).await.map(drop)
 }
 
 /// Waits until the condition Ready has this reason for the current spec.
 async fn reports(namespace: &Namespace, name: &str, expected: &str) -> anyhow::Result<String> {
-    let all = namespace.api::<CarillonCluster>();
-    let has_reason = |seen: &CarillonCluster| reason(seen) == expected;
+    let all = namespace.api::<ImCluster>();
+    let has_reason = |seen: &ImCluster| reason(seen) == expected;
     let seen = until(&all, name, expected, RECONCILED_LIMIT, has_reason).await?;
     Ok(message(&seen, "Ready"))
 }
@@ -47,7 +47,7 @@ async fn reports(namespace: &Namespace, name: &str, expected: &str) -> anyhow::R
 /// Changes the spec, which also ends the operator's back-off.
 async fn change(namespace: &Namespace, name: &str, spec: Value) -> anyhow::Result<()> {
     let patch = Patch::Merge(json!({ "spec": spec }));
-    let all = namespace.api::<CarillonCluster>();
+    let all = namespace.api::<ImCluster>();
     all.patch(name, &PatchParams::default(), &patch).await?;
     Ok(())
 }

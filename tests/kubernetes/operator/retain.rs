@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, NAME, spec};
 use carillon_e2e::{Cluster, Order, turn, until_gone};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
@@ -32,7 +32,7 @@ async fn own_service(chat: &ChatCluster) -> anyhow::Result<String> {
 }
 
 async fn deleted(chat: &ChatCluster) -> anyhow::Result<()> {
-    let all = chat.namespace.api::<CarillonCluster>();
+    let all = chat.namespace.api::<ImCluster>();
     let deadline = Instant::now() + GONE_LIMIT;
     while let Err(error) = all.delete(NAME, &DeleteParams::default()).await {
         let must_wait = error.to_string().contains("Retain is not in effect yet");
@@ -91,7 +91,7 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
     chat.ready().await?;
     let pods = chat.namespace.api::<Pod>();
     let before = pods.get("chat-0").await?;
-    let all = chat.namespace.api::<CarillonCluster>();
+    let all = chat.namespace.api::<ImCluster>();
     all.delete(NAME, &DeleteParams::orphan()).await?;
     until_gone(&all, NAME, GONE_LIMIT).await?;
     chat.apply(&spec(&wanted)?).await?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, Kind, NAME, Test, image, is, is_ready, message, reason};
 use carillon_e2e::{Cluster, Order, is_running, turn, until, while_operators_are_killed};
 use carillon_proto::{USER_METADATA_KEY, v1};
@@ -36,7 +36,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// Time in which no further change may happen.
 const QUIET: Duration = Duration::from_secs(15);
 
-fn updated(seen: &CarillonCluster) -> u32 {
+fn updated(seen: &ImCluster) -> u32 {
     seen.status
         .as_ref()
         .map_or(0, |status| status.updated_nodes)
@@ -60,7 +60,7 @@ async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
             let chat = &trial.chat;
             let begins = async {
                 chat.change(json!({"image": second_image()?})).await?;
-                let one = |seen: &CarillonCluster| updated(seen) == 1;
+                let one = |seen: &ImCluster| updated(seen) == 1;
                 chat.until("one member to be updated", STEP_LIMIT, one)
                     .await
             };
@@ -125,7 +125,7 @@ async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::R
                 ),
             ] {
                 chat.change(wrong).await?;
-                let is_rejected = |seen: &CarillonCluster| {
+                let is_rejected = |seen: &ImCluster| {
                     reason(seen) == "PreflightFailed" && message(seen, "Ready").contains(said)
                 };
                 let seen = chat.until(said, STEP_LIMIT, is_rejected).await?;
@@ -170,10 +170,10 @@ async fn failing_image_stops_rollout_at_canary() -> anyhow::Result<()> {
         .run(async |trial| {
             let chat = &trial.chat;
             chat.change(json!({"image": faulty})).await?;
-            let one = |seen: &CarillonCluster| updated(seen) == 1;
+            let one = |seen: &ImCluster| updated(seen) == 1;
             chat.until("one member to be updated", STEP_LIMIT, one)
                 .await?;
-            let failed = |seen: &CarillonCluster| reason(seen) == "CanaryFailed";
+            let failed = |seen: &ImCluster| reason(seen) == "CanaryFailed";
             let seen = tokio::select! {
                 seen = chat.until("to report the failed canary", STEP_LIMIT, failed) => seen?,
                 error = call_until_success(chat, &faulty) => return error,

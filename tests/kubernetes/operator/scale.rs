@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_crds::cluster::MemberState;
 use carillon_e2e::chat::{Kind, READY_LIMIT, Test};
 use carillon_e2e::while_operators_are_killed;
@@ -17,18 +17,18 @@ const SHORTEST: Duration = Duration::from_secs(3);
 /// Minimum time until members start to leave, and stay after all.
 const STAY_SHORTEST: Duration = Duration::from_millis(500);
 
-fn names(seen: &CarillonCluster) -> Vec<&str> {
+fn names(seen: &ImCluster) -> Vec<&str> {
     let members = seen.status.iter().flat_map(|status| &status.members);
     members.map(|member| member.name.as_str()).collect()
 }
 
-fn zones(seen: &CarillonCluster) -> BTreeSet<String> {
+fn zones(seen: &ImCluster) -> BTreeSet<String> {
     let members = seen.status.iter().flat_map(|status| &status.members);
     members.filter_map(|member| member.zone.clone()).collect()
 }
 
 /// Returns a member that may leave, and that the operator would not choose: it prefers the last.
-fn first_in_shared_zone(seen: &CarillonCluster) -> Option<&str> {
+fn first_in_shared_zone(seen: &ImCluster) -> Option<&str> {
     let members = &seen.status.as_ref()?.members;
     let in_zone = |zone| members.iter().filter(|one| &one.zone == zone).count();
     let first = members.iter().find(|one| in_zone(&one.zone) > 1)?;
@@ -55,7 +55,7 @@ async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
             // The number of nodes is set back while members leave, so all members stay.
             let stays = async {
                 trial.chat.change(json!({"nodes": 3})).await?;
-                let leaves = |seen: &CarillonCluster| {
+                let leaves = |seen: &ImCluster| {
                     let operation = seen.status.as_ref().and_then(|s| s.operation.as_ref());
                     operation.is_some_and(|one| format!("{:?}", one.r#type) == "ScalingIn")
                 };
@@ -74,7 +74,7 @@ async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
             let leaves = async {
                 let restart = json!({"podTemplate": {"annotations": {"restart": "1"}}});
                 trial.chat.change(restart).await?;
-                let restarts = |seen: &CarillonCluster| {
+                let restarts = |seen: &ImCluster| {
                     let mut members = seen.status.iter().flat_map(|status| &status.members);
                     members.any(|one| one.state == MemberState::Draining)
                 };

@@ -5,7 +5,7 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, Kind, NAME, READY_LIMIT, Test, is_ready, message, reason};
 use carillon_proto::v1;
 use carillon_tests::access::Chat;
@@ -100,7 +100,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             here.send_message(rpc::as_user(ANN, said("here"))).await?;
             reads(&standby, "here").await?;
             let is_recoverable =
-                |seen: &CarillonCluster| seen.status.iter().any(|one| one.backups.is_some());
+                |seen: &ImCluster| seen.status.iter().any(|one| one.backups.is_some());
             trial
                 .chat
                 .until("to report its log archive", FOLLOW_LIMIT, is_recoverable)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_auth::keys::{Scope, make};
-use carillon_crds::CarillonCluster;
+use carillon_crds::ImCluster;
 use carillon_tests::access::Access;
 use carillon_tests::checker::Report;
 use carillon_tests::load::{Load, LoadOptions, seed};
@@ -52,7 +52,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(20);
 const KEYS: &str = "chat-api-keys";
 const KEYS_FILE: &str = "keys.toml";
 
-/// A `CarillonCluster` in its own namespace.
+/// An `ImCluster` in its own namespace.
 pub struct ChatCluster {
     /// The namespace of the cluster.
     pub namespace: Namespace,
@@ -102,12 +102,12 @@ fn merge(into: &mut Value, patch: &Value) {
 }
 
 /// Whether the operator reports that the cluster matches its current spec.
-pub fn is_ready(seen: &CarillonCluster) -> bool {
+pub fn is_ready(seen: &ImCluster) -> bool {
     is(seen, "Ready", "True")
 }
 
 /// Whether a condition has this status for the current spec.
-pub fn is(seen: &CarillonCluster, condition: &str, status: &str) -> bool {
+pub fn is(seen: &ImCluster, condition: &str, status: &str) -> bool {
     let found = seen.status.as_ref().and_then(|seen| {
         let mut all = seen.conditions.iter();
         all.find(|one| one.type_ == condition)
@@ -118,7 +118,7 @@ pub fn is(seen: &CarillonCluster, condition: &str, status: &str) -> bool {
 }
 
 /// Returns the reason of the `Ready` condition; an empty text while it describes an older spec.
-pub fn reason(seen: &CarillonCluster) -> &str {
+pub fn reason(seen: &ImCluster) -> &str {
     let all = seen.status.iter().flat_map(|status| &status.conditions);
     let mut found = all.filter(|one| one.type_ == "Ready");
     let found = found.find(|one| one.observed_generation == seen.metadata.generation);
@@ -126,7 +126,7 @@ pub fn reason(seen: &CarillonCluster) -> &str {
 }
 
 /// Returns the message of a condition.
-pub fn message(seen: &CarillonCluster, condition: &str) -> String {
+pub fn message(seen: &ImCluster, condition: &str) -> String {
     let all = seen.status.iter().flat_map(|status| &status.conditions);
     let mut found = all.filter(|one| one.type_ == condition);
     found
@@ -168,33 +168,30 @@ impl ChatCluster {
     pub async fn apply(&self, spec: &Value) -> anyhow::Result<()> {
         let object = json!({
             "apiVersion": "carillon.dev/v1alpha1",
-            "kind": "CarillonCluster",
+            "kind": "ImCluster",
             "metadata": {"name": NAME},
             "spec": spec,
         });
-        self.namespace
-            .create::<CarillonCluster>(object)
-            .await
-            .map(drop)
+        self.namespace.create::<ImCluster>(object).await.map(drop)
     }
 
     /// Changes the cluster's spec.
     pub async fn change(&self, patch: Value) -> anyhow::Result<()> {
         let patch = Patch::Merge(json!({ "spec": patch }));
-        let all = self.namespace.api::<CarillonCluster>();
+        let all = self.namespace.api::<ImCluster>();
         let changed = all.patch(NAME, &PatchParams::default(), &patch).await;
         changed.map(drop).context("the change was rejected")
     }
 
     /// Changes the cluster's spec, and waits until the cluster matches it.
-    pub async fn becomes(&self, patch: Value) -> anyhow::Result<CarillonCluster> {
+    pub async fn becomes(&self, patch: Value) -> anyhow::Result<ImCluster> {
         let what = format!("to be Ready with {patch}");
         self.change(patch).await?;
         self.until(&what, READY_LIMIT, is_ready).await
     }
 
     /// Waits until the cluster is Ready.
-    pub async fn ready(&self) -> anyhow::Result<CarillonCluster> {
+    pub async fn ready(&self) -> anyhow::Result<ImCluster> {
         self.until("to be Ready", READY_LIMIT, is_ready).await
     }
 
@@ -203,9 +200,9 @@ impl ChatCluster {
         &self,
         what: &str,
         limit: Duration,
-        wanted: impl Fn(&CarillonCluster) -> bool,
-    ) -> anyhow::Result<CarillonCluster> {
-        let all = self.namespace.api::<CarillonCluster>();
+        wanted: impl Fn(&ImCluster) -> bool,
+    ) -> anyhow::Result<ImCluster> {
+        let all = self.namespace.api::<ImCluster>();
         until(&all, NAME, what, limit, wanted).await
     }
 
@@ -309,7 +306,7 @@ impl ChatCluster {
     /// Deletes the cluster, and then its namespace. If only the namespace was deleted, the operator
     /// would recreate Pods while it is being deleted.
     pub async fn remove(self) -> anyhow::Result<()> {
-        let all = self.namespace.api::<CarillonCluster>();
+        let all = self.namespace.api::<ImCluster>();
         all.delete(NAME, &DeleteParams::default()).await?;
         until_gone(&all, NAME, READY_LIMIT).await?;
         self.namespace.remove().await

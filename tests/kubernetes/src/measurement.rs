@@ -15,7 +15,7 @@ use crate::cluster::Namespace;
 pub type Events = BTreeSet<(String, String)>;
 
 pub async fn events(namespace: &Namespace) -> anyhow::Result<Events> {
-    let of_cluster = ListParams::default().fields("involvedObject.kind=CarillonCluster");
+    let of_cluster = ListParams::default().fields("involvedObject.kind=ImCluster");
     let all = namespace
         .api::<Event>()
         .list(&of_cluster)

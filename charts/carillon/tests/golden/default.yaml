@@ -82,7 +82,7 @@ rules:
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml
-# CarillonClusters and their objects in all namespaces.
+# ImClusters and their objects in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -97,18 +97,18 @@ metadata:
     helm.sh/chart: carillon-0.3.0
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonbackupschedules]
+    resources: [imclusters, imbackupschedules]
     verbs: [get, list, watch]
   # Schedules create and purge backups.
   - apiGroups: [carillon.dev]
-    resources: [carillonbackups]
+    resources: [imbackups]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
+    resources: [imclusters/status, imbackups/status, imbackupschedules/status]
     verbs: [get, update, patch]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/finalizers]
+    resources: [imclusters/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims]
@@ -150,7 +150,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -169,7 +169,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml

@@ -108,7 +108,7 @@ rules:
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml
-# CarillonClusters and their objects in all namespaces.
+# ImClusters and their objects in all namespaces.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -123,18 +123,18 @@ metadata:
     helm.sh/chart: carillon-0.3.0
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonbackupschedules]
+    resources: [imclusters, imbackupschedules]
     verbs: [get, list, watch]
   # Schedules create and purge backups.
   - apiGroups: [carillon.dev]
-    resources: [carillonbackups]
+    resources: [imbackups]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/status, carillonbackups/status, carillonbackupschedules/status]
+    resources: [imclusters/status, imbackups/status, imbackupschedules/status]
     verbs: [get, update, patch]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters/finalizers]
+    resources: [imclusters/finalizers]
     verbs: [update]
   - apiGroups: [""]
     resources: [pods, persistentvolumeclaims]
@@ -176,7 +176,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -195,7 +195,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [carillonclusters, carillonclusters/status, carillonclusters/scale, carillonbackups, carillonbackupschedules]
+    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules]
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -834,7 +834,7 @@ spec:
           description: For 30 minutes the operator has not brought the cluster into the
             state that its spec describes.
           runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonClusterNotReady.md
-          summary: 'the CarillonCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace
+          summary: 'the ImCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace
             }} is not Ready: {{ $labels.reason }}'
         expr: max by (namespace, cluster_namespace, cluster, reason) (carillon_operator_cluster_not_ready)
           > 0
@@ -845,7 +845,7 @@ spec:
         annotations:
           description: A restore would lose the changes since the last complete backup.
           runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonBackupFailing.md
-          summary: 'the CarillonBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace
+          summary: 'the ImBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace
             }} makes no backups: {{ $labels.reason }}'
         expr: max by (namespace, cluster_namespace, schedule, reason) (carillon_operator_backup_schedule_not_ready)
           > 0

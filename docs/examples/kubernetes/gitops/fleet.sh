@@ -42,7 +42,7 @@ expect() {
 }
 
 wait_for() { kubectl wait --timeout "$TIMEOUT" "$@" >/dev/null; }
-wait_for_clusters() { wait_for carillonclusters --all-namespaces --selector fleet=example "$@"; }
+wait_for_clusters() { wait_for imclusters --all-namespaces --selector fleet=example "$@"; }
 
 # Namespaces and Secrets are not in Git. In production, give each team its own keys and bucket.
 create_namespace() {
@@ -72,7 +72,7 @@ END
 write_cluster() {
     cat >"teams/$1.yaml" <<END
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonCluster
+kind: ImCluster
 metadata:
   name: chat
   namespace: $1
@@ -109,7 +109,7 @@ push() {
         wait_for "${application[@]}" --for 'jsonpath={.status.sync.status}=Synced'
     else
         kubectl apply --filename teams --selector fleet=example --prune \
-            --prune-allowlist carillon.dev/v1alpha1/CarillonCluster >/dev/null
+            --prune-allowlist carillon.dev/v1alpha1/ImCluster >/dev/null
     fi
 }
 
@@ -158,7 +158,7 @@ if [ "$GITOPS" = argocd ]; then
 fi
 push "Add a cluster for each team"
 wait_until_ready
-kubectl get carillonclusters --all-namespaces
+kubectl get imclusters --all-namespaces
 expect "the six members in the mesh have a proxy" 6 \
     "$(members '{.spec.initContainers[*].name} {.spec.containers[*].name}' | grep --count linkerd-proxy)"
 for team in team-01 team-03 team-10; do
@@ -169,7 +169,7 @@ step "Schedule backups"
 # In this example a night lasts one minute. Use a schedule such as "0 3 * * *".
 cat >teams/team-01-backups.yaml <<END
 apiVersion: carillon.dev/v1alpha1
-kind: CarillonBackupSchedule
+kind: ImBackupSchedule
 metadata:
   name: nightly
   namespace: team-01
@@ -194,7 +194,7 @@ expect "the upgrade of the operator restarts no member" "$before" "$(members "$p
 
 step "Open the maintenance windows"
 # Record each change of a cluster's operation, to count the rollouts.
-kubectl get carillonclusters --all-namespaces --selector fleet=example --watch \
+kubectl get imclusters --all-namespaces --selector fleet=example --watch \
     --output "jsonpath={.metadata.namespace} {.status.operation.type}{'\n'}" >"$work/operations" &
 watch=$!
 for team in "${teams[@]}"; do
@@ -234,9 +234,9 @@ expect "all members run $NEW_VERSION" "$MIRROR/carillon-node:$NEW_VERSION" "$(no
 expect "a cluster in the mesh has its message after two rollouts" 1 "$(count_messages team-03 'written yesterday')"
 
 step "Restore last night's backup into a second namespace"
-wait_for --namespace team-01 carilloncluster/chat --for 'jsonpath={.status.backups.lastSuccess}'
-name=$(kubectl --namespace team-01 get carilloncluster chat --output 'jsonpath={.status.backups.lastSuccess}')
-backup=$(kubectl --namespace team-01 get carillonbackup "$name" --output 'jsonpath={.status.backup}')
+wait_for --namespace team-01 imcluster/chat --for 'jsonpath={.status.backups.lastSuccess}'
+name=$(kubectl --namespace team-01 get imcluster chat --output 'jsonpath={.status.backups.lastSuccess}')
+backup=$(kubectl --namespace team-01 get imbackup "$name" --output 'jsonpath={.status.backup}')
 chat team-01 <<<"written today" >/dev/null
 create_namespace team-01-restored
 write_cluster team-01-restored 1 "$NEW_VERSION"
@@ -259,7 +259,7 @@ expect "no claim and no CA has the label by which tools prune" "" \
         --output name | grep -e /data- -e /chat-ca)"
 git rm --quiet teams/team-10.yaml
 push "Delete the cluster of team-10"
-wait_for --namespace team-10 --for delete carilloncluster/chat pod/chat-0
+wait_for --namespace team-10 --for delete imcluster/chat pod/chat-0
 expect "pruning spares the claim and the CA" "$before" "$(data)"
 git revert --no-commit HEAD
 push "Bring back the cluster of team-10"
@@ -268,7 +268,7 @@ expect "the recreated cluster has its message" 1 "$(count_messages team-10 'writ
 
 step "Compare Git with Kubernetes"
 generations() {
-    kubectl get carillonclusters,carillonbackupschedules --all-namespaces \
+    kubectl get imclusters,imbackupschedules --all-namespaces \
         --output 'jsonpath={.items[*].metadata.generation}'
 }
 before=$(generations)

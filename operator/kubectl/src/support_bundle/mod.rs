@@ -25,7 +25,7 @@ use carillon_cli::output;
 
 #[derive(Debug, Args)]
 pub struct SupportBundleArguments {
-    /// Name of the CarillonCluster
+    /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
     /// File to create
@@ -54,7 +54,7 @@ pub(super) async fn run(
     let stem = stem(name, at_s);
     let file = arguments.to.clone();
     let file = file.unwrap_or_else(|| PathBuf::from(format!("{stem}.tar.gz")));
-    // Fails before the bundle is created if the CarillonCluster does not exist.
+    // Fails before the bundle is created if the ImCluster does not exist.
     let cluster = connection.clusters().get(name).await;
     let cluster = match cluster {
         Err(error) if !super::connect::is_forbidden(&error) => {
@@ -69,7 +69,7 @@ pub(super) async fn run(
         missing: Vec::new(),
     };
     bundle.object(
-        "carilloncluster.json",
+        "imcluster.json",
         cluster.map_err(|error| connection.explained(name, error)),
     )?;
     let operator = &arguments.operator_namespace;
@@ -84,7 +84,7 @@ pub(super) async fn run(
         ..
     } = bundle;
     let about = json!({
-        "carilloncluster": name,
+        "imcluster": name,
         "namespace": connection.namespace,
         "made_at_s": at_s,
         "made_by": format!("carillon {}", env!("CARGO_PKG_VERSION")),

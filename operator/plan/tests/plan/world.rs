@@ -44,7 +44,7 @@ pub struct World {
     pub cluster: Cluster,
     /// ID of the cluster in the status.
     pub status_id: Option<String>,
-    /// The CarillonCluster no longer exists.
+    /// The ImCluster no longer exists.
     pub is_deleted: bool,
     /// Volumes are bound to one Kubernetes node instead of following their Pod.
     pub local_volumes: bool,

@@ -1,4 +1,4 @@
-# Applies the directory `teams` of your repository: the CarillonClusters and their backup schedules.
+# Applies the directory `teams` of your repository: the ImClusters and their backup schedules.
 # Keep the Namespaces out of it. Pruning a Namespace deletes its volumes.
 apiVersion: kustomize.toolkit.fluxcd.io/v1
 kind: Kustomization

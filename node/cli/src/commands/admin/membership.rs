@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub struct NodeSelector {
     /// The node's ID.
     pub node: u64,
-    /// The node's member in the `CarillonCluster`.
+    /// The node's member in the `ImCluster`.
     pub member: Option<String>,
 }
 

@@ -1,10 +1,10 @@
-//! After a deletion with the policy Retain, a new CarillonCluster of the same name uses the old
+//! After a deletion with the policy Retain, a new ImCluster of the same name uses the old
 //! volumes.
 
 use super::convergence;
 use crate::world::World;
 
-/// Time without a CarillonCluster. It exceeds the age of stale reads.
+/// Time without an ImCluster. It exceeds the age of stale reads.
 const DELETED_TICKS: u64 = 10;
 
 pub fn check(world: &mut World) {

@@ -1,61 +1,49 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: carillonbackups.carillon.dev
+  name: imbackupschedules.carillon.dev
 spec:
   group: carillon.dev
   names:
     categories:
     - carillon
-    kind: CarillonBackup
-    plural: carillonbackups
+    kind: ImBackupSchedule
+    plural: imbackupschedules
     shortNames:
-    - cbk
-    singular: carillonbackup
+    - imbs
+    singular: imbackupschedule
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Name of the CarillonCluster.
+    - description: Name of the ImCluster.
       jsonPath: .spec.cluster
       name: Cluster
       type: string
-    - description: Pending, Running, Succeeded or Failed.
-      jsonPath: .status.phase
-      name: Phase
+    - description: Cron expression.
+      jsonPath: .spec.schedule
+      name: Schedule
       type: string
-    - description: Progress of the copy.
-      jsonPath: .status.percent
-      name: Percent
-      type: integer
-    - description: Size of all files.
-      jsonPath: .status.size
-      name: Size
+    - description: Age of the newest complete backup.
+      jsonPath: .status.lastSuccessTime
+      name: Last success
+      type: date
+    - description: Reason of the condition Ready.
+      jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: Reason
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Value for spec.restore.backup of a CarillonCluster.
-      jsonPath: .status.backup
-      name: Backup
-      priority: 1
-      type: string
-    - description: Message of the condition Ready.
-      jsonPath: .status.conditions[?(@.type=='Ready')].message
-      name: Message
-      priority: 1
-      type: string
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A backup of a CarillonCluster in an object store. Deleting this object keeps the files; see spec.purge.
+        description: Creates ImBackups on a schedule, and purges old ones. Deleting this object keeps its backups.
         properties:
           spec:
-            description: The cluster to back up, and where to.
+            description: When to back up a cluster, where to, and which backups to keep.
             properties:
               cluster:
-                description: |-
-                  Name of a CarillonCluster in this namespace. Its nodes copy the data, with the credentials
-                  of its spec.backups.
+                description: Name of an ImCluster in this namespace.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -65,38 +53,61 @@ spec:
                 nullable: true
                 pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                 type: string
-              purge:
-                description: Cancels the backup, deletes the files that only it needs, and then deletes this object.
-                type: boolean
-              store:
+              retention:
+                default:
+                  keepLast: 7
+                description: The backups to keep. The operator purges all other backups of this schedule.
+                properties:
+                  keepLast:
+                    default: 7
+                    description: |-
+                      Number of the newest complete backups to keep. If the cluster was recreated, as many of the
+                      earlier one stay, until you purge them.
+                    format: uint32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    type: integer
+                  keepWithin:
+                    description: Keeps all complete backups that are younger than this, such as 720h.
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    type: string
+                type: object
+              schedule:
                 description: |-
-                  Bucket and prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Files
-                  of the cluster's newest backup there are not copied again.
+                  Cron expression with five fields, such as '0 3 * * *'. A backup that is due waits until the
+                  previous one has ended. Of several missed times, only the last one is made up for.
+                maxLength: 128
+                pattern: ^(@[a-z]+|\S+( +\S+){4})$
+                type: string
+              store:
+                description: Bucket and prefix, as in an ImBackup.
                 maxLength: 255
                 pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
                 type: string
-            required:
-            - cluster
-            - store
-            type: object
-            x-kubernetes-validations:
-            - message: spec.cluster and spec.store cannot be changed; create another CarillonBackup
-              rule: self.cluster == oldSelf.cluster && self.store == oldSelf.store
-            - message: 'spec.purge cannot be undone: files may be gone already'
-              rule: '!has(oldSelf.purge) || !oldSelf.purge || (has(self.purge) && self.purge)'
-          status:
-            description: Progress and result of the backup.
-            nullable: true
-            properties:
-              backup:
-                description: |-
-                  The backup in the store, CLUSTER/NAME: the value for spec.restore.backup of a
-                  CarillonCluster.
+              suspend:
+                default: false
+                description: Stops the creation of backups, and their purging.
+                type: boolean
+              timeZone:
+                description: 'Time zone of the schedule, such as Europe/Berlin. If unset: UTC.'
+                maxLength: 64
+                minLength: 1
                 nullable: true
                 type: string
+            required:
+            - cluster
+            - schedule
+            - store
+            type: object
+          status:
+            description: Current state of the schedule.
+            nullable: true
+            properties:
               conditions:
                 default: []
-                description: 'Ready: the backup can be restored. Stalled: it has failed.'
+                description: 'Ready: the schedule is valid, its cluster exists, and its last attempt has not failed.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -131,13 +142,19 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
-              lastProgressTime:
-                description: When the progress last increased. A backup fails after an hour of errors without progress.
+              lastScheduleTime:
+                description: The last time for which the operator has created a backup.
                 format: date-time
                 nullable: true
                 type: string
-              newSize:
-                description: Size of the files that no earlier backup has, rounded up.
+              lastSuccessTime:
+                description: Point in time of the newest complete backup.
+                format: date-time
+                nullable: true
+                type: string
+              nextScheduleTime:
+                description: When the next backup is due.
+                format: date-time
                 nullable: true
                 type: string
               observedGeneration:
@@ -145,35 +162,14 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
-              percent:
-                default: 0
-                description: Progress of the copy in percent.
-                format: uint32
-                minimum: 0.0
-                type: integer
-              phase:
-                default: Pending
-                description: Current phase.
-                enum:
-                - Pending
-                - Running
-                - Succeeded
-                - Failed
-                type: string
-              pointInTime:
-                description: The backup has all changes that were acknowledged before this time, and no later ones.
-                format: date-time
-                nullable: true
-                type: string
-              size:
-                description: Size of all files so far, rounded up.
-                nullable: true
-                type: string
             type: object
         required:
         - spec
-        title: CarillonBackup
+        title: ImBackupSchedule
         type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must have at most 63 characters: it is a label of the backups'
+          rule: size(self.metadata.name) <= 63
     served: true
     storage: true
     subresources:

@@ -1,17 +1,17 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
-  name: carillonclusters.carillon.dev
+  name: imclusters.carillon.dev
 spec:
   group: carillon.dev
   names:
     categories:
     - carillon
-    kind: CarillonCluster
-    plural: carillonclusters
+    kind: ImCluster
+    plural: imclusters
     shortNames:
-    - ccl
-    singular: carilloncluster
+    - imc
+    singular: imcluster
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
@@ -58,7 +58,7 @@ spec:
         description: 'A Carillon cluster: nodes that store and deliver chat messages, with their Kubernetes objects.'
         properties:
           spec:
-            description: Desired state of a Carillon cluster. `kubectl explain carilloncluster.spec` lists all fields.
+            description: Desired state of a Carillon cluster. `kubectl explain imcluster.spec` lists all fields.
             properties:
               auth:
                 description: Authentication of clients. If unset, no client can authenticate.
@@ -306,7 +306,7 @@ spec:
                       Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
                       AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
                       AZURE_STORAGE_ACCOUNT_KEY. Nodes read changed credentials when they restart. If unset, the
-                      Pods use the identity of their ServiceAccount, which has the name of the CarillonCluster.
+                      Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
                     nullable: true
                     properties:
                       name:
@@ -385,7 +385,7 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the volumes when the CarillonCluster is deleted. Volumes of removed or
+                  What happens to the volumes when the ImCluster is deleted. Volumes of removed or
                   replaced nodes are always deleted, once the cluster has their data elsewhere.
                 enum:
                 - Retain
@@ -436,7 +436,7 @@ spec:
               imagePullSecrets:
                 description: Secrets of type kubernetes.io/dockerconfigjson for pulling the image.
                 items:
-                  description: A Secret in the namespace of the CarillonCluster.
+                  description: A Secret in the namespace of the ImCluster.
                   properties:
                     name:
                       description: Name of the Secret.
@@ -499,7 +499,7 @@ spec:
                     description: |-
                       Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Nodes read changed keys
                       when they restart. If unset, the Pods use the identity of their ServiceAccount, which has
-                      the name of the CarillonCluster.
+                      the name of the ImCluster.
                     nullable: true
                     properties:
                       name:
@@ -825,7 +825,7 @@ spec:
                 properties:
                   backup:
                     description: |-
-                      The backup, CLUSTER/NAME, from status.backup of a CarillonBackup. If unset: the newest
+                      The backup, CLUSTER/NAME, from status.backup of an ImBackup. If unset: the newest
                       one. Required if the store has backups of several clusters.
                     maxLength: 129
                     nullable: true
@@ -1440,11 +1440,11 @@ spec:
             nullable: true
             properties:
               backups:
-                description: What you can restore, if there is a complete CarillonBackup or a log archive.
+                description: What you can restore, if there is a complete ImBackup or a log archive.
                 nullable: true
                 properties:
                   lastSuccess:
-                    description: Name of the newest complete CarillonBackup.
+                    description: Name of the newest complete ImBackup.
                     nullable: true
                     type: string
                   lastSuccessTime:
@@ -1453,7 +1453,7 @@ spec:
                     nullable: true
                     type: string
                   recoverableSince:
-                    description: The earliest point in time that a CarillonBackup or the log archive can restore.
+                    description: The earliest point in time that an ImBackup or the log archive can restore.
                     format: date-time
                     type: string
                 required:
@@ -1547,7 +1547,7 @@ spec:
                 nullable: true
                 type: string
               deletionPolicy:
-                description: What happens to the volumes when the CarillonCluster is deleted.
+                description: What happens to the volumes when the ImCluster is deleted.
                 enum:
                 - Retain
                 - Delete
@@ -1742,14 +1742,14 @@ spec:
             type: object
         required:
         - spec
-        title: CarillonCluster
+        title: ImCluster
         type: object
         x-kubernetes-validations:
         - message: 'metadata.name must be at most 40 lower-case letters, digits and ''-'', and begin with a letter: Services are named after it'
           rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'spec.tls.secret.name must not be the name of the CarillonCluster and -ca: the operator stores its own CA there'
+        - message: 'spec.tls.secret.name must not be the name of the ImCluster and -ca: the operator stores its own CA there'
           rule: '!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + ''-ca'''
-        - message: 'spec.scaleIn.candidates must be names of members: the name of the CarillonCluster, ''-'' and a number'
+        - message: 'spec.scaleIn.candidates must be names of members: the name of the ImCluster, ''-'' and a number'
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + ''-''))'
         - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster, and cannot be withdrawn once it runs'
           rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) ? (has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || (!(has(oldSelf.status.operation) && oldSelf.status.operation.type == ''Restoring'') && (!has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId))) : has(self.spec.restore) && has(self.spec.restore.replacesCluster) && has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.spec.restore.replacesCluster)'
