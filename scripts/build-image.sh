@@ -32,7 +32,8 @@ case $what in
         exit 2
         ;;
 esac
-name=${2:-carillon.dev/$image:$version}
+# The domain .test is reserved, so no registry can serve another image under the default name.
+name=${2:-carillon.test/$image:$version}
 out=${3:-$CARGO_TARGET_DIR/images/$image.tar}
 for variable in "${@:4}"; do
     packing+=(--env "$variable")

@@ -53,7 +53,7 @@ step 4 "Debian package"
 
 step 5 "container images"
 for image in node operator; do
-    scripts/build-image.sh $image "carillon.dev/carillon-$image:$version" "$out/carillon-$image-$version-$architecture.tar"
+    scripts/build-image.sh $image "carillon.test/carillon-$image:$version" "$out/carillon-$image-$version-$architecture.tar"
     cp "$sboms/carillon-$image.cdx.json" "$out/carillon-$image-$version-$architecture.cdx.json"
 done
 (cd "$out" && sha256sum -- * >"SHA256SUMS-$architecture")

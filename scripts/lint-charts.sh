@@ -8,7 +8,8 @@ bin=${CARILLON_CACHE:-$HOME/.cache/carillon}/bin
 chart=charts/carillon
 promtool=$(command -v promtool || echo "$bin/promtool")
 
-"$bin/helm" lint --quiet --strict $chart
+required=(--values "$chart/tests/cases/default.yaml")
+"$bin/helm" lint --quiet --strict $chart "${required[@]}" --set crds.install=true
 for values in $chart/tests/cases/*.yaml; do
     "$bin/helm" lint --quiet --strict $chart --values "$values"
 done
@@ -20,7 +21,7 @@ scripts/check-crds.py
 rejects() {
     local what=$1
     shift
-    if answer=$("$bin/helm" template carillon $chart --kube-version 1.34.0 "$@" 2>&1); then
+    if answer=$("$bin/helm" template carillon $chart --kube-version 1.34.0 "${required[@]}" "$@" 2>&1); then
         echo "error: helm accepts the invalid options $*" >&2
         exit 1
     fi
@@ -29,6 +30,7 @@ rejects() {
         exit 1
     }
 }
+rejects 'nodeImage.repository is not set' --set nodeImage.repository=
 rejects scope --set scope=world
 rejects replica --set replica=3
 rejects leaseDurationSeconds --set leaseDurationSeconds=1
@@ -37,6 +39,8 @@ rejects digest --set image.digest=latest
 rejects digests --set-json 'nodeImage.digests={"0.3.0":"latest"}'
 rejects interval --set monitoring.podMonitor.interval=often
 rejects serviceAccount.name --set serviceAccount.create=false
+required=()
+rejects 'image.repository is not set'
 
 "$promtool" check rules --lint=all $chart/files/alerts.yaml >/dev/null
 "$promtool" test rules $chart/tests/alerts_test.yaml >/dev/null

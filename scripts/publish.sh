@@ -108,7 +108,7 @@ cosign sign "${signing[@]}" "$chart_reference"
 "$scripts/render-bundle.sh" "$chart" >"$dist/carillon-$version-bundle.yaml"
 base=carillon-$version-kustomize
 mkdir "$work/$base"
-cp "$root/charts/kustomization.yaml" "$work/$base/"
+cp "$root/packaging/kustomization.yaml" "$work/$base/"
 cp "$dist/carillon-$version-bundle.yaml" "$work/$base/bundle.yaml"
 archive "$base"
 

@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
-# Prints a chart with its default values as plain YAML, for users without Helm.
-#   scripts/render-bundle.sh CHART
+# Prints a chart as plain YAML, for kubectl and kustomize.
+#   scripts/render-bundle.sh CHART [HELM-OPTION]...
 set -euo pipefail
 helm=${CARILLON_CACHE:-$HOME/.cache/carillon}/bin/helm
-chart=${1:?usage: scripts/render-bundle.sh CHART}
+chart=${1:?usage: scripts/render-bundle.sh CHART [HELM-OPTION]...}
 namespace=carillon-system
+objects=$("$helm" template carillon "$chart" --namespace $namespace --kube-version 1.34.0 "${@:2}")
 
 cat <<END
 # The operator of Carillon, for kubectl apply --server-side -f. Generated from charts/carillon
-# by scripts/render-charts.sh.
+# by scripts/render-bundle.sh.
 ---
 apiVersion: v1
 kind: Namespace
@@ -18,6 +19,5 @@ metadata:
     pod-security.kubernetes.io/enforce: restricted
 END
 # Remove the annotations that are for Helm only, and then the empty `annotations` of the CRDs.
-"$helm" template carillon "$chart" --namespace $namespace --kube-version 1.34.0 |
-    sed -e '/^ *helm\.sh\//d' -e '/^# Source: /d' -e 's|managed-by: Helm|managed-by: kubectl|' |
+sed -e '/^ *helm\.sh\//d' -e '/^# Source: /d' -e 's|managed-by: Helm|managed-by: kubectl|' <<<"$objects" |
     sed -e '/^  annotations:$/{N;/\n    /!D}'

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Regenerates files from the chart and the CRDs: the chart's copy of the CRDs, the golden files
-# (tests/golden, rendered with the values in charts/carillon/tests/cases), and charts/bundle.yaml for
-# users without Helm. With --check it changes nothing, and fails if a file is out of date.
+# Regenerates files from the chart and the CRDs: the chart's copy of the CRDs, and the golden files
+# (tests/golden, rendered with the values in charts/carillon/tests/cases). With --check it changes nothing,
+# and fails if a file is out of date.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 helm=${CARILLON_CACHE:-$HOME/.cache/carillon}/bin/helm
@@ -49,8 +49,6 @@ for values in $chart/tests/cases/*.yaml; do
     render --values "$values" >"$work/rendered.yaml"
     current "$work/rendered.yaml" "$chart/tests/golden/$(basename "$values")"
 done
-scripts/render-bundle.sh $chart >"$work/bundle.yaml"
-current "$work/bundle.yaml" charts/bundle.yaml
 if [ $stale = 1 ]; then
     echo "  do:  run scripts/render-charts.sh, and review the changes" >&2
     exit 1

@@ -7,7 +7,8 @@ leaseDurationSeconds: 15
 maxConcurrentRollouts: 3
 
 image:
-  repository: carillon.dev/carillon-operator
+  # Required, such as registry.example.com/carillon-operator. A published chart has its registry.
+  repository: ""
   # Default: the chart's appVersion.
   tag: ""
   # sha256:…; overrides the tag. A published chart has the digest of its release.
@@ -17,7 +18,8 @@ image:
 
 # Repository of the node images, for ImClusters with a version and no image.
 nodeImage:
-  repository: carillon.dev/carillon-node
+  # Required, like image.repository.
+  repository: ""
   # Digests by version, such as "0.3.0": sha256:…. Other versions use their tag. A published chart has
   # the digests of its release and of the earlier ones.
   digests: {}

@@ -1,5 +1,5 @@
 # The image of a node. Build it in the root of the repository:
-#   docker build --file node/server/Dockerfile --tag carillon.dev/carillon-node:0.3.0 .
+#   docker build --file node/server/Dockerfile --tag REGISTRY/carillon-node:0.3.0 .
 # Without Docker, from existing binaries: scripts/build-image.sh node.
 FROM rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1 AS build
 RUN apt-get update \

@@ -33,7 +33,7 @@ pub struct Options {
     #[arg(
         long,
         env = "CARILLON_OPERATOR_IMAGE_REPOSITORY",
-        default_value = "carillon-node"
+        value_parser = clap::builder::NonEmptyStringValueParser::new()
     )]
     image_repository: String,
     /// Digests of node images, comma-separated

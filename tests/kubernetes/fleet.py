@@ -131,6 +131,7 @@ def main(binary: str, clusters: str = "500", nodes: str = "5000") -> None:
             list(pool.map(lambda one: api.text("/api/v1/nodes", node(one)), range(int(nodes))))
             list(pool.map(lambda one: api.text(CLUSTERS_PATH, cluster(one)), range(int(clusters))))
         options = ["--identity=fleet", "--lease-namespace=default", "--listen=127.0.0.1:0", "--log=warn"]
+        options.append("--image-repository=carillon.test/node")
         environment = {"KUBECONFIG": str(CACHE / "kubernetes/run/admin.kubeconfig")}
         processes.append(subprocess.Popen([binary, *options], env=environment))
         measure(api, processes[-1].pid, int(clusters), int(nodes))

@@ -192,8 +192,16 @@ class Release(unittest.TestCase):
         self.assert_pinned(*of_kind(self.bundle, "Deployment"))
         self.assertCountEqual(parse(run("kustomize", "build", self.base)), self.bundle)
 
+    def build_overlay(self):
+        example = (ROOT / "docs/examples/kustomize/kustomization.yaml").read_text()
+        overlay = self.work / "overlay"
+        overlay.mkdir(exist_ok=True)
+        example = example.replace("VERSION", VERSION).replace("REGISTRY", self.registry)
+        (overlay / "kustomization.yaml").write_text(example)
+        return parse(run("kustomize", "build", overlay))
+
     def test_overlay_moves_all_objects_and_references(self):
-        objects = parse(run("kustomize", "build", "docs/examples/kustomize"))
+        objects = self.build_overlay()
         self.assertEqual(len(objects), len(self.bundle))
         self.assertEqual(of_kind(objects, "Namespace")[0]["metadata"]["name"], "chat-operator")
         # Names of cluster-wide objects contain the old namespace. No field may refer to it.
@@ -211,12 +219,7 @@ class Release(unittest.TestCase):
         self.assertIn(("ValidatingAdmissionPolicy", None, binding["spec"]["policyName"]), names)
 
     def test_overlay_keeps_the_digests_of_a_release(self):
-        example = (ROOT / "docs/examples/kustomize/kustomization.yaml").read_text()
-        example = example.replace("../../../charts", f"../{self.base.name}").replace("carillon.dev", self.registry)
-        overlay = self.work / "overlay"
-        overlay.mkdir()
-        (overlay / "kustomization.yaml").write_text(example)
-        (deployment,) = of_kind(parse(run("kustomize", "build", overlay)), "Deployment")
+        (deployment,) = of_kind(self.build_overlay(), "Deployment")
         self.assert_pinned(deployment, "registry.example.com")
 
     def test_olm_bundle_pins_the_images(self):

@@ -28,6 +28,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
 {{- define "carillon.image" -}}
+{{- range list "image" "nodeImage" -}}
+{{- if not (get $.Values .).repository -}}
+{{- fail (printf "%s.repository is not set, and a chart from a clone has no published images. Run `make run-kubernetes`, or push your own images and add --set image.repository=REGISTRY/carillon-operator,nodeImage.repository=REGISTRY/carillon-node" .) -}}
+{{- end -}}
+{{- end -}}
 {{- $image := .Values.image -}}
 {{- if $image.digest -}}
 {{ $image.repository }}@{{ $image.digest }}

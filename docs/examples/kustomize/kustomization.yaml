@@ -2,12 +2,12 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
-  # For a release: the directory from carillon-VERSION-kustomize.tar.gz.
-  - ../../../charts
+  # The directory from carillon-VERSION-kustomize.tar.gz.
+  - ../carillon-VERSION-kustomize
 namespace: chat-operator
 images:
-  # For a release: REGISTRY/carillon-operator, as in its bundle.yaml. The digest stays.
-  - name: carillon.dev/carillon-operator
+  # The name in the bundle.yaml of that directory. The digest stays.
+  - name: REGISTRY/carillon-operator
     newName: registry.example.com/carillon-operator
 patches:
   # The repository of the node images is a setting of the operator, so `images` does not change it.

@@ -1,2 +1,4 @@
-# The default values, without the CustomResourceDefinition: it is in charts/bundle.yaml.
+# Only the required values, without the CustomResourceDefinitions.
+image: {repository: registry.example.com/carillon-operator}
+nodeImage: {repository: registry.example.com/carillon-node}
 crds: {install: false}

@@ -2,4 +2,6 @@
 scope: namespaced
 namespace: chat
 replicas: 1
+image: {repository: registry.example.com/carillon-operator}
+nodeImage: {repository: registry.example.com/carillon-node}
 crds: {install: false}

@@ -337,7 +337,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: carillon.dev/carillon-operator:0.3.0
+          image: registry.example.com/carillon-operator:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - --lease-duration-seconds=15
@@ -354,7 +354,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - name: CARILLON_OPERATOR_IMAGE_REPOSITORY
-              value: "carillon.dev/carillon-node"
+              value: "registry.example.com/carillon-node"
           ports:
             - name: metrics
               containerPort: 8080

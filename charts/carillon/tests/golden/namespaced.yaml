@@ -316,7 +316,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: carillon.dev/carillon-operator:0.3.0
+          image: registry.example.com/carillon-operator:0.3.0
           imagePullPolicy: IfNotPresent
           args:
             - --namespace=chat
@@ -334,7 +334,7 @@ spec:
                 fieldRef:
                   fieldPath: metadata.namespace
             - name: CARILLON_OPERATOR_IMAGE_REPOSITORY
-              value: "carillon.dev/carillon-node"
+              value: "registry.example.com/carillon-node"
           ports:
             - name: metrics
               containerPort: 8080
