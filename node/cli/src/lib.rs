@@ -8,6 +8,7 @@
 pub mod arguments;
 pub mod commands;
 pub mod confirm;
+pub mod demo;
 pub mod duration;
 pub mod failure;
 pub mod format;

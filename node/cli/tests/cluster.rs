@@ -242,7 +242,7 @@ fn commands_work(place: &Place) {
     assert_eq!(status["health"], "healthy", "{status:#}");
     assert!(status["warnings"].is_array(), "{status:#}");
     let send = [
-        "send", "--as", "alice", "--to", "carol", "--id", "m1", "hi", "there",
+        "send", "--as", "alice", "--to", "cleo", "--id", "m1", "hi", "there",
     ];
     let (first, again) = (place.ask(&send), place.ask(&send));
     assert_eq!(
@@ -253,19 +253,19 @@ fn commands_work(place: &Place) {
         (&again["seq"], &again["duplicate"]),
         (&1.into(), &true.into())
     );
-    let history = place.ask(&["history", "--as", "carol", "--with", "alice"]);
+    let history = place.ask(&["history", "--as", "cleo", "--with", "alice"]);
     assert_eq!(texts(&history), ["hi there"]);
     // The message may arrive after the acknowledgement.
-    let sync = place.ask(&["sync", "--as", "carol", "--wait", "30"]);
+    let sync = place.ask(&["sync", "--as", "cleo", "--wait", "30"]);
     assert_eq!(sync["entries"][0]["message"]["sender_id"], "alice");
-    let list = place.ask(&["conversation", "list", "--as", "carol"]);
+    let list = place.ask(&["conversation", "list", "--as", "cleo"]);
     assert_eq!(list["unread_total"], 1);
     assert_eq!(list["conversations"][0]["state"]["unread"], 1);
-    let error = place.rejected(&["history", "--as", "carol", "-c", "welcome"]);
+    let error = place.rejected(&["history", "--as", "cleo", "-c", "weekend-trip"]);
     assert!(error.contains("if you are not a member"), "{error}");
-    place.ask(&["group", "add", "--as", "bob", "welcome", "carol"]);
-    let members = place.ask(&["group", "members", "--as", "carol", "-c", "welcome"]);
-    assert_eq!(members["members"].as_array().map(Vec::len), Some(3));
+    place.ask(&["group", "add", "--as", "bob", "weekend-trip", "cleo"]);
+    let members = place.ask(&["group", "members", "--as", "cleo", "-c", "weekend-trip"]);
+    assert_eq!(members["members"].as_array().map(Vec::len), Some(5));
     send_can_reply(place);
     messages_can_be_changed(place);
     chatting::files_share_a_caption(place);
@@ -285,7 +285,7 @@ fn commands_work(place: &Place) {
         &["admin", "join-token"],
         &["admin", "shards", "--long"],
         &["conversation", "list", "--as", "bob"],
-        &["history", "--as", "bob", "-c", "welcome"],
+        &["history", "--as", "bob", "-c", "weekend-trip"],
         &["sync", "--as", "bob"],
         &["settings", "show", "--as", "bob"],
         &["webhooks", "dead-letters", "list"],
@@ -296,9 +296,9 @@ fn commands_work(place: &Place) {
 }
 
 fn send_can_reply(place: &Place) {
-    let send = ["send", "--as", "carol", "--to", "alice", "--reply-to", "1"];
+    let send = ["send", "--as", "cleo", "--to", "alice", "--reply-to", "1"];
     place.ask(&[&send[..], &["--mention", "alice", "hello"]].concat());
-    let history = place.ask(&["history", "--as", "alice", "--with", "carol"]);
+    let history = place.ask(&["history", "--as", "alice", "--with", "cleo"]);
     let content = &history["messages"][1]["content"];
     assert_eq!(
         (&content["reply_to_seq"], &content["mentioned_user_ids"][0]),
@@ -307,14 +307,14 @@ fn send_can_reply(place: &Place) {
 }
 
 fn messages_can_be_changed(place: &Place) {
-    let of = ["--as", "alice", "--to", "carol", "1"];
+    let of = ["--as", "alice", "--to", "cleo", "1"];
     let edited = place.ask(&[&["edit"][..], &of, &["hi", "here"]].concat());
     assert_eq!(edited["revision"], 1);
     let edits = place.ask(&[&["edits"][..], &of].concat());
     assert_eq!(edits["edits"][0]["content"]["text"], "hi there");
     let deleted = place.ask(&[&["delete"][..], &of].concat());
     assert_eq!(deleted["revision"], 2);
-    let history = place.ask(&["history", "--as", "carol", "--with", "alice"]);
+    let history = place.ask(&["history", "--as", "cleo", "--with", "alice"]);
     let first = &history["messages"][0];
     assert_eq!(
         (&first["deletion"]["actor_id"], first["content"].is_null()),
@@ -331,13 +331,13 @@ fn messages_can_be_changed(place: &Place) {
 
 fn group_settings_apply(place: &Place) {
     // The demo has created this group.
-    let owner = place.ask(&["group", "show", "--as", "bob", "welcome"]);
+    let owner = place.ask(&["group", "show", "--as", "bob", "weekend-trip"]);
     let owner = owner["creator_id"]
         .as_str()
         .expect("the group has a creator");
     let other = if owner == "alice" { "bob" } else { "alice" };
     let group = |command: &str, who: &str, rest: &[&str]| {
-        let begin = ["group", command, "--as", who, "welcome"];
+        let begin = ["group", command, "--as", who, "weekend-trip"];
         place.ask(&[&begin[..], rest].concat())
     };
     let changed = group(
@@ -349,12 +349,12 @@ fn group_settings_apply(place: &Place) {
         (&changed["announcement"], &changed["send_permission"]),
         (&"Hello".into(), &"GROUP_PERMISSION_ADMINS".into())
     );
-    let rejected = place.rejected(&["send", "--as", other, "-c", "welcome", "hi"]);
+    let rejected = place.rejected(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
     assert!(rejected.contains("role"), "{rejected}");
     group("role", owner, &[other, "admin"]);
-    place.ask(&["send", "--as", other, "-c", "welcome", "hi"]);
+    place.ask(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
     group("mute", owner, &[other, "--for", "1h"]);
-    place.rejected(&["send", "--as", other, "-c", "welcome", "ho"]);
+    place.rejected(&["send", "--as", other, "-c", "weekend-trip", "ho"]);
     group("unmute", owner, &[other]);
     group("set", owner, &["--send-permission", "everyone"]);
 }
@@ -566,7 +566,7 @@ fn banned_user_sees_the_reason(place: &Place) {
 fn chats_survive_a_killed_node(place: &Place, dev: &mut CarillonProcess, ready: &Value) {
     let mut bob =
         CarillonProcess::start(&mut place.carillon(&["chat", "--as", "bob", "--with", "alice"]));
-    bob.wait_for("this is just for you");
+    bob.wait_for("Do you have a minute?");
     let mut alice =
         CarillonProcess::start(&mut place.carillon(&["chat", "--as", "alice", "--with", "bob"]));
     alice.type_line("before the loss");

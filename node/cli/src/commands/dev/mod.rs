@@ -3,7 +3,6 @@
 //! This command owns the node processes. They stop with it, even if it is killed. The data of the
 //! cluster stays in the data directory for the next run.
 
-mod demo;
 mod join;
 mod layout;
 mod processes;
@@ -15,12 +14,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use carillon_client::AdminClient;
+use carillon_client::{AdminClient, Client};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::arguments::Output;
+use crate::demo;
 use crate::failure::advised;
 use crate::output::{self, Paint};
 use layout::{Layout, NodePlan};
@@ -75,7 +75,7 @@ pub struct DevArguments {
     /// cluster was started with --data, give the same directory.
     #[arg(long, conflicts_with_all = ["nodes", "shards", "demo", "port_base"])]
     join: bool,
-    /// Create two users and a group with some messages
+    /// Create four users with some conversations
     #[arg(long)]
     demo: bool,
     /// Base of the port numbers
@@ -161,18 +161,22 @@ async fn bring_up(
     }
     progress.finish();
     let nodes = started_nodes(&admin, plans, processes).await?;
+    let api_of = |user: &str| Ok(Client::builder(&endpoints).user(user).api()?);
     match output {
         Output::Json => {
             // Scripts wait for this line, so print it before the demo's line.
             output::json_line(&ready(&nodes))?;
             if arguments.demo {
-                demo::run(&endpoints).await?;
-                output::json_line(&demo::as_json())?;
+                demo::create(api_of, None).await?;
+                let users = demo::USERS.map(|(id, _)| id);
+                output::json_line(
+                    &json!({ "state": "demo", "users": users, "group": demo::GROUP }),
+                )?;
             }
         }
         Output::Table => {
             if arguments.demo {
-                demo::run(&endpoints).await?;
+                demo::create(api_of, None).await?;
             }
             output::line(&web_addresses(plans))?;
             output::show(&as_table(&nodes))?;
@@ -246,12 +250,7 @@ fn as_table(nodes: &[StartedNode]) -> comfy_table::Table {
 /// Returns the addresses of the chat for browsers, for two users.
 fn web_addresses(plans: &[NodePlan]) -> String {
     let address = plans.first().map(NodePlan::web_address).unwrap_or_default();
-    let url = |user: &str| Paint::for_stdout().bold(&format!("http://{address}/?as={user}"));
-    format!(
-        "\nChat in your browser:  {}\nIn a second window:    {}\n",
-        url("alice"),
-        url("bob")
-    )
+    demo::addresses(&format!("http://{address}"))
 }
 
 /// Returns hints for the next commands.

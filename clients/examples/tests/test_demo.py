@@ -1,0 +1,46 @@
+"""The first screen of `make run`. This also takes the picture of the README:
+
+    CARILLON_SAVE_PICTURE=1 clients/examples/test.sh test_demo.py
+
+The picture has the fonts of the machine, so it needs one with emoji.
+"""
+
+import json
+import os
+import subprocess
+
+import pytest
+
+from page import SDK, labelled
+from servers import consecutive_ports
+
+PICTURE_BYTES_MAX = 150_000
+# `carillon dev` uses ports up to this far above its base.
+PORT_RANGE = 404
+
+
+@pytest.fixture
+def url(tmp_path):
+    command = [f"{os.environ['CARILLON_BIN_DIR']}/carillon", "dev", "--demo", "--output=json"]
+    command += [f"--data={tmp_path}/data", f"--port-base={consecutive_ports(PORT_RANGE)[0]}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as dev:
+        try:
+            ready, _ = (json.loads(dev.stdout.readline()) for _ in range(2))
+            yield f"http://{ready['nodes'][0]['web_address']}/"
+        finally:
+            dev.terminate()
+            dev.communicate()
+
+
+def test_demo_opens_on_the_picture_of_the_readme(url, visit):
+    page = visit(f"{url}?as=alice")
+    page.resize(1000, 740, scale=1.25)
+    page.wait_for("document.querySelector('.carillon-picture img')?.naturalWidth", 640)
+    page.sees(f"[data-own=true]:has(.carillon-reply) {labelled('Read')}")
+    page.sees(".carillon-message", "😍")
+    page.wait_for("document.title", "(3) alice · Carillon")
+    page.wait_for("['Release team', 'Dave Kim'].every(name => document.body.innerText.includes(name))", True)
+    if os.environ.get("CARILLON_SAVE_PICTURE"):
+        file = SDK.parents[1] / "docs/images/chat.png"
+        page.save_screenshot(file)
+        assert file.stat().st_size <= PICTURE_BYTES_MAX
