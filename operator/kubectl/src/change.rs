@@ -9,6 +9,7 @@ use clap::Args;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
+use super::NameArguments;
 use super::connect::{Connection, json as as_json};
 use super::wait::{WaitOptions, until_ready};
 use carillon_cli::arguments::Output;
@@ -17,13 +18,6 @@ use carillon_cli::{confirm, output};
 
 /// Annotation of the Pods. A new value restarts the nodes one by one.
 const RESTARTED: &str = "carillon.dev/restarted-at";
-
-#[derive(Debug, Args)]
-pub struct NameArguments {
-    /// Name of the ImCluster
-    #[arg(value_name = "NAME")]
-    name: String,
-}
 
 #[derive(Debug, Args)]
 pub struct ScaleArguments {

@@ -148,7 +148,7 @@ fn how_to(name: &str, endpoint: &str, ca: Option<&Path>, cluster: &ImCluster) ->
 
 /// Fails if the cluster has a serving certificate: that one does not include the host name of a
 /// port-forward.
-fn require_own_ca(cluster: &ImCluster) -> anyhow::Result<()> {
+pub(super) fn require_own_ca(cluster: &ImCluster) -> anyhow::Result<()> {
     match &cluster.spec.tls.serving_certificate {
         None => Ok(()),
         Some(_) => Err(advised(

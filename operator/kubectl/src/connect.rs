@@ -2,6 +2,7 @@
 //! errors.
 
 use carillon_crds::ImCluster;
+use hyper_util::client::proxy::matcher::Matcher;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::events::v1::Event;
@@ -35,7 +36,7 @@ impl Connection {
         // Several cryptographic libraries may be linked, so select one. An error means that it was
         // already selected.
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-        let config = match context {
+        let mut config = match context {
             Some(context) => {
                 let options = KubeConfigOptions {
                     context: Some(context),
@@ -45,6 +46,14 @@ impl Connection {
             }
             None => Config::infer().await.map_err(without)?,
         };
+        // kube reads HTTPS_PROXY, but ignores NO_PROXY.
+        let proxies = Matcher::from_env();
+        let is_from_variable = ["HTTPS_PROXY", "https_proxy"]
+            .into_iter()
+            .any(|name| std::env::var(name).is_ok_and(|url| url.parse().ok() == config.proxy_url));
+        if is_from_variable && proxies.intercept(&config.cluster_url).is_none() {
+            config.proxy_url = None;
+        }
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
         Ok(Self {
             client: Client::try_from(config)?,

@@ -9,6 +9,7 @@ mod access;
 mod change;
 mod clients;
 mod connect;
+mod demo;
 mod forward;
 mod lines;
 mod logs;
@@ -72,7 +73,7 @@ struct KubernetesArguments {
 #[derive(Debug, Subcommand)]
 enum KubernetesCommand {
     /// Show a cluster's state and current operation
-    Status(StatusArguments),
+    Status(NameArguments),
     /// Change the number of nodes
     ///
     /// The data of a node moves to other nodes before the node is removed.
@@ -86,9 +87,9 @@ enum KubernetesCommand {
     /// The operator checks that the backup exists, and then deletes the cluster's volumes.
     Restore(change::RestoreArguments),
     /// Pause a rollout
-    Pause(change::NameArguments),
+    Pause(NameArguments),
     /// Resume a rollout
-    Resume(change::NameArguments),
+    Resume(NameArguments),
     /// Wait until the cluster matches its spec
     Wait(wait::WaitArguments),
     /// Run `carillon admin` on a named cluster
@@ -113,6 +114,12 @@ enum KubernetesCommand {
     PortForward(clients::PortForwardArguments),
     /// Chat on a named cluster
     Chat(clients::ClusterChatArguments),
+    /// Serve a web chat with example users on this machine
+    ///
+    /// The cluster needs an HS256 key with the kid `demo` in spec.auth.jwks, and
+    /// `http://localhost:PORT` in spec.web.origins. While this runs, each program on this machine
+    /// can chat as any user.
+    Demo(NameArguments),
     /// Measure a named cluster with a bounded load
     Bench(clients::ClusterBenchArguments),
     /// Collect diagnostics without secrets
@@ -120,7 +127,7 @@ enum KubernetesCommand {
 }
 
 #[derive(Debug, Args)]
-struct StatusArguments {
+struct NameArguments {
     /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
@@ -184,6 +191,9 @@ async fn run(
         }
         KubernetesCommand::Chat(arguments) => {
             clients::chat(&connection, arguments, given, output).await?;
+        }
+        KubernetesCommand::Demo(arguments) => {
+            demo::run(&connection, &arguments.name, output).await?;
         }
         KubernetesCommand::Bench(arguments) => {
             return clients::bench(&connection, &arguments, given, output).await;

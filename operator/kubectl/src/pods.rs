@@ -14,9 +14,10 @@ pub(super) const CLUSTER_LABEL: &str = "carillon.dev/cluster";
 pub(super) const MEMBER_LABEL: &str = "carillon.dev/member";
 /// Name of the node's container.
 pub(super) const CONTAINER: &str = "node";
-/// Ports for clients and for the admin API.
+/// Ports for clients, for the admin API and for browsers.
 pub(super) const CLIENT_PORT: u16 = 7400;
 pub(super) const ADMIN_PORT: u16 = 7700;
+pub(super) const WEB_PORT: u16 = 7800;
 
 /// Selector for the Pods of all members of a cluster.
 pub(super) fn selector(cluster: &str) -> String {

@@ -12,18 +12,27 @@ import { SignIn } from "./sign-in.tsx";
 import "./style.css";
 
 const parameters = new URLSearchParams(location.search);
+/** Set by `kubectl carillon demo`, a proxy that also signs tokens. Development mode trusts the user's id. */
+const tokenUrl = document.querySelector<HTMLMetaElement>("meta[name=token-url]")?.content;
 
 /** The nodes of `carillon dev` use consecutive ports. Behind a proxy only the page's own node is reachable. */
 function endpoints(): string[] {
   const isLocal = ["localhost", "127.0.0.1", "[::1]"].includes(location.hostname);
-  const isDirect = isLocal && location.port && location.pathname === "/";
+  const isDirect = isLocal && !tokenUrl && location.port && location.pathname === "/";
   const ports = isDirect ? [1, 2, -1, -2].map(step => Number(location.port) + step) : [];
   return [new URL(".", location.href).href, ...ports.map(port => `http://${location.hostname}:${port}`)];
 }
 
+/** Your backend returns a token only for the user who has signed in. */
+async function fetchToken(user: string): Promise<string> {
+  const response = await fetch(tokenUrl + encodeURIComponent(user));
+  if (!response.ok) throw new Error(`cannot get a token: ${await response.text()}`);
+  return response.text();
+}
+
 async function start(user: string) {
-  // Development mode trusts the user's id. Your app adds `token`, which fetches one from your backend.
-  const chat = await openChat({ endpoints: endpoints(), user, app: "web-chat", onError: reportError });
+  const token = tokenUrl ? () => fetchToken(user) : undefined;
+  const chat = await openChat({ endpoints: endpoints(), user, token, app: "web-chat", onError: reportError });
   const other = parameters.get("with");
   if (other && !location.hash) navigate({ id: direct(user, other) }, { replace: true });
   return (

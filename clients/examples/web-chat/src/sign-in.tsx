@@ -14,7 +14,7 @@ export function SignIn({ error }: { error?: Error }) {
   return (
     <main className="carillon sign-in">
       <h1>Carillon</h1>
-      <p>This cluster runs in development mode, so any user id works without a password.</p>
+      <p>This is a demo, so any user id works without a password.</p>
       <Form submit="Open the chat" onSubmit={async field => switchUser(field("user"))}>
         <Field label="Your user id" name="user" defaultValue="alice" required autoFocus />
       </Form>
