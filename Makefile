@@ -4,6 +4,8 @@ ENVIRONMENT = . scripts/environment.sh &&
 
 help:
 	@echo 'make run    start a three-node cluster on this machine, with a demo chat'
+	@echo 'make run-kubernetes    the same on Kubernetes: kind, k3d, minikube, or a test bed on this machine'
+	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
 	@echo 'make build  build all programs and tests'
 	@echo 'make test   run the tests of the server that need no Kubernetes'
 	@echo 'make test-clients  test the SDKs, and play their scenarios against a cluster'
@@ -22,6 +24,12 @@ run:
 	@scripts/build.sh run
 	@$(ENVIRONMENT) exec "$$CARILLON_BIN_DIR/carillon" dev --demo
 
+run-kubernetes:
+	@scripts/run-kubernetes.sh run
+
+clean-kubernetes:
+	@scripts/run-kubernetes.sh remove
+
 build:
 	@scripts/build.sh all
 
@@ -37,6 +45,7 @@ test-clients:
 
 # Starts a Kubernetes cluster of three nodes, or NODES=5. If KUBECONFIG is set, uses that cluster.
 e2e:
+	@scripts/install-tools.sh test
 	@scripts/install-tools.sh e2e
 	@scripts/install-tools.sh charts
 	@scripts/build.sh all

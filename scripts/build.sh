@@ -1,19 +1,20 @@
 #!/usr/bin/env bash
-# Builds the programs for `make run`, all programs and tests, or the fuzzer, and shows the progress.
-#   scripts/build.sh run|all|fuzz
+# Builds the programs for `make run` or `make run-kubernetes`, all programs and tests, or the fuzzer.
+#   scripts/build.sh run|kubernetes|all|fuzz
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
 
 # Duration of a first build on two cores; docs/performance.md has the measurements. The fuzzer is a part of all.
-declare -A MINUTES_ON_TWO_CORES=([run]=9 [all]=20 [fuzz]=20)
+declare -A MINUTES_ON_TWO_CORES=([run]=9 [kubernetes]=12 [all]=20 [fuzz]=20)
 declare -A SELECTION=(
     [run]="--package carillon-node --package carillon-cli --bins"
+    [kubernetes]="--package carillon-node --package carillon-cli --package carillon-operator --package carillon-kubectl --bins"
     [all]="$CARILLON_TESTED --all-targets"
     # An example, so that its dependencies have the same features as those of the tests.
     [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
-what=${1:?usage: scripts/build.sh run|all|fuzz}
+what=${1:?usage: scripts/build.sh run|kubernetes|all|fuzz}
 
 echo "[1/2] tools and libraries"
 scripts/install-tools.sh build

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the missing tools for a task. Does nothing if they exist.
-# Usage: install-tools.sh build|rocksdb-source|lint|test|clients|e2e|charts|dist|release
+# Usage: install-tools.sh build|rocksdb-source|lint|test|clients|e2e|helm|crane|charts|dist|release
 set -euo pipefail
 
 BUF_VERSION=1.75.0
@@ -18,7 +18,7 @@ KUSTOMIZE_VERSION=5.8.1
 YQ_VERSION=4.53.2
 scripts=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-what=${1:?usage: install-tools.sh build|rocksdb-source|lint|test|clients|e2e|charts|dist|release}
+what=${1:?usage: install-tools.sh build|rocksdb-source|lint|test|clients|e2e|helm|crane|charts|dist|release}
 
 # A minimal Rust toolchain lacks these.
 if [ "$what" = lint ]; then
@@ -188,13 +188,15 @@ go_program() {
     "$scripts/conda-install.sh" "$cache/bin" "$3=$2" "$1" || "$scripts/go-install.sh" "$4" "v$2"
 }
 
-if [[ $what = charts || $what = release ]]; then
+if [[ $what = helm || $what = charts || $what = release ]]; then
     go_program helm $HELM_VERSION kubernetes-helm helm.sh/helm/v3/cmd/helm
+fi
+if [[ $what = crane || $what = release ]]; then
+    go_program crane $CRANE_VERSION crane github.com/google/go-containerregistry/cmd/crane
 fi
 if [ "$what" = release ]; then
     go_program actionlint $ACTIONLINT_VERSION actionlint github.com/rhysd/actionlint/cmd/actionlint
     go_program cosign $COSIGN_VERSION cosign github.com/sigstore/cosign/v3/cmd/cosign
-    go_program crane $CRANE_VERSION crane github.com/google/go-containerregistry/cmd/crane
     go_program kustomize $KUSTOMIZE_VERSION kustomize sigs.k8s.io/kustomize/kustomize/v5
 fi
 if [ "$what" = release ] || [ "$what" = charts ]; then

@@ -34,27 +34,28 @@ else
         scripts/build-image.sh node "$CARILLON_SECOND_NODE_IMAGE" "$work/two.tar"
         scripts/build-image.sh node "$CARILLON_FAULTY_NODE_IMAGE" "$work/faulty.tar" \
             CARILLON_FAILPOINTS=gateway.list_edits=error
-        scripts/build-image.sh operator carillon.test/operator:one "$work/operator.tar"
         "$bed/load" "$work"/*.tar
         rm "$work"/*.tar
         wait $crd_versions
         gateway_api=$(GOFLAGS=-modcacherw GOPATH=$CARILLON_CACHE/go/path \
             go mod download -json sigs.k8s.io/gateway-api@v1.4.0 | jq -r .Dir)
         export CARILLON_GATEWAY_API=$gateway_api/config/crd/standard
-        # Install the chart with one operator, and then upgrade it to two. The tests kill the leader
-        # often, so its Lease is short. All tests wait for it, so it gets CPU time first.
-        for replicas in 1 2; do
-            "$CARILLON_CACHE/bin/helm" upgrade --install carillon charts/carillon \
-                --namespace carillon-system --create-namespace --wait --timeout 2m \
-                --set replicas=$replicas --set image.repository=carillon.test/operator \
-                --set-string image.tag=one --set leaseDurationSeconds=5 \
-                --set resources.requests.cpu=500m >/dev/null
-        done
+        # With a state of its own, the script leaves a developer's demo in another context alone.
+        export SKIP_BUILD=1 CARILLON_DEMO_STATE=$work/demo PATH=$CARILLON_CACHE/bin:$CARILLON_CACHE/kubernetes/bin:$PATH
+        unset CONTEXT REGISTRY
+        scripts/run-kubernetes.sh install
+        [ $# != 0 ] || PYTHONPATH=tests/compatibility:clients/examples/tests \
+            "$(tests/compatibility/venv.sh)/bin/python" -B -m pytest -ra --exitfirst -p no:cacheprovider \
+            "$here/test_run_kubernetes.py"
+        # The tests kill the leader of two operators often, so its Lease is short. All tests wait for
+        # it, so it gets CPU time first.
+        helm upgrade carillon charts/carillon --namespace carillon-system --reuse-values --wait --timeout 2m \
+            --set replicas=2,leaseDurationSeconds=5,resources.requests.cpu=500m >/dev/null
         start_s3
         # The examples in the documentation must be valid.
         "$bed/kubectl" apply --dry-run=server --filename docs/examples/kubernetes >/dev/null
-        "$bed/kubectl" apply --dry-run=server --server-side --force-conflicts \
-            --filename charts/bundle.yaml >/dev/null
+        scripts/render-bundle.sh charts/carillon --set image.repository=a,nodeImage.repository=b |
+            "$bed/kubectl" apply --dry-run=server --server-side --force-conflicts --filename - >/dev/null
         [ $# != 0 ] || export CARILLON_MEASUREMENTS=$work/measurements
     else
         untested+=("the image of a node: carillon-node is not built")

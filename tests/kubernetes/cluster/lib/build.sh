@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs of the test bed into $BIN. Kubernetes comes from conda-forge if micromamba is
 # installed. The others are built from their Go modules. Does nothing if the sources and the version of
-# Go are the same as before.
+# Go are the same as before. With --check it only checks the version of Go.
 set -euo pipefail
 . "$(dirname "$0")/settings.sh"
 . "$ROOT/scripts/environment.sh"
@@ -13,10 +13,11 @@ KUBERNETES=1.34.4
 KUBERNETES_PREBUILT=1.34.3
 COMPONENTS=(kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy kubectl)
 
-minor=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null | sed -n 's/^go1\.\([0-9]*\).*/\1/p')
+minor=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null | sed -n 's/^go1\.\([0-9]*\).*/\1/p' || true)
 [ "${minor:-0}" -ge $GO_MINOR_MIN ] ||
     fail "the test bed is built with Go 1.$GO_MINOR_MIN or newer, and this machine has ${minor:+only 1.}${minor:-none}" \
         "install it, or set KUBECONFIG to use another cluster"
+[ "${1:-}" != --check ] || exit 0
 
 key=$(cd "$BED" && find kube coredns pause lib/build.sh -type f | LC_ALL=C sort | xargs cat |
     sha256sum | cut -c 1-16)-go1.$minor
@@ -25,7 +26,10 @@ if [ "$(cat "$BIN/made-for" 2>/dev/null)" = "$key" ]; then
 fi
 mkdir -p "$BIN"
 exec 9>"$STATE/build.lock"
-flock 9
+flock --nonblock 9 || {
+    say "waiting for the build of the test bed (some minutes, once)"
+    flock 9
+}
 if [ "$(cat "$BIN/made-for" 2>/dev/null)" = "$key" ]; then
     exit
 fi

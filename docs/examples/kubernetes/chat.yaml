@@ -1,0 +1,11 @@
+# The smallest cluster that survives the loss of a node. `make run-kubernetes` applies it.
+apiVersion: carillon.dev/v1alpha1
+kind: ImCluster
+metadata: {name: chat}
+spec:
+  version: 0.3.0
+  nodes: 3
+  storage: {size: 5Gi}
+  search: {enabled: true}
+  web: {origins: ["http://localhost:7800"]}
+  auth: {jwks: {name: chat-jwks, key: jwks.json}}
