@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use object_store::ObjectStore;
+use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 
 use carillon_config::address;
@@ -24,9 +25,7 @@ pub const BACKUP_VARIABLES: &str = "CARILLON_BACKUP_";
 /// When the directory cannot be used, or an environment variable is invalid.
 pub fn open(store: &str, purposes: &[&str]) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
     if let Some(directory) = address::directory(store) {
-        std::fs::create_dir_all(directory)?;
-        let files = object_store::local::LocalFileSystem::new_with_prefix(directory)?;
-        return Ok((Arc::new(files), Path::ROOT));
+        return Ok((Arc::new(open_directory(directory)?), Path::ROOT));
     }
     let url = store.parse()?;
     let own = purposes.iter().flat_map(|purpose| {
@@ -37,4 +36,14 @@ pub fn open(store: &str, purposes: &[&str]) -> anyhow::Result<(Arc<dyn ObjectSto
     });
     let (store, prefix) = object_store::parse_url_opts(&url, std::env::vars().chain(own))?;
     Ok((store.into(), prefix))
+}
+
+/// Opens or creates a store in a directory. As in a bucket, an object is durable once its write has
+/// returned: the cold tier then deletes the other copies.
+///
+/// # Errors
+/// When the directory cannot be used.
+pub fn open_directory(directory: &std::path::Path) -> anyhow::Result<LocalFileSystem> {
+    carillon_log::directory::create(directory)?;
+    Ok(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true))
 }

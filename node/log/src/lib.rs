@@ -18,6 +18,7 @@
 //!   durable.
 
 mod allocator;
+pub mod directory;
 mod engine;
 mod error;
 pub mod failpoint;

@@ -40,7 +40,7 @@ pub(crate) struct RecoveredFiles {
 /// Opens the log's directory and replays the segments.
 pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
     let dir = &options.dir;
-    std::fs::create_dir_all(dir).map_err(LogError::io("create", dir))?;
+    crate::directory::create(dir).map_err(LogError::io("create", dir))?;
     let lock = DirLock::acquire(dir)?;
     let files = open_segments(dir)?;
     let mut replay = Replay::default();

@@ -33,9 +33,7 @@ pub(crate) fn path(dir: &Path, number: SegmentNumber, suffix: &str) -> PathBuf {
 
 /// Makes renames, creations and deletions in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), LogError> {
-    File::open(dir)
-        .and_then(|dir| dir.sync_all())
-        .map_err(LogError::io("sync the log directory", dir))
+    crate::directory::sync(dir).map_err(LogError::io("sync the log directory", dir))
 }
 
 /// A segment file with a valid header.

@@ -37,7 +37,7 @@ pub fn set_umask() {
 /// Creates a directory of the node, or makes the node's files in it private. The directory itself
 /// becomes private unless it has other entries.
 pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
-    fs::create_dir_all(directory)?;
+    carillon_log::directory::create(directory)?;
     let (mut pending, mut is_shared) = (Vec::new(), false);
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();

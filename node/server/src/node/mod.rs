@@ -542,6 +542,12 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
             })
         }
     };
+    // RocksDB would create its directories, but not sync their parents.
+    let warm = options.warm.as_ref().map(|warm| &warm.path);
+    for directory in std::iter::once(&options.path).chain(warm) {
+        carillon_log::directory::create(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+    }
     options.failpoint = carillon_log::failpoint::hit;
     options.on_fatal = Arc::new(|error| die(&format!("state store: {error}")));
     Store::open(&options).context("state store")

@@ -30,7 +30,7 @@ use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, WriteMultipart};
 
-use carillon_base::clock;
+use carillon_base::{clock, objects};
 
 const KEY_FILE: &str = "key";
 const KEY_BYTES: usize = 32;
@@ -53,9 +53,8 @@ impl LocalFiles {
     /// Opens the store. Creates the directory if it is missing.
     pub fn open(directory: &std::path::Path, http: SocketAddr) -> anyhow::Result<Arc<Self>> {
         let opened = || format!("the directory {}", directory.display());
-        fs::create_dir_all(directory).with_context(opened)?;
         Ok(Arc::new(Self {
-            files: Arc::new(LocalFileSystem::new_with_prefix(directory)?),
+            files: Arc::new(objects::open_directory(directory).with_context(opened)?),
             key: key(directory).with_context(opened)?,
             http,
         }))
@@ -143,6 +142,7 @@ fn key(directory: &std::path::Path) -> std::io::Result<hmac::Key> {
     if !path.exists() {
         let mine = directory.join(format!("{KEY_FILE}-{:016x}", rand::random::<u64>()));
         fs::write(&mine, rand::random::<[u8; KEY_BYTES]>())?;
+        fs::File::open(&mine)?.sync_all()?;
         // Unlike a rename, a link does not replace an existing key.
         let linked = fs::hard_link(&mine, &path);
         fs::remove_file(&mine)?;
@@ -151,6 +151,7 @@ fn key(directory: &std::path::Path) -> std::io::Result<hmac::Key> {
             _ => {}
         }
     }
+    carillon_log::directory::sync(directory)?;
     Ok(hmac::Key::new(hmac::HMAC_SHA256, &fs::read(path)?))
 }
 
