@@ -19,7 +19,7 @@ minor=$(GOTOOLCHAIN=local go env GOVERSION 2>/dev/null | sed -n 's/^go1\.\([0-9]
         "install it, or set KUBECONFIG to use another cluster"
 [ "${1:-}" != --check ] || exit 0
 
-key=$(cd "$BED" && find kube coredns pause lib/build.sh -type f | LC_ALL=C sort | xargs cat |
+key=$(cd "$BED" && find kube addons pause lib/build.sh -type f | LC_ALL=C sort | xargs cat |
     sha256sum | cut -c 1-16)-go1.$minor
 if [ "$(cat "$BIN/made-for" 2>/dev/null)" = "$key" ]; then
     exit
@@ -42,7 +42,8 @@ build() {
     mv "$program.new" "$program"
 }
 say "building etcd, CoreDNS and the test bed's own programs (some minutes, once)"
-for directory in pause coredns kube/etcd kube/disks; do
+# The two add-ons are one module, so that the client of Kubernetes compiles only once.
+for directory in pause addons/coredns addons/disks kube/etcd; do
     build $directory
 done
 

@@ -1,4 +1,4 @@
-module carillon.test/coredns
+module carillon.test/addons
 
 go 1.24.0
 
