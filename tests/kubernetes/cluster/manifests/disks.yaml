@@ -1,4 +1,4 @@
-# Storage classes of the cluster's own disks (kube/disks.go). This one is a disk of a single node,
+# Storage classes of the cluster's own disks (addons/disks). This one is a disk of a single node,
 # and is lost with it.
 apiVersion: storage.k8s.io/v1
 kind: StorageClass

@@ -8,8 +8,9 @@ import (
 
 	core "k8s.io/api/core/v1"
 	storage "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
-	"k8s.io/client-go/informers"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	storagelisters "k8s.io/client-go/listers/storage/v1"
@@ -52,15 +53,6 @@ func main() {
 	}
 	config.QPS, config.Burst = 200, 400
 	client := kubernetes.NewForConfigOrDie(config)
-	factory := informers.NewSharedInformerFactory(client, 0)
-	seen := controller{
-		client:  client,
-		claims:  factory.Core().V1().PersistentVolumeClaims().Lister(),
-		volumes: factory.Core().V1().PersistentVolumes().Lister(),
-		nodes:   factory.Core().V1().Nodes().Lister(),
-		classes: factory.Storage().V1().StorageClasses().Lister(),
-		root:    *root,
-	}
 	// One pending event is enough: each reconciliation checks all objects.
 	changed := make(chan struct{}, 1)
 	wake := func(any) {
@@ -72,11 +64,26 @@ func main() {
 	on := cache.ResourceEventHandlerFuncs{
 		AddFunc: wake, DeleteFunc: wake, UpdateFunc: func(_, now any) { wake(now) },
 	}
-	factory.Core().V1().PersistentVolumeClaims().Informer().AddEventHandler(on)
-	factory.Core().V1().PersistentVolumes().Informer().AddEventHandler(on)
-	factory.Storage().V1().StorageClasses().Informer().AddEventHandler(on)
-	factory.Start(context.Background().Done())
-	factory.WaitForCacheSync(context.Background().Done())
+	// The factory of informers would compile a package for each kind of Kubernetes.
+	watch := func(api cache.Getter, resource string, kind runtime.Object) cache.Indexer {
+		source := cache.NewListWatchFromClient(api, resource, core.NamespaceAll, fields.Everything())
+		informer := cache.NewSharedIndexInformer(source, kind, 0, cache.Indexers{})
+		if resource != "nodes" {
+			informer.AddEventHandler(on)
+		}
+		go informer.RunWithContext(context.Background())
+		cache.WaitForCacheSync(nil, informer.HasSynced)
+		return informer.GetIndexer()
+	}
+	coreAPI, storageAPI := client.CoreV1().RESTClient(), client.StorageV1().RESTClient()
+	seen := controller{
+		client:  client,
+		claims:  corelisters.NewPersistentVolumeClaimLister(watch(coreAPI, "persistentvolumeclaims", &core.PersistentVolumeClaim{})),
+		volumes: corelisters.NewPersistentVolumeLister(watch(coreAPI, "persistentvolumes", &core.PersistentVolume{})),
+		nodes:   corelisters.NewNodeLister(watch(coreAPI, "nodes", &core.Node{})),
+		classes: storagelisters.NewStorageClassLister(watch(storageAPI, "storageclasses", &storage.StorageClass{})),
+		root:    *root,
+	}
 	for {
 		if err := seen.reconcile(context.Background()); err != nil {
 			log.Print(err)
