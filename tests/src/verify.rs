@@ -29,8 +29,9 @@ const CHECKSUM_LIMIT: Duration = Duration::from_secs(20);
 const PAGE_LIMIT: u32 = 500;
 /// Number of entries at the end of an inbox that are read through every node.
 const INBOX_END_ENTRIES: u64 = 100;
-/// Maximum number of attempts of a call of the final scans.
-const TRIES_MAX: u32 = 20;
+/// Maximum number of attempts of a call of the final scans. After many pauses a node counts as
+/// overloaded, and rejects reads for some seconds.
+const TRIES_MAX: u32 = 100;
 /// Delay between two attempts.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
@@ -52,8 +53,8 @@ pub async fn verify_and_keep(cluster: &Cluster, load: Load) -> Result<(Report, H
 pub async fn verify_again(cluster: &Cluster, history: &History) -> Result<Report> {
     let nodes = through(cluster)?;
     let mut last = FinalState::default();
-    let heads = scan_all(&nodes, &history.conversations, &mut last).await?;
-    read_user_states(&nodes, heads.keys(), &mut last).await?;
+    let totals = scan_all(&nodes, &history.conversations, &mut last).await?;
+    read_user_states(&nodes, totals.keys(), &mut last).await?;
     let history = History {
         last,
         ..history.clone()
@@ -93,9 +94,15 @@ async fn verified(nodes: Vec<(String, Chat)>, mut load: Load) -> Result<(Report,
     let started = Instant::now();
     let conversations = load.conversations().clone();
     let mut last = FinalState::default();
-    let heads = scan_all(&nodes, &conversations, &mut last).await?;
-    let delivered = load.wait_delivered(&heads, DELIVERY_LIMIT).await;
-    read_user_states(&nodes, heads.keys(), &mut last).await?;
+    let totals = scan_all(&nodes, &conversations, &mut last).await?;
+    let delivered = load.wait_delivered(&totals, DELIVERY_LIMIT).await;
+    read_user_states(&nodes, totals.keys(), &mut last).await?;
+    let heads = last
+        .inboxes
+        .iter()
+        .map(|scan| (scan.user.clone(), scan.head))
+        .collect();
+    let delivered = delivered.and(load.wait_inboxes(&heads, DELIVERY_LIMIT).await);
     let pace = load.pace();
     let history = History {
         conversations,
@@ -112,26 +119,26 @@ async fn verified(nodes: Vec<(String, Chat)>, mut load: Load) -> Result<(Report,
     Ok((report, history))
 }
 
-/// Scans all conversations, and returns the expected length of each user's inbox.
+/// Scans all conversations, and returns for each user the sum of their last `seq`.
 async fn scan_all(
     nodes: &[(String, Chat)],
     conversations: &BTreeMap<ConversationId, BTreeSet<UserId>>,
     last: &mut FinalState,
-) -> Result<BTreeMap<UserId, InboxSeq>> {
-    let mut heads: BTreeMap<UserId, InboxSeq> = BTreeMap::new();
+) -> Result<BTreeMap<UserId, u64>> {
+    let mut totals: BTreeMap<UserId, u64> = BTreeMap::new();
     for (conversation, members) in conversations {
         let reader = members.first().context("the conversation has no members")?;
         for (number, (via, chat)) in nodes.iter().enumerate() {
             let scan = scan(chat, via, conversation, reader).await?;
             if number == 0 {
                 for member in members {
-                    heads.entry(member.clone()).or_default().0 += scan.last_seq.0;
+                    *totals.entry(member.clone()).or_default() += scan.last_seq.0;
                 }
             }
             last.scans.push(scan);
         }
     }
-    Ok(heads)
+    Ok(totals)
 }
 
 /// Reads the inbox and the conversation list of each user. All nodes read an inbox from the same

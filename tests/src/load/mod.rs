@@ -59,6 +59,8 @@ enum Phase {
 struct Position {
     /// The device has all inbox entries up to this one.
     cursor: InboxSeq,
+    /// The sum of the last delivered `seq` of each conversation.
+    delivered: u64,
     /// Number of messages and changes without an answer.
     outstanding: usize,
     /// Whether the device has stopped sending. Until then it may start new messages.
@@ -254,18 +256,39 @@ impl Load {
         Ok(())
     }
 
-    /// Waits until every device has its user's whole inbox.
+    /// Waits until every device has the last entry of each conversation. `totals` has the sum of
+    /// their `seq` by user. It is no position in the inbox, which also has conversation states.
     pub async fn wait_delivered(
         &mut self,
+        totals: &BTreeMap<UserId, u64>,
+        limit: Duration,
+    ) -> Result<()> {
+        self.wait_devices(totals, |position| position.delivered, limit)
+            .await
+    }
+
+    /// Waits until every device has its user's inbox through a position.
+    pub async fn wait_inboxes(
+        &mut self,
         heads: &BTreeMap<UserId, InboxSeq>,
+        limit: Duration,
+    ) -> Result<()> {
+        self.wait_devices(heads, |position| position.cursor, limit)
+            .await
+    }
+
+    async fn wait_devices<T: Copy + Default + Ord + std::fmt::Display>(
+        &mut self,
+        heads: &BTreeMap<UserId, T>,
+        progress: fn(&Position) -> T,
         limit: Duration,
     ) -> Result<()> {
         let deadline = Instant::now() + limit;
         for (user, position) in &mut self.positions {
             let head = heads.get(user).copied().unwrap_or_default();
-            let delivered = position.wait_for(|position| position.cursor >= head);
+            let delivered = position.wait_for(|position| progress(position) >= head);
             if tokio::time::timeout_at(deadline, delivered).await.is_err() {
-                let cursor = position.borrow().cursor;
+                let cursor = progress(&position.borrow());
                 bail!("a device of {user} is at {cursor} of {head} after {limit:?}");
             }
         }

@@ -199,6 +199,7 @@ impl Device {
     fn publish(&self) {
         let position = Position {
             cursor: self.inbox.cursor(),
+            delivered: self.delivered_through.values().map(|seq| seq.0).sum(),
             outstanding: self.outstanding.len() + self.changing,
             has_stopped_sending: self.phase() != Phase::Sending,
         };
