@@ -62,7 +62,7 @@ LAYERS = {
     ),
     "tests": (
         ["clients and commands", "Kubernetes"],
-        [["tests"], ["tests/kubernetes"]],
+        [["tests", "tests/simulation"], ["tests/kubernetes"]],
     ),
     "fuzzing": (
         ["clients and commands", "program"],

@@ -14,13 +14,14 @@
 //! Owner of the state: [`DiskMonitor`], written by its own task. Invariant: a level ends only when
 //! a quarter more than its threshold is free, so that it does not flap.
 
+use std::ffi::CString;
 use std::io;
+use std::mem::MaybeUninit;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use rustix::fs::statvfs;
 use tokio::sync::watch;
 
 use carillon_config::reserve::Reserve;
@@ -52,6 +53,22 @@ impl Disk {
             bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
             free_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
         })
+    }
+}
+
+#[expect(
+    unsafe_code,
+    reason = "rustix bypasses libc, where the simulation answers this call"
+)]
+fn statvfs(directory: &Path) -> io::Result<libc::statvfs> {
+    let path = CString::new(directory.as_os_str().as_encoded_bytes())?;
+    let mut stats = MaybeUninit::uninit();
+    // SAFETY: both pointers outlive the call, which fills `stats` if it returns 0.
+    unsafe {
+        if libc::statvfs(path.as_ptr(), stats.as_mut_ptr()) != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(stats.assume_init())
     }
 }
 

@@ -105,7 +105,13 @@ pub(super) fn start(
     let runtime = Handle::current();
     let run = move || {
         // Child threads inherit the priority.
-        if let Err(error) = rustix::process::setpriority_process(None, NICENESS) {
+        #[expect(
+            unsafe_code,
+            reason = "rustix bypasses libc, where the simulation answers this call"
+        )]
+        // SAFETY: the call has no pointers.
+        if unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS) } != 0 {
+            let error = std::io::Error::last_os_error();
             tracing::warn!(%error, "cannot lower the priority of the search indexer");
         }
         match Indexer::open(&directory, &options, sources) {

@@ -1,0 +1,53 @@
+//! The commands with which `tests/src/harness/simulation.rs` injects faults. They are text, because
+//! a test that linked this crate could not run without the simulation.
+
+use std::ffi::CStr;
+use std::str::FromStr;
+
+use crate::clock::ClockFault;
+use crate::scheduler::{Event, Turn};
+use crate::{HostId, World};
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn carillon_simulation_inject(command: *const libc::c_char) {
+    let mut turn = Turn::take().expect("the test is in the simulation");
+    turn.inject(&CStr::from_ptr(command).to_string_lossy());
+    turn.wake_all(Event::Fault);
+}
+
+fn parse<T: FromStr>(word: &str) -> T {
+    word.parse()
+        .unwrap_or_else(|_| panic!("invalid argument of a fault: {word}"))
+}
+
+impl World {
+    fn inject(&mut self, command: &str) {
+        let host = |word| HostId(parse(word));
+        match command.split(' ').collect::<Vec<_>>()[..] {
+            ["cut", from, to, is_cut] => self.set_cut((host(from), host(to)), parse(is_cut)),
+            ["delay", from, to, delay_ns] => {
+                let link = self.network.links.entry((host(from), host(to)));
+                link.or_default().delay_ns = parse(delay_ns);
+            }
+            ["clock", id, shift_ns, drift_percent, slept_ns] => {
+                self.hosts.entry(host(id)).or_default().clock = ClockFault {
+                    since_ns: self.now_ns,
+                    shift_ns: parse(shift_ns),
+                    drift_percent: parse(drift_percent),
+                    slept_ns: parse(slept_ns),
+                };
+            }
+            ["syncs", id, delay_ns, fail] => {
+                let host = self.hosts.entry(host(id)).or_default();
+                (host.sync_delay_ns, host.syncs_fail) = (parse(delay_ns), parse(fail));
+            }
+            ["power", ref directory @ ..] => {
+                let cut = self
+                    .disk
+                    .cut_power(directory.join(" ").as_ref(), &mut self.random);
+                cut.expect("cannot undo the unsynced changes");
+            }
+            _ => panic!("unknown fault: {command}"),
+        }
+    }
+}

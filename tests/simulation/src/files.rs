@@ -1,0 +1,200 @@
+//! The functions of libc that change files. What the test itself writes is durable at once.
+
+use std::ffi::{CStr, OsStr};
+use std::fs::{self, File, Metadata};
+use std::mem::ManuallyDrop;
+use std::ops::Range;
+use std::os::fd::FromRawFd as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::slice;
+
+use libc::{c_char, c_int, mode_t};
+
+use crate::disk::NameChange;
+use crate::processes::TEST;
+use crate::scheduler::{Event, Turn};
+use crate::to_libc;
+
+/// The duration of a sync on a disk without a fault.
+const SYNC_NS: Range<u64> = 200_000..2_000_000;
+/// The size that the disk of the temporary directory reports. Three quarters are always free.
+const DISK_BYTES: u64 = 64 << 30;
+
+type CPath = *const c_char;
+
+unsafe fn to_path<'a>(path: CPath) -> &'a Path {
+    OsStr::from_bytes(CStr::from_ptr(path).to_bytes()).as_ref()
+}
+
+unsafe fn metadata(fd: c_int) -> Option<Metadata> {
+    ManuallyDrop::new(File::from_raw_fd(fd)).metadata().ok()
+}
+
+fn path_of(fd: c_int) -> String {
+    format!("/proc/self/fd/{fd}")
+}
+
+impl Turn {
+    /// Sends to a simulated socket. For other descriptors it prepares the real write.
+    pub unsafe fn write(
+        &mut self,
+        fd: c_int,
+        parts: &[&[u8]],
+        offset: Option<u64>,
+    ) -> Option<isize> {
+        if let Some(id) = self.socket_id(fd) {
+            return to_libc(self.send(id, parts));
+        }
+        let file = (fd > libc::STDERR_FILENO).then(|| metadata(fd))??;
+        let process = self.process_id();
+        // The descriptor with which tokio wakes its threads has no links.
+        if !file.is_file() || file.nlink() == 0 {
+            self.wake_all(Event::Readiness(process));
+            return None;
+        }
+        self.process().written.insert(fd);
+        if process != TEST {
+            let mut offset = offset.unwrap_or_else(|| libc::lseek(fd, 0, libc::SEEK_CUR) as u64);
+            for part in parts {
+                let recorded = self.disk.before_write(&path_of(fd), &file, offset, part);
+                recorded.expect("a written file is readable");
+                offset += part.len() as u64;
+            }
+        }
+        None
+    }
+
+    unsafe fn sync(&mut self, fd: c_int) -> Option<c_int> {
+        let usual_end_ns = self.now_ns + self.random.within(SYNC_NS);
+        loop {
+            let end_ns = usual_end_ns.saturating_add(self.host().sync_delay_ns);
+            if !self.wait(Some(Event::Fault), end_ns) {
+                break;
+            }
+        }
+        if self.host().syncs_fail {
+            return to_libc(Err(libc::EIO));
+        }
+        let file = metadata(fd)?;
+        if file.is_dir() {
+            self.disk.sync_directory(&fs::read_link(path_of(fd)).ok()?);
+        } else {
+            self.disk.sync_data(&file);
+        }
+        Some(0)
+    }
+
+    unsafe fn open(&mut self, path: CPath, flags: c_int, mode: mode_t) -> c_int {
+        let is_new = flags & libc::O_CREAT != 0 && !to_path(path).exists();
+        let fd = libc::open64(path, flags, mode);
+        if fd >= 0 && (is_new || flags & libc::O_TRUNC != 0) {
+            // The inode may have belonged to another file.
+            self.disk
+                .sync_data(&metadata(fd).expect("the file is open"));
+            self.process().written.insert(fd);
+        }
+        self.record(fd, path, is_new.then_some(NameChange::Creation))
+    }
+
+    /// Records the changes of a name if their call has succeeded, and returns its result.
+    unsafe fn record(
+        &mut self,
+        result: c_int,
+        path: CPath,
+        changes: impl IntoIterator<Item = NameChange>,
+    ) -> c_int {
+        let changes = Vec::from_iter(changes);
+        if result >= 0 && !changes.is_empty() && self.process_id() != TEST {
+            self.disk.change_name(to_path(path), changes);
+        }
+        result
+    }
+}
+
+replace! {
+    fn write(turn, fd: c_int, data: *const u8, size: usize) -> isize {
+        turn.write(fd, &[slice::from_raw_parts(data, size)], None)
+    }
+
+    fn writev(turn, fd: c_int, parts: *const std::io::IoSlice<'_>, count: c_int) -> isize {
+        let parts = slice::from_raw_parts(parts, count as usize).iter();
+        turn.write(fd, &parts.map(|part| &**part).collect::<Vec<_>>(), None)
+    }
+
+    fn pwrite(turn, fd: c_int, data: *const u8, size: usize, offset: u64) -> isize {
+        turn.write(fd, &[slice::from_raw_parts(data, size)], Some(offset))
+    }
+
+    fn pwrite64(turn, fd: c_int, data: *const u8, size: usize, offset: u64) -> isize {
+        turn.write(fd, &[slice::from_raw_parts(data, size)], Some(offset))
+    }
+
+    fn fsync(turn, fd: c_int) -> c_int {
+        turn.sync(fd)
+    }
+
+    fn fdatasync(turn, fd: c_int) -> c_int {
+        turn.sync(fd)
+    }
+
+    fn open(turn, path: CPath, flags: c_int, mode: mode_t) -> c_int {
+        Some(turn.open(path, flags, mode))
+    }
+
+    fn open64(turn, path: CPath, flags: c_int, mode: mode_t) -> c_int {
+        Some(turn.open(path, flags, mode))
+    }
+
+    fn close(turn, fd: c_int) -> c_int {
+        turn.close_descriptor(fd);
+        // The kernel has dated the file with the real clock.
+        if turn.process().written.remove(&fd) {
+            libc::futimens(fd, [turn.read_clock(libc::CLOCK_REALTIME); 2].as_ptr());
+        }
+        None
+    }
+
+    fn mkdir(turn, path: CPath, mode: mode_t) -> c_int {
+        Some(turn.record(libc::mkdir(path, mode), path, [NameChange::Creation]))
+    }
+
+    fn link(turn, old: CPath, new: CPath) -> c_int {
+        Some(turn.record(libc::link(old, new), new, [NameChange::Creation]))
+    }
+
+    fn linkat(turn, old_base: c_int, old: CPath, new_base: c_int, new: CPath, flags: c_int) -> c_int {
+        let result = libc::linkat(old_base, old, new_base, new, flags);
+        Some(turn.record(result, new, [NameChange::Creation]))
+    }
+
+    fn rename(turn, old: CPath, new: CPath) -> c_int {
+        let deletion = turn.disk.before_deletion(to_path(new));
+        let changes = deletion.into_iter().chain([NameChange::Rename(to_path(old).to_owned())]);
+        Some(turn.record(libc::rename(old, new), new, changes))
+    }
+
+    fn unlink(turn, path: CPath) -> c_int {
+        let deletion = turn.disk.before_deletion(to_path(path));
+        Some(turn.record(libc::unlink(path), path, deletion))
+    }
+
+    // RocksDB reserves 70 MB for some small files, which takes long in memory.
+    fn fallocate(_, fd: c_int, mode: c_int, offset: i64, size: i64) -> c_int {
+        (mode == libc::FALLOC_FL_KEEP_SIZE).then_some(0)
+    }
+
+    // Other programs change the real free space. A mounted small disk reports its own.
+    fn statvfs(_, path: CPath, disk: *mut libc::statvfs) -> c_int {
+        let device = |path: &Path| path.metadata().ok().map(|file| file.dev());
+        let is_shared = device(to_path(path))? == device(&std::env::temp_dir())?;
+        (is_shared && libc::statvfs(path, disk) == 0).then(|| {
+            let disk = &mut *disk;
+            disk.f_blocks = DISK_BYTES / disk.f_frsize;
+            disk.f_bfree = disk.f_blocks / 4 * 3;
+            disk.f_bavail = disk.f_bfree;
+            0
+        })
+    }
+}
