@@ -21,7 +21,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use world::World;
 
-const SEEDS: u64 = 6_000;
+const SEEDS: u64 = 600;
+/// With `CARILLON_TEST_SOAK`, which `make soak` sets.
+const SOAK_SEEDS: u64 = 6_000;
 /// The number of ticks with faults.
 const TICKS: u64 = 160;
 
@@ -72,8 +74,9 @@ fn simulated_clusters_survive_faults_and_converge() {
         simulate(seed.parse().expect("CARILLON_TEST_SEED is a number"), true);
         return;
     }
+    let seeds = std::env::var("CARILLON_TEST_SOAK").map_or(SEEDS, |_| SOAK_SEEDS);
     let done = std::thread::scope(|scope| {
-        let halves = [0, 1].map(|half| scope.spawn(move || range((half..SEEDS).step_by(2))));
+        let halves = [0, 1].map(|half| scope.spawn(move || range((half..seeds).step_by(2))));
         halves
             .into_iter()
             .map(|half| half.join().expect("the simulations of this thread succeed"))
@@ -81,6 +84,6 @@ fn simulated_clusters_survive_faults_and_converge() {
     });
     let CompletionCounts { moves, merges } = done;
     // Faults test little when few moves and merges run.
-    assert!(moves > SEEDS, "only {moves} moves were completed");
-    assert!(merges > SEEDS / 4, "only {merges} merges were completed");
+    assert!(moves > seeds, "only {moves} moves were completed");
+    assert!(merges > seeds / 4, "only {merges} merges were completed");
 }

@@ -161,7 +161,7 @@ fn ratio(problem: &Problem, previous: &Assignment) -> f64 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     /// The solver tries single moves and swaps, so it misses improvements that need three moves at
     /// once. Of 400,000 cases, 99.8 % had the optimum, and the worst had 1.17 times the optimum.

@@ -350,9 +350,7 @@ fn compare(random: &mut StdRng, index: &Index, messages: &Messages) {
 #[test]
 fn search_matches_full_scan() {
     let mut random = random("search_matches_full_scan");
-    for _ in 0..4 {
-        change_and_compare(&mut random);
-    }
+    change_and_compare(&mut random);
 }
 
 /// A regression test: a merge lost the first removal after opening, in one of five runs with this

@@ -21,6 +21,8 @@ use world::{World, WrongPlan};
 
 /// Number of simulated clusters in one run.
 const SEEDS: u64 = 3_000;
+/// `make test` runs this many of them. `make soak` sets `CARILLON_TEST_SOAK`, and runs all.
+const USUAL_SEEDS: u64 = 300;
 /// Number of simulated clusters whose claims are pruned.
 const PRUNING_SEEDS: usize = 200;
 /// Number of ticks with faults.
@@ -49,8 +51,9 @@ fn seeds() -> Vec<u64> {
 
 #[test]
 fn simulated_clusters_converge_without_violating_invariants() {
+    let count = std::env::var("CARILLON_TEST_SOAK").map_or(USUAL_SEEDS, |_| SEEDS);
     let mut disruptions = 0;
-    for seed in seeds() {
+    for seed in seeds().into_iter().take(count as usize) {
         match catch_unwind(AssertUnwindSafe(|| run(seed, WrongPlan::None))) {
             Ok(some) => disruptions += some,
             Err(_) => panic!("seed {seed} failed; see the message above"),
@@ -59,7 +62,7 @@ fn simulated_clusters_converge_without_violating_invariants() {
     println!("{disruptions} disruptions");
     let all = std::env::var("CARILLON_SEED").is_err();
     assert!(
-        !all || disruptions > SEEDS,
+        !all || disruptions > count,
         "too few disruptions: the test proves nothing"
     );
 }
