@@ -7,7 +7,7 @@ help:
 	@echo 'make run-kubernetes    the same on Kubernetes: kind, k3d, minikube, or a test bed on this machine'
 	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
 	@echo 'make build  build all programs and tests'
-	@echo 'make test   run the tests of the server that need no Kubernetes'
+	@echo 'make test   run the tests of the server that need no Kubernetes; TESTS=power selects some'
 	@echo 'make test-clients  test the SDKs, and play their scenarios against a cluster'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
@@ -36,7 +36,7 @@ build:
 test:
 	@scripts/install-tools.sh test
 	@scripts/build.sh all
-	@scripts/test.sh
+	@scripts/test.sh $(TESTS)
 
 test-clients:
 	@scripts/install-tools.sh clients

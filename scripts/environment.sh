@@ -33,3 +33,11 @@ print_failures() {
         /^thread .* panicked at |^Error: / {print test ":"; left = 8}
         left-- > 0 && !/^$/ {print substr($0, 1, 2000)}' "$1"
 }
+
+# run_nextest REPORT ARGUMENT...: runs tests with nextest, which writes a report in the format of JUnit.
+run_nextest() {
+    printf '[store]\ndir = "%s"\n[profile.default.junit]\npath = "%s"\n' "$CARGO_TARGET_DIR/nextest" "$1" >"$1.toml"
+    # Backtraces of errors would only hide their messages.
+    RUST_LIB_BACKTRACE=0 "$CARILLON_CACHE/bin/cargo-nextest" nextest run $CARILLON_TESTED --locked --cargo-quiet \
+        --tool-config-file "carillon:$1.toml" "${@:2}"
+}

@@ -6,8 +6,9 @@ set -euo pipefail
 BUF_VERSION=1.75.0
 CARGO_CYCLONEDX_VERSION=0.5.10
 CARGO_DEB_VERSION=3.8.0
-# conda-forge has prebuilt programs of these two versions.
+# conda-forge has prebuilt programs of these three versions.
 CARGO_DENY_VERSION=0.19.0
+CARGO_NEXTEST_VERSION=0.9.132
 HELM_VERSION=3.19.0
 VALE_VERSION=v3.26.0
 # These come from conda-forge, too, or else from their Go modules.
@@ -55,6 +56,10 @@ fi
 # Tests of network partitions create network namespaces with `ip`. Only root may do this.
 if [ "$what" = test ] && [ "$(id -u)" = 0 ] && ! command -v ip >/dev/null; then
     packages+=(iproute2)
+fi
+# Tests of power cuts put ext4 on loop devices.
+if [ "$what" = test ] && [ "$(id -u)" = 0 ] && ! command -v mkfs.ext4 >/dev/null; then
+    packages+=(e2fsprogs)
 fi
 # The tests of web pages need a browser, and are skipped without one. Ubuntu has Chromium only as a snap.
 if [ "$what" = test ] && [ "$(id -u)" = 0 ] && grep -qsx ID=debian /etc/os-release &&
@@ -137,7 +142,7 @@ fi
 # cargo_program NAME VERSION: installs a cargo subcommand, compiled without optimization to save minutes.
 cargo_program() {
     local name=$1 version=$2 have
-    have=$("$cache/bin/$name" "${name#cargo-}" --version 2>/dev/null | awk '{print $NF}' || true)
+    have=$("$cache/bin/$name" "${name#cargo-}" --version 2>/dev/null | awk 'NR == 1 {print $2}' || true)
     if [ "$have" != "$version" ]; then
         echo "installs: $name $version (compiles for some minutes, once)"
         CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 \
@@ -150,6 +155,10 @@ cargo_program() {
 if [[ $what = lint || $what = dist ]]; then
     "$scripts/conda-install.sh" "$cache/bin" cargo-deny=$CARGO_DENY_VERSION cargo-deny ||
         cargo_program cargo-deny $CARGO_DENY_VERSION
+fi
+if [ "$what" = test ]; then
+    "$scripts/conda-install.sh" "$cache/bin" cargo-nextest=$CARGO_NEXTEST_VERSION cargo-nextest ||
+        cargo_program cargo-nextest $CARGO_NEXTEST_VERSION
 fi
 if [ "$what" = dist ]; then
     cargo_program cargo-deb "$CARGO_DEB_VERSION"

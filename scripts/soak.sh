@@ -1,40 +1,54 @@
 #!/usr/bin/env bash
-# Repeats the run of tests/cluster/soak.rs with new seeds, and prints what was injected and which seeds failed.
-#   scripts/soak.sh MINUTES
-# With CARILLON_TEST_SEED it makes one run. Ctrl-C prints the results so far.
+# Runs tests/cluster/soak.rs with new seeds on all cores, and prints what was injected and which seeds failed.
+#   scripts/soak.sh MINUTES [TEST]
+# The model tests come first. With TEST, a full name in tests/cluster, only that test runs.
+# Ctrl-C prints the results so far.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
-minutes=${1:?usage: scripts/soak.sh MINUTES}
-export CARILLON_NODE_BIN=${CARILLON_NODE_BIN:-$CARILLON_BIN_DIR/carillon-node} RUST_LIB_BACKTRACE=0
+minutes=${1:?usage: scripts/soak.sh MINUTES [TEST]}
+test=${2:-soak::cluster_survives_random_combinations_of_faults}
+executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
+    sed -n 's|.* cluster/main.rs (\(.*\))$|\1|p')
 logs=$CARILLON_CACHE/soak/$(date +%Y%m%d-%H%M%S)
 mkdir -p "$logs"
 echo "logs: $logs"
-runs=0 failed=() is_last=${CARILLON_TEST_SEED:+true}
-trap 'is_last=true is_interrupted=true' INT
+# `make test` runs about a tenth of the cases of the model tests, and always the same.
+if [ -z "${2:-}" ]; then
+    CARILLON_TEST_SOAK=1 PROPTEST_CASES=1000 run_nextest "$logs/models.xml" --filterset \
+        'package(carillon-control) | package(carillon-operator-plan) | binary_id(carillon-core::model)'
+fi
+cd tests
 
-while :; do
-    seed=${CARILLON_TEST_SEED:-$SRANDOM} result=passed
-    CARILLON_TEST_SEED=$seed cargo test $CARILLON_TESTED --locked --quiet --test cluster -- \
-        --ignored --nocapture soak:: >"$logs/$seed.log" 2>&1 || result=FAILED
-    if [ -n "${is_interrupted:-}" ]; then
-        rm "$logs/$seed.log"
-        break
-    fi
-    runs=$((runs + 1))
-    [ $result = passed ] || failed+=("$seed")
-    echo "$((SECONDS / 60)) of $minutes min: seed $seed $result ($(grep -m 1 ' nodes, ' "$logs/$seed.log"))"
-    if [ -n "$is_last" ] || [ $SECONDS -ge $((minutes * 60)) ]; then
-        break
-    fi
+run_seeds() {
+    local seed result
+    while [[ $SECONDS -lt $((minutes * 60)) && ! -e $logs/stop ]]; do
+        seed=$SRANDOM result=passed
+        CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 ./run-test.sh simulation "$executable" \
+            --exact "$test" --nocapture >"$logs/$seed" 2>&1 || result=failed
+        if grep -E '^SKIPPED: |^running 0 tests' "$logs/$seed"; then
+            result=failed
+            : >"$logs/stop"
+        fi
+        mv "$logs/$seed" "$logs/$seed.$result"
+        echo "$((SECONDS / 60)) of $minutes min: seed $seed $result"
+    done
+}
+
+trap ': >"$logs/stop"' INT TERM
+for core in $(seq "$(nproc)"); do
+    (trap '' INT && run_seeds "$core") &
 done
+until wait; do echo "waiting for the running seeds"; done
 
-[ $runs -gt 0 ] || exit 1
-echo "== $runs runs, ${#failed[@]} failed"
+shopt -s nullglob
+passed=("$logs"/*.passed) failed=("$logs"/*.failed)
 awk '/^count: / {count[$2] += $3} / finished in .* acknowledged/ {count["(acknowledged messages)"] += $5}
-    END {for (name in count) printf "%10d  %s\n", count[name], name}' "$logs"/*.log | sort -k 2
-for seed in "${failed[@]}"; do
-    print_failures "$logs/$seed.log"
-    echo "repeat it with: CARILLON_TEST_SEED=$seed make soak"
+    /^simulated / {count["(simulated seconds)"] += $2}
+    END {for (name in count) printf "%10d  %s\n", count[name], name}' "${passed[@]}" /dev/null | sort -k 2
+for log in "${failed[@]}"; do
+    print_failures "$log"
+    grep '^REPEAT: ' "$log" || true
 done
+echo "seeds: ${#passed[@]} passed, ${#failed[@]} failed"
 [ ${#failed[@]} = 0 ]

@@ -1,42 +1,31 @@
 #!/usr/bin/env bash
-# Runs all tests that need no Kubernetes: unit and model tests, tests of a cluster of real processes, and
-# tests with third-party clients. `make test` builds the binaries first.
+# Runs all tests that need no Kubernetes, and prints one summary. `make test` builds the binaries first.
+#   scripts/test.sh [NEXTEST-ARGUMENT]...
+# With arguments, such as a part of a test's name, it runs only tests in Rust.
 set -euo pipefail
+cd "$(dirname "$0")/.."
 . scripts/environment.sh
-export CARILLON_NODE_BIN=${CARILLON_NODE_BIN:-$CARILLON_BIN_DIR/carillon-node}
-# Backtraces of errors would only hide their messages.
-export RUST_LIB_BACKTRACE=0
+results=$(mktemp -d)
+# The reports of the last run stay, with the output of each test.
+trap 'rm -rf "$CARILLON_CACHE/test-results"; mv "$results" "$CARILLON_CACHE/test-results"' EXIT
+# New cases belong into `make soak`, so that a change is not blamed for an old bug.
+export PROPTEST_RNG_SEED=${CARILLON_TEST_SEED:-1}
 
-# run COMMAND...: runs tests, and repeats the reasons of all failures at the end, after the logs of the nodes.
-run() {
-    local output
-    output=$(mktemp)
-    if ! "$@" 2>&1 | tee "$output"; then
-        print_failures "$output"
-        rm "$output"
-        return 1
-    fi
-    rm "$output"
+# suite NAME COMMAND...: records the output, the CPU time and the exit code for the summary.
+suite() {
+    local status=0
+    tests/run-test.sh "$@" >"$results/$1.log" 2>&1 || status=$?
+    echo $status >"$results/$1.status"
 }
 
-run cargo test $CARILLON_TESTED --locked --no-fail-fast --lib --bins --tests
-run cargo test $CARILLON_TESTED --locked --doc
-tests/compatibility/run.sh
-scripts/check-live-metrics.sh
+# These mostly wait, so they run beside the others. As a part of the pipeline they also get Ctrl-C.
+other_suites() {
+    suite other-clients tests/compatibility/run.sh --junit-xml "$results/other-clients.xml"
+    suite metrics scripts/check-live-metrics.sh
+    suite doctests cargo test $CARILLON_TESTED --locked --doc
+}
 
-# List the tests that were skipped because this machine does not allow them.
-untested=()
-if [ "$(id -u)" != 0 ]; then
-    untested+=("a full disk: only root may mount one")
-fi
-skipped=$(cargo test $CARILLON_TESTED --locked --lib -- --exact --nocapture \
-    harness::network::tests::link_can_be_cut_in_one_or_both_directions 2>/dev/null | sed -n 's/.*SKIPPED: //p')
-if [ -n "$skipped" ]; then
-    untested+=("$skipped")
-fi
-if [ ${#untested[@]} = 0 ]; then
-    echo "all tests passed"
-else
-    printf -v list '; %s' "${untested[@]}"
-    echo "all tests passed, but NOT tested: ${list:2}"
-fi
+status=0
+{ [ $# != 0 ] || other_suites; } | run_nextest "$results/rust.xml" "$@" || status=$?
+echo $status >"$results/rust.status"
+scripts/test-summary.py "$results" $SECONDS

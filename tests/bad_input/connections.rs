@@ -18,7 +18,8 @@ const SILENT: usize = 5_000;
 /// Connections that open a `Connect` stream and never send a hello.
 const WITHOUT_HELLO: usize = 5_000;
 /// Connections that are opened at the same time.
-const OPENING_MAX: usize = 200;
+/// With more than the accept queue of 128, many would wait a second for their next SYN.
+const OPENING_MAX: usize = 64;
 /// Maximum memory growth of a node with all of these connections.
 const GROWTH_BYTES_MAX: u64 = 384 << 20;
 /// Time limit for a regular client while the connections are open.

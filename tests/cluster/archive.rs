@@ -23,6 +23,8 @@ use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 /// Time limit until a change is in the archive.
 const ARCHIVE_LIMIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// In virtual time, a client without pauses would send thousands of messages a second.
+const SEND_INTERVAL: Duration = Duration::from_millis(40);
 /// How long clients keep sending after the target time of the restore.
 const SEND_AFTER_TARGET: Duration = Duration::from_secs(1);
 
@@ -66,6 +68,7 @@ async fn write(api: Api, user: &str, stop: &AtomicBool) -> Result<Vec<TimedMessa
             says,
             place: (sent.seq, sent.sent_at_ms),
         });
+        sleep(SEND_INTERVAL).await;
     }
     Ok(all)
 }

@@ -188,8 +188,7 @@ async fn ban_during_partition(network: Network) -> Result<()> {
 
 #[test]
 fn unreachable_node_applies_a_ban_when_it_is_back() {
-    if let Some(reason) = Network::impossible() {
-        println!("SKIPPED: partitions of the network need namespaces: {reason}");
+    if !Network::require() {
         return;
     }
     let outcome = Network::run(3, |network| {

@@ -9,9 +9,10 @@ use carillon_proto::admin::{ClockState, NodeStatus, TransferLeaderRequest};
 use carillon_proto::v1;
 use carillon_tests::access::Access;
 use carillon_tests::harness::{
-    ClockFault, Clocks, Cluster, ClusterCredentials, ClusterOptions, http_get, since_epoch,
+    ClockFault, Cluster, ClusterCredentials, ClusterOptions, http_get, require_simulation,
+    since_epoch,
 };
-use carillon_tests::load::{Load, LoadOptions};
+use carillon_tests::load::Load;
 use carillon_tests::rpc::{self, Chat};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::times::{TimedMessages, check_dates};
@@ -58,18 +59,18 @@ async fn wait_skewed(cluster: &Cluster, id: u64) -> Result<NodeStatus> {
 
 /// Sets a fault on the node with the most leaders. Its clients create timers before the node has
 /// transferred its leaderships. Returns the node.
-async fn skew_leader(cluster: &Cluster, clocks: &mut Clocks, fault: ClockFault) -> Result<u64> {
+async fn skew_leader(cluster: &Cluster, fault: ClockFault) -> Result<u64> {
     let id = cluster.leader_heavy_node().await?;
     println!("node {id}: {fault:?}");
-    clocks.set(id, fault)?;
+    cluster.set_clock(id, fault)?;
     let soon = TimedMessages::create(&chat(cluster, id)?, 1).await?;
     wait_skewed(cluster, id).await?;
     soon.wait_done(&chat(cluster, id)?, 0).await?;
     Ok(id)
 }
 
-async fn correct(cluster: &Cluster, clocks: &mut Clocks, id: u64) -> Result<()> {
-    clocks.set(id, ClockFault::default())?;
+async fn correct(cluster: &Cluster, id: u64) -> Result<()> {
+    cluster.set_clock(id, ClockFault::default())?;
     wait_state(cluster, id, ClockState::Synchronized).await?;
     Ok(())
 }
@@ -106,18 +107,18 @@ async fn check_reports(cluster: &Cluster, id: u64) -> Result<()> {
     Ok(())
 }
 
-async fn inject_faults(cluster: &mut Cluster, load: &Load, clocks: &mut Clocks) -> Result<()> {
+async fn inject_faults(cluster: &mut Cluster, load: &Load) -> Result<()> {
     let later = TimedMessages::create(&chat(cluster, 1)?, WEEK_S).await?;
     for fault in [
         ClockFault::shifted(-40 * DAY_MS),
         ClockFault::drifting(300),
         ClockFault::drifting(-100),
     ] {
-        let id = skew_leader(cluster, clocks, fault).await?;
-        correct(cluster, clocks, id).await?;
+        let id = skew_leader(cluster, fault).await?;
+        correct(cluster, id).await?;
     }
     let ahead = ClockFault::shifted(40 * DAY_MS);
-    let id = skew_leader(cluster, clocks, ahead).await?;
+    let id = skew_leader(cluster, ahead).await?;
     check_reports(cluster, id).await?;
 
     // Only one right clock is left, and the node with the wrong one starts again.
@@ -131,12 +132,12 @@ async fn inject_faults(cluster: &mut Cluster, load: &Load, clocks: &mut Clocks) 
     cluster.restart(down).await?;
 
     // A majority is wrong for a short time.
-    clocks.set(down, ahead)?;
+    cluster.set_clock(down, ahead)?;
     wait_skewed(cluster, down).await?;
     let soon = TimedMessages::create(&chat(cluster, down)?, 1).await?;
     soon.wait_done(&chat(cluster, right)?, 0).await?;
-    correct(cluster, clocks, id).await?;
-    correct(cluster, clocks, down).await?;
+    correct(cluster, id).await?;
+    correct(cluster, down).await?;
     cluster.transfer(1, id).await?;
 
     ensure!(!later.check(&chat(cluster, id)?, 0).await?);
@@ -145,27 +146,27 @@ async fn inject_faults(cluster: &mut Cluster, load: &Load, clocks: &mut Clocks) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_clocks_change_no_timer_and_no_date() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
     let mut scenario = Scenario::new("wrong_clocks_change_no_timer_and_no_date");
     scenario.limit = Duration::from_secs(180);
-    scenario.cluster.shards = 6;
-    scenario.load = LoadOptions::light(scenario.load.seed);
-    let mut clocks = Clocks::install(&mut scenario.cluster)?;
-    scenario
-        .run(async |cluster, load| inject_faults(cluster, load, &mut clocks).await)
-        .await;
+    scenario.run(inject_faults).await;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timers_run_when_machines_wake() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
     for nodes in 1..=3 {
-        let mut options = ClusterOptions {
+        let options = ClusterOptions {
             nodes,
             shards: 2,
             replication_factor: u32::try_from(nodes)?,
             ..ClusterOptions::default()
         };
-        let mut clocks = Clocks::install(&mut options)?;
         let mut cluster = Cluster::start(options).await?;
         let chat = chat(&cluster, 1)?;
         let within_hour = TimedMessages::create(&chat, 1_800).await?;
@@ -183,7 +184,7 @@ async fn timers_run_when_machines_wake() -> Result<()> {
                     slept_ms,
                     ..ClockFault::shifted(shift_ms)
                 };
-                clocks.set(id, fault)?;
+                cluster.set_clock(id, fault)?;
             }
             for id in 1..=nodes {
                 cluster.resume(id)?;
@@ -193,29 +194,33 @@ async fn timers_run_when_machines_wake() -> Result<()> {
             println!("{nodes} nodes: timers done after {:?}", woke.elapsed());
             within_month.check(&chat, shift_ms).await?;
         }
+        // The next cluster runs on the same machines.
+        (1..=nodes).try_for_each(|id| cluster.set_clock(id, ClockFault::default()))?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn skewed_node_runs_no_timers_when_it_must_lead() -> Result<()> {
-    let mut options = ClusterOptions {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let options = ClusterOptions {
         nodes: 1,
         shards: 2,
         replication_factor: 1,
         ..ClusterOptions::default()
     };
-    let mut clocks = Clocks::install(&mut options)?;
     let cluster = Cluster::start(options).await?;
     let chat = chat(&cluster, 1)?;
     let later = TimedMessages::create(&chat, WEEK_S).await?;
-    clocks.set(1, ClockFault::shifted(40 * DAY_MS))?;
+    cluster.set_clock(1, ClockFault::shifted(40 * DAY_MS))?;
     wait_state(&cluster, 1, ClockState::Skewed).await?;
     let soon = TimedMessages::create(&chat, 1).await?;
     // No event shows that a timer does not run.
     sleep(Duration::from_secs(2)).await;
     ensure!(!soon.check(&chat, 0).await?, "a skewed node ran timers");
-    correct(&cluster, &mut clocks, 1).await?;
+    correct(&cluster, 1).await?;
     soon.wait_done(&chat, 0).await?;
     ensure!(!later.check(&chat, 0).await?);
     Ok(())
@@ -223,15 +228,17 @@ async fn skewed_node_runs_no_timers_when_it_must_lead() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn skewed_node_checks_credentials_at_the_cluster_time() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
     let secured = Arc::new(ClusterCredentials::new()?);
-    let mut options = ClusterOptions {
+    let options = ClusterOptions {
         nodes: 2,
         shards: 2,
         replication_factor: 2,
         secured: Some(secured.clone()),
         ..ClusterOptions::default()
     };
-    let mut clocks = Clocks::install(&mut options)?;
     let cluster = Cluster::start(options).await?;
     let address = &cluster.node(1).addresses().client;
     let host = address.split(':').next().unwrap_or_default();
@@ -246,7 +253,7 @@ async fn skewed_node_checks_credentials_at_the_cluster_time() -> Result<()> {
     let expired = secured.sign("one", &json!({"sub": "alice", "exp": expired_s}))?;
     // The last shift is before the start of all certificates. Each call has a new connection.
     for shift_ms in [40 * DAY_MS, -HOUR_MS, -20_000 * DAY_MS] {
-        clocks.set(1, ClockFault::shifted(shift_ms))?;
+        cluster.set_clock(1, ClockFault::shifted(shift_ms))?;
         call(&valid).await??;
         let rejected = call(&expired).await?;
         rpc::assert_rejected(rejected, Code::Unauthenticated, "TOKEN_EXPIRED");

@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use carillon_proto::admin::{NodeState, UpdateClusterSettingsRequest};
 use carillon_tests::harness::{
-    Cluster, ClusterOptions, NodeOptions, RESTART_LIMIT, SmallDisk, fill_disk_except, may_mount,
+    Cluster, ClusterOptions, NodeOptions, RESTART_LIMIT, SmallDisk, fill_disk_except,
+    require_small_disks,
 };
 use carillon_tests::load::{PROGRESS_LIMIT, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
@@ -160,7 +161,7 @@ async fn wait_disk_pressure(cluster: &Cluster, node: u64) -> anyhow::Result<()> 
 /// replicas meanwhile. With free space, the node gets its share.
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_moves_wait_when_target_disk_is_full() {
-    if !may_mount() {
+    if !require_small_disks() {
         return;
     }
     let mut scenario = scenario("replica_moves_wait_when_target_disk_is_full");

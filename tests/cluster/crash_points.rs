@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_tests::harness::{Cluster, ClusterOptions};
-use carillon_tests::load::{self, Load};
+use carillon_tests::load::{self, Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -20,8 +20,6 @@ const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\nretained_entries_max = 0
 const CRASH_LIMIT: Duration = Duration::from_secs(180);
 /// Time limit for `SOME_MESSAGES`.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
-/// Messages between two crashes.
-const SOME_MESSAGES: u64 = 150;
 /// A failpoint in the path of every write is hit at most this many times before the crash.
 const HITS_MAX: u32 = 40;
 

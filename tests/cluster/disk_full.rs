@@ -9,7 +9,8 @@ use anyhow::{Result, ensure};
 use carillon_proto::admin::NodeStatus;
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
-use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, may_mount};
+use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, require_small_disks};
+use carillon_tests::load::{LoadOptions, SOME_MESSAGES};
 use carillon_tests::rpc;
 use carillon_tests::scenario::Scenario;
 use tokio::time::{Instant, sleep};
@@ -28,7 +29,7 @@ const OUT_BYTES: u64 = 8 << 20;
 /// Size to which a full disk is enlarged.
 const GROWN_BYTES: u64 = 1 << 30;
 /// Free space that messages fill up, so that the test does not depend on how fast the machine is.
-const MESSAGES_BYTES: u64 = 96 << 20;
+const MESSAGES_BYTES: u64 = 64 << 20;
 /// Size of the messages that fill it within a minute.
 const LARGE_TEXT_BYTES: usize = 16 << 10;
 /// Time limit for that, with a reserve for busy machines.
@@ -39,8 +40,6 @@ const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\n";
 const NOTICE_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit for `SOME_MESSAGES`.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
-/// Acknowledged messages that count as progress.
-const SOME_MESSAGES: u64 = 300;
 /// Interval between two checks of a node.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Longer than a node needs to notice that its disk is full.
@@ -48,7 +47,7 @@ const IDLE: Duration = Duration::from_secs(3);
 
 /// A scenario in which these nodes have small disks; `None` if this process may not mount them.
 fn scenario(name: &'static str, nodes: &[u64]) -> Option<Scenario> {
-    if !may_mount() {
+    if !require_small_disks() {
         return None;
     }
     let mut scenario = Scenario::new(name);
@@ -238,6 +237,7 @@ async fn nodes_keep_running_when_messages_fill_all_disks() {
         return;
     };
     scenario.cluster.extra_config.clear();
+    scenario.load = LoadOptions::heavy(scenario.load.seed);
     scenario.load.text_bytes = LARGE_TEXT_BYTES;
     scenario.limit = Duration::from_secs(420);
     scenario

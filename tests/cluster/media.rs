@@ -77,7 +77,7 @@ async fn read_url(cluster: &Cluster, user: &str, url: &str) -> Result<String> {
     answer.into_inner().urls.pop().context("no URL")
 }
 
-fn picture(url: &str, size_bytes: u64) -> v1::Content {
+pub(super) fn picture(url: &str, size_bytes: u64) -> v1::Content {
     let media = v1::Media {
         url: url.to_owned(),
         mime_type: PICTURE.to_owned(),

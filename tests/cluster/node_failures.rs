@@ -11,14 +11,12 @@ use carillon_proto::v1::{self, disconnect};
 use carillon_tests::harness::{
     Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT, RESTART_LIMIT, Signal, http_get,
 };
-use carillon_tests::load::Load;
+use carillon_tests::load::{Load, LoadOptions, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::{End, Session};
 use carillon_tests::{rpc, timeline};
 use tokio::time::{Instant, sleep};
 
-/// Acknowledged messages that count as progress.
-const SOME_MESSAGES: u64 = 400;
 /// Time limit for `SOME_MESSAGES` with a node down, including the election.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
 /// Maximum time without any acknowledgement while a minority is down. It is far longer than one
@@ -61,8 +59,8 @@ async fn check_progress_without(cluster: &mut Cluster, load: &Load, victim: u64)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_survive_leader_kill() {
-    let scenario = Scenario::new("writes_survive_leader_kill");
+async fn writes_survive_leader_kill_in_real_time() {
+    let scenario = Scenario::new("writes_survive_leader_kill_in_real_time");
     scenario
         .run(async |cluster, load| {
             let victim = cluster.leader_heavy_node().await?;
@@ -179,6 +177,7 @@ async fn pause_majorities(name: &'static str, nodes: u64) {
     scenario.cluster.nodes = nodes;
     // One shard, so that many messages could overtake each other.
     scenario.cluster.shards = 1;
+    scenario.load = LoadOptions::heavy(scenario.load.seed);
     scenario
         .run(async |cluster, load| {
             for _ in 0..MAJORITY_PAUSES {

@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use carillon_tests::harness::{Cluster, Network};
-use carillon_tests::load::Load;
+use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const NODES: u64 = 3;
-/// Acknowledged messages that count as progress.
-const SOME_MESSAGES: u64 = 400;
 /// Time limit for `SOME_MESSAGES`.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
 /// Maximum time without an acknowledgement in a chat group while there is a majority. It is far
@@ -41,8 +39,7 @@ fn partitioned(
     name: &'static str,
     body: impl AsyncFnOnce(&mut Cluster, &Load, StdRng) -> Result<()> + Send,
 ) {
-    if let Some(reason) = Network::impossible() {
-        println!("SKIPPED: partitions of the network need namespaces: {reason}");
+    if !Network::require() {
         return;
     }
     let outcome = Network::run(NODES, |network| {
@@ -123,6 +120,14 @@ fn cut_off_leader(
 #[test]
 fn cluster_survives_isolated_leader() {
     cut_off_leader("cluster_survives_isolated_leader", Network::cut);
+}
+
+#[test]
+fn cluster_survives_isolated_leader_in_real_time() {
+    cut_off_leader(
+        "cluster_survives_isolated_leader_in_real_time",
+        Network::cut,
+    );
 }
 
 /// The other nodes receive nothing from the leader. The leader receives everything.

@@ -7,12 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{NodeState, ShardStatus, UpdateClusterSettingsRequest};
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
-use carillon_tests::load::Load;
+use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use tokio::time::{Instant, sleep};
 
-/// Acknowledged messages that count as progress.
-const SOME_MESSAGES: u64 = 400;
 /// Time limit for `SOME_MESSAGES`.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit for all replica moves under load, with the limits of the cluster settings.

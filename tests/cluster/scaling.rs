@@ -278,7 +278,11 @@ async fn decommission_can_be_cancelled_halfway() {
 /// nothing changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_drain_that_breaks_quorum() -> Result<()> {
-    let mut cluster = Cluster::start(ClusterOptions::default()).await?;
+    let options = ClusterOptions {
+        shards: 16,
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start(options).await?;
     cluster.set_node_state(2, NodeState::Draining).await?;
     cluster.wait_drained(2, MOVES_LIMIT).await?;
     let leaders = cluster.leader_counts().await?;

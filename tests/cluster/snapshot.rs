@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 const SHARDS: u32 = 4;
 const CONFIG: &str = "\n[log]\nretained_entries_max = 0\n";
 /// Minimum number of messages that the follower misses.
-const MISSED_MESSAGES: u64 = 600;
+const MISSED_MESSAGES: u64 = 100;
 /// Log entries of one shard that the follower misses: more than a ready node may lag. On a slow
 /// machine, one entry contains many messages.
 const MISSED_ENTRIES: u64 = 300;

@@ -10,9 +10,11 @@ mod round;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use carillon_tests::bucket::{BUCKET, Bucket};
-use carillon_tests::harness::{Clocks, Cluster, ClusterOptions, HUB, Network, SmallDisk};
+use carillon_tests::harness::{
+    Cluster, ClusterOptions, HUB, Network, SmallDisk, require_simulation,
+};
 use carillon_tests::history::History;
 use carillon_tests::load::LoadOptions;
 use carillon_tests::scenario::Scenario;
@@ -32,16 +34,17 @@ const DISK_BYTES: u64 = 512 << 20;
 const ARCHIVE: &str = "s3://chat/archive";
 
 #[test]
-#[ignore = "make soak runs it, with many seeds"]
 fn cluster_survives_random_combinations_of_faults() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
     let scenario = Scenario::new("cluster_survives_random_combinations_of_faults");
     let plan = Plan::new(scenario.load.seed);
     println!("{} nodes, {} shards", plan.nodes, plan.shards);
     // One more node replaces a lost one.
-    let run = Network::run(plan.nodes + 1, |network| {
+    Network::run(plan.nodes + 1, |network| {
         tokio::runtime::Runtime::new()?.block_on(run(scenario, &plan, &network))
-    });
-    run.context("a soak run needs root and `ip`, for network namespaces")?
+    })?
 }
 
 /// Reports that something has happened this many times. The name has no fields.
@@ -67,6 +70,7 @@ fn options(plan: &Plan, network: Network, bucket: &Bucket) -> ClusterOptions {
         shards: plan.shards,
         network: Some(network),
         env: bucket.environment(),
+        has_volumes: true,
         alone: true,
         ..ClusterOptions::default()
     };
@@ -93,10 +97,10 @@ async fn run(mut scenario: Scenario, plan: &Plan, network: &Network) -> Result<(
     let bucket = Bucket::start_at(&format!("{HUB}:0"), Duration::ZERO).await?;
     scenario.limit = RUN_LIMIT;
     scenario.cluster = options(plan, network.clone(), &bucket);
-    if !plan.has_heavy_load {
-        scenario.load = LoadOptions::light(seed);
+    if plan.has_heavy_load {
+        scenario.load = LoadOptions::heavy(seed);
     }
-    let mut injector = Injector::new(Clocks::install(&mut scenario.cluster)?, &bucket);
+    let mut injector = Injector::new(&bucket);
     let standby = match plan.has_standby {
         true => Some(start_standby(&bucket).await?),
         false => None,

@@ -140,7 +140,7 @@ async fn lives(store: &TempDir) -> Result<(History, i64)> {
         .replace("\n[log_archive]", &format!("{ORPHAN_TTL}\n[log_archive]"));
     options.extra_config.push_str("backup_interval = \"3s\"\n");
     let mut cluster = Cluster::start(options).await?;
-    let load = LoadOptions::light(seed());
+    let load = LoadOptions::new(seed());
     println!("run again with CARILLON_TEST_SEED={}", load.seed);
     let load = Load::start(&cluster.client_addresses(), load).await?;
     tiers::import(&cluster).await?;

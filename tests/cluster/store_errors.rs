@@ -36,6 +36,7 @@ async fn read(reader: &Api) -> Result<(u32, u32)> {
     let deadline = Instant::now() + READS_FOR;
     let mut from = 2;
     while Instant::now() < deadline {
+        tokio::time::sleep(Duration::from_millis(20)).await;
         from = (from + 7 * u64::from(PAGE)) % (MESSAGES - u64::from(PAGE)) + 2;
         let range = Range::forward_from(from).limit(PAGE);
         match reader.list_messages(GROUP, range).await {

@@ -23,7 +23,8 @@ const IMPORTED_TOGETHER: usize = 500;
 const FIRST_SENT_AT_MS: i64 = 1_600_000_000_000;
 /// Time limit until all old messages are offloaded.
 pub(super) const OFFLOAD_LIMIT: Duration = Duration::from_secs(60);
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// `GetTiers` reads all slots, which is expensive.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const PAGE: u32 = 200;
 /// Setting that deletes segments 8 s after their last use.
 pub(super) const ORPHAN_TTL: &str = "orphan_ttl = \"8s\"\n";
@@ -361,6 +362,7 @@ async fn small_files(cluster: &Cluster) -> Result<()> {
                 break;
             }
             ensure!(Instant::now() < deadline, "{id} is not offloaded");
+            sleep(POLL_INTERVAL).await;
         }
     }
     Ok(())

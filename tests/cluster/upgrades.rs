@@ -8,11 +8,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS, NodeOptions, RESTART_LIMIT};
-use carillon_tests::load::Load;
+use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 
-/// Acknowledged messages that count as progress.
-const SOME_MESSAGES: u64 = 200;
 /// Time limit for `SOME_MESSAGES`.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 const SHARDS: u32 = 4;

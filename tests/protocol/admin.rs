@@ -34,7 +34,7 @@ async fn all_nodes_report_the_same_cluster() -> Result<()> {
             sleep(POLL_INTERVAL).await;
         };
         assert_eq!((cluster.nodes, cluster.nodes_up), (3, 3));
-        assert_eq!((cluster.shards, cluster.shards_with_leader), (16, 16));
+        assert_eq!((cluster.shards, cluster.shards_with_leader), (6, 6));
         assert_eq!(
             (cluster.replication_factor, cluster.answering_node_id),
             (3, node)
@@ -59,7 +59,7 @@ async fn all_nodes_report_the_same_cluster() -> Result<()> {
                 (&addresses.client, &addresses.peer)
             );
             assert!(status.up && !status.stopping, "{status:?}");
-            assert!(status.replicas >= 16, "{status:?}");
+            assert!(status.replicas >= 6, "{status:?}");
         }
     }
     assert!(!ids[0].is_empty() && ids.iter().all(|id| *id == ids[0]));
@@ -75,7 +75,7 @@ async fn shards_cover_all_slots_and_have_spread_leaders() -> Result<()> {
             .iter()
             .map(|shard| shard.shard_id)
             .collect::<Vec<_>>(),
-        (0..=16).collect::<Vec<_>>()
+        (0..=6).collect::<Vec<_>>()
     );
     let mut next = 0;
     for shard in &shards[1..] {
@@ -170,7 +170,7 @@ async fn replicas_have_equal_checksums() -> Result<()> {
     cast.cluster.check_checksums(LIMIT).await?;
     let mut admin = cast.cluster.admin_of(2)?;
     let mut keys = 0;
-    for shard_id in 1..=16 {
+    for shard_id in 1..=6 {
         let answer = admin
             .checksum_shard(ChecksumShardRequest { shard_id })
             .await?
@@ -200,12 +200,12 @@ async fn flush_stores_shard_state_on_disk() -> Result<()> {
     let (alice, _, direct) = cast.pair();
     cast.say_many(&alice, &direct, 5).await?;
     for node_id in [0, 1, 2, 3] {
-        let flushed = cast.cluster.flush_shard(7, node_id).await?;
+        let flushed = cast.cluster.flush_shard(5, node_id).await?;
         let shards = cast.cluster.shards().await?;
         let shard = shards
             .iter()
-            .find(|shard| shard.shard_id == 7)
-            .context("no shard 7")?;
+            .find(|shard| shard.shard_id == 5)
+            .context("no shard 5")?;
         let node = if node_id == 0 {
             shard.leader_node_id
         } else {

@@ -120,6 +120,11 @@ impl Clock {
         }
     }
 
+    /// Returns the start of the clock.
+    pub fn started(&self) -> Instant {
+        self.started
+    }
+
     /// Returns the current time.
     pub fn now(&self) -> At {
         At(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))

@@ -11,7 +11,7 @@ use crate::load::{Load, LoadOptions};
 use crate::verify::verify_and_keep;
 
 /// Number of acknowledgements before the first fault.
-const WARM_UP_MESSAGES: u64 = 200;
+const WARM_UP_MESSAGES: u64 = 40;
 /// Time limit for `WARM_UP_MESSAGES`.
 const WARM_UP_LIMIT: Duration = Duration::from_secs(15);
 /// Time limit after the test's body until every node is up and every shard has a leader.

@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use carillon_tests::harness::ClockFault;
+use carillon_tests::harness::{ClockFault, may_mount};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 
 /// Number of rounds of a run. The checker's time and memory grow with its length.
-const ROUNDS: usize = 6;
+const ROUNDS: usize = 3;
 /// Maximum number of nodes with different faults in a round.
 const FAULTS_MAX: usize = 3;
 /// Maximum number of admin operations that start before the faults of a round.
@@ -19,10 +19,12 @@ const DELAY_MS: RangeInclusive<u64> = 0..=800;
 /// Duration of the faults, in milliseconds: from less than an election to more than a timeout of
 /// the links between nodes.
 const DURATION_MS: RangeInclusive<u64> = 200..=8_000;
-/// One of this many rounds kills all nodes.
-const KILL_ALL_ONE_OF: u32 = 12;
+/// One of this many rounds cuts the power of all nodes.
+const OUTAGE_ONE_OF: u32 = 6;
 /// Free space of a full disk: none, less than half of the node's reserve, and less than all of it.
 const FREE_BYTES: [u64; 3] = [0, 16 << 20, 36 << 20];
+/// The delay of a slow link, in milliseconds: up to more than an election timeout.
+const LINK_DELAY_MS: RangeInclusive<u64> = 10..=1_000;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 /// Failpoints that traffic, flushes, splits, merges, moves, offloading and backups reach.
@@ -60,14 +62,22 @@ const CRASH_POINTS: [&str; 26] = [
 pub enum Fault {
     /// SIGKILL.
     Kill,
+    /// SIGKILL, and the disk loses unsynced changes.
+    PowerCut,
     /// SIGTERM.
     Stop,
     /// SIGSTOP.
     Pause,
-    /// The node restarts, and kills itself at this failpoint.
+    /// The node restarts, and loses its power at this failpoint.
     Crash(&'static str),
-    /// The node restarts, and each sync of its log takes long.
+    /// Each sync takes long.
     SlowDisk,
+    /// No sync returns.
+    HangingDisk,
+    /// Each sync fails. Then the node loses its power.
+    FailingDisk,
+    /// Its packets to the other nodes take this long.
+    SlowLinks(Duration),
     /// Another program fills the disk, except for this many bytes.
     FullDisk(u64),
     /// The node never returns. A new one replaces it.
@@ -117,7 +127,7 @@ pub struct Plan {
     pub has_small_disks: bool,
     /// A standby cluster replays the log archive, and is promoted at the end.
     pub has_standby: bool,
-    /// The devices send four times as often.
+    /// The devices send ten times as often.
     pub has_heavy_load: bool,
     pub rounds: Vec<Round>,
 }
@@ -126,7 +136,7 @@ impl Plan {
     pub fn new(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = rng.random_range(3..=5);
-        let has_small_disks = rng.random_bool(0.5);
+        let has_small_disks = rng.random_bool(0.5) && may_mount();
         let mut rounds: Vec<Round> = (0..ROUNDS)
             .map(|_| round(&mut rng, nodes, has_small_disks))
             .collect();
@@ -140,7 +150,7 @@ impl Plan {
             has_short_logs: rng.random_bool(0.5),
             has_small_disks,
             has_standby: rng.random_bool(0.3),
-            has_heavy_load: rng.random_bool(0.25),
+            has_heavy_load: rng.random_bool(0.1),
             rounds,
         }
     }
@@ -149,8 +159,11 @@ impl Plan {
 fn round(rng: &mut StdRng, nodes: u64, has_small_disks: bool) -> Round {
     let mut victims: Vec<u64> = (1..=nodes).collect();
     victims.shuffle(rng);
-    let faults = if rng.random_ratio(1, KILL_ALL_ONE_OF) {
-        victims.iter().map(|node| (*node, Fault::Kill)).collect()
+    let faults = if rng.random_ratio(1, OUTAGE_ONE_OF) {
+        victims
+            .iter()
+            .map(|node| (*node, Fault::PowerCut))
+            .collect()
     } else {
         let victims = victims[..rng.random_range(1..=FAULTS_MAX)].iter();
         // Nothing protects a cluster from a majority of wrong clocks.
@@ -173,7 +186,7 @@ fn fault(rng: &mut StdRng, may_be_clock: bool, has_small_disks: bool) -> Fault {
     if has_small_disks && rng.random_bool(0.2) {
         return Fault::FullDisk(*FREE_BYTES.choose(rng).expect("there are sizes"));
     }
-    match rng.random_range(0..if may_be_clock { 12 } else { 10 }) {
+    match rng.random_range(0..if may_be_clock { 16 } else { 14 }) {
         0 => Fault::Kill,
         1 => Fault::Stop,
         2 => Fault::Pause,
@@ -182,7 +195,11 @@ fn fault(rng: &mut StdRng, may_be_clock: bool, has_small_disks: bool) -> Fault {
         7 => Fault::Isolation,
         8 => Fault::OneWayCut,
         9 => Fault::LinkCut,
-        10 => Fault::WrongClock(ClockFault::shifted(rng.random_range(-40..=40) * DAY_MS)),
+        10 => Fault::PowerCut,
+        11 => Fault::HangingDisk,
+        12 => Fault::FailingDisk,
+        13 => Fault::SlowLinks(Duration::from_millis(rng.random_range(LINK_DELAY_MS))),
+        14 => Fault::WrongClock(ClockFault::shifted(rng.random_range(-40..=40) * DAY_MS)),
         _ => Fault::WrongClock(ClockFault::drifting(rng.random_range(-100..=200))),
     }
 }

@@ -9,9 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_client::ClientError;
 use carillon_proto::admin::{Backup, NodeState};
 use carillon_tests::bucket::Bucket;
-use carillon_tests::harness::{
-    ClockFault, Clocks, Cluster, RESTART_LIMIT, Signal, fill_disk_except,
-};
+use carillon_tests::harness::{ClockFault, Cluster, RESTART_LIMIT, Syncs, fill_disk_except};
 use carillon_tests::load::Load;
 use carillon_tests::rpc::{self, Chat};
 use carillon_tests::times::{TimedMessages, check_dates};
@@ -28,20 +26,18 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time from the start of a round until its timers are due: mostly during its faults.
 const TIMERS_AFTER_S: u32 = 3;
-const SLOW_DISK: &str = "log.before_sync=delay(200)";
+const SLOW_SYNC: Duration = Duration::from_millis(200);
 const BACKUPS: &str = "s3://chat/backups";
 
 /// The parts of a run that can fail on purpose, and the backups that are running.
 pub struct Injector<'a> {
-    clocks: Clocks,
     bucket: &'a Bucket,
     backups: JoinSet<Result<Backup, ClientError>>,
 }
 
 impl<'a> Injector<'a> {
-    pub fn new(clocks: Clocks, bucket: &'a Bucket) -> Self {
+    pub fn new(bucket: &'a Bucket) -> Self {
         Self {
-            clocks,
             bucket,
             backups: JoinSet::new(),
         }
@@ -113,26 +109,37 @@ impl<'a> Injector<'a> {
             Fault::Kill | Fault::Loss => cluster.kill9(node).await,
             Fault::Stop => cluster.stop_gracefully(node).await,
             Fault::Pause => cluster.pause(node),
-            Fault::Crash(_) | Fault::SlowDisk => Ok(()),
+            Fault::PowerCut => cluster.cut_power(&[node], &[]).await,
+            Fault::Crash(_) => Ok(()),
+            Fault::SlowDisk => cluster.set_syncs(node, Syncs::Slow(SLOW_SYNC)),
+            Fault::HangingDisk => cluster.set_syncs(node, Syncs::Hanging),
+            Fault::FailingDisk => cluster.set_syncs(node, Syncs::Failing),
+            Fault::SlowLinks(delay) => cluster.delay_packets(node, delay),
             Fault::FullDisk(free_bytes) => fill_disk_except(&ballast(cluster, node), free_bytes),
             Fault::Isolation => others.try_for_each(|other| network.cut(node, *other)),
             Fault::OneWayCut => others.try_for_each(|other| network.cut_one_way(node, *other)),
             Fault::LinkCut => network.cut(node, node % nodes.len() as u64 + 1),
-            Fault::WrongClock(fault) => self.clocks.set(node, fault),
+            Fault::WrongClock(fault) => cluster.set_clock(node, fault),
         }
     }
 
     async fn heal(&mut self, cluster: &mut Cluster, node: u64, fault: Fault) -> Result<()> {
         match fault {
-            Fault::Crash(_) if cluster.node(node).is_up() => count(Fault::Kill, 1),
+            Fault::Crash(_) if cluster.node(node).is_up() => count(Fault::PowerCut, 1),
             _ => count(fault, 1),
         }
         match fault {
-            Fault::Kill | Fault::Stop => cluster.spawn(node),
+            Fault::Kill | Fault::PowerCut | Fault::Stop => cluster.spawn(node),
             Fault::Pause => cluster.resume(node),
-            Fault::Crash(_) | Fault::SlowDisk => {
-                // The node may already have crashed.
-                let _ = cluster.signal(node, Signal::Kill);
+            Fault::SlowDisk | Fault::HangingDisk => cluster.set_syncs(node, Syncs::Normal),
+            Fault::SlowLinks(_) => cluster.delay_packets(node, Duration::ZERO),
+            Fault::FailingDisk => {
+                cluster.cut_power(&[node], &[]).await?;
+                cluster.set_syncs(node, Syncs::Normal)?;
+                cluster.spawn(node)
+            }
+            Fault::Crash(_) => {
+                cluster.cut_power(&[node], &[]).await?;
                 let status = cluster.wait_exit(node, RESTART_LIMIT).await?;
                 ensure!(
                     status.signal() == Some(libc::SIGKILL),
@@ -142,7 +149,7 @@ impl<'a> Injector<'a> {
             }
             Fault::FullDisk(_) => Ok(std::fs::remove_file(ballast(cluster, node))?),
             Fault::Loss | Fault::Isolation | Fault::OneWayCut | Fault::LinkCut => Ok(()),
-            Fault::WrongClock(_) => self.clocks.set(node, ClockFault::default()),
+            Fault::WrongClock(_) => cluster.set_clock(node, ClockFault::default()),
         }
     }
 
@@ -174,11 +181,8 @@ fn ballast(cluster: &Cluster, node: u64) -> PathBuf {
 /// Restarts the nodes whose faults are failpoints.
 async fn arm_failpoints(cluster: &mut Cluster, round: &Round) {
     for (node, fault) in &round.faults {
-        let failpoints = match fault {
-            Fault::Crash(point) => format!("{point}=crash@1"),
-            Fault::SlowDisk => SLOW_DISK.to_owned(),
-            _ => continue,
-        };
+        let Fault::Crash(point) = fault else { continue };
+        let failpoints = format!("{point}=crash@1");
         // The node may reach its failpoint before it is ready.
         if let Err(error) = cluster.kill_and_restart(*node, &failpoints).await {
             println!("{error:#}");

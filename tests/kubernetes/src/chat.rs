@@ -293,7 +293,9 @@ impl ChatCluster {
             send_interval: SEND_INTERVAL,
             call_interval: CALL_INTERVAL,
             access: self.access().await?,
-            ..LoadOptions::light(seed)
+            in_flight_max: 4,
+            has_bursts: false,
+            ..LoadOptions::new(seed)
         };
         adjust(&mut options);
         let load = Load::start(&[address], options).await?;

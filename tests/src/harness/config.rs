@@ -45,6 +45,8 @@ pub struct ClusterOptions {
     pub per_node: BTreeMap<u64, NodeOptions>,
     /// Nodes with small disks.
     pub small_disks: Vec<SmallDisk>,
+    /// Gives each first node a [`super::Volume`], so that the test can cut its power.
+    pub has_volumes: bool,
     /// Gives each node its own network namespace, so that the test can cut links. Such a cluster
     /// must be started inside [`Network::run`].
     pub network: Option<Network>,
@@ -61,12 +63,13 @@ impl Default for ClusterOptions {
     fn default() -> Self {
         Self {
             nodes: 3,
-            shards: 16,
+            shards: 6,
             replication_factor: 3,
             extra_config: String::new(),
             env: BTreeMap::new(),
             per_node: BTreeMap::new(),
             small_disks: Vec::new(),
+            has_volumes: false,
             network: None,
             secured: None,
             alone: false,

@@ -41,18 +41,17 @@ impl Cluster {
     }
 }
 
-/// Whether this process may mount small disks. If not, prints that the test is skipped.
+/// Whether this process may mount small disks.
 pub fn may_mount() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    let effective = effective.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
-    const CAP_SYS_ADMIN: u64 = 1 << 21;
-    let may = effective.is_some_and(|effective| effective & CAP_SYS_ADMIN != 0);
+    let probe = |at: &Path| os::mount_tmpfs(at, PIECE_BYTES).and_then(|()| os::unmount(at));
+    tempfile::tempdir().is_ok_and(|at| probe(at.path()).is_ok())
+}
+
+/// Like [`may_mount`], but reports the test as skipped if it may not.
+pub fn require_small_disks() -> bool {
+    let may = may_mount();
     if !may {
-        println!(
-            "SKIPPED: a full disk needs a file system of limited size, and only root may mount \
-             one; run this test as root"
-        );
+        super::skip("a full disk needs a small file system, and only root may mount one");
     }
     may
 }

@@ -13,9 +13,11 @@ mod disk;
 pub mod http;
 mod network;
 mod os;
+mod power;
 mod process;
 mod secured;
 mod shared;
+mod simulation;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -28,15 +30,17 @@ use tokio::time::{Instant, sleep};
 
 pub use addresses::Addresses;
 pub use admin::MergeEnd;
-pub use clocks::{ClockFault, Clocks};
+pub use clocks::ClockFault;
 pub use config::{ClusterOptions, NodeOptions, SmallDisk};
-pub use disk::{fill_disk_except, may_mount};
+pub use disk::{fill_disk_except, may_mount, require_small_disks};
 pub use http::{get as http_get, put as http_put};
 pub use network::{HUB, Network};
 pub use os::{Signal, raise_open_files};
+pub use power::Volume;
 pub use process::Process;
 pub use secured::{CertificateAuthority, ClusterCredentials, IssuedCertificate, since_epoch};
 pub use shared::shared_cluster;
+pub use simulation::{Syncs, is_simulated, require_simulation};
 
 /// Time limit from the start of all nodes until all are ready.
 pub const START_LIMIT: Duration = Duration::from_secs(40);
@@ -61,7 +65,7 @@ const LOG_LINES_PRINTED: usize = 60;
 
 /// Size of a Raft log segment, unless a test sets it. A node fills two files at each start. With
 /// the default size, tests that restart nodes would keep the disk busy.
-const LOG_SEGMENT_BYTES: u64 = 8 << 20;
+const LOG_SEGMENT_BYTES: u64 = 2 << 20;
 
 /// Maximum number of clusters that run at the same time.
 const AT_ONCE: u32 = 2;
@@ -78,6 +82,15 @@ async fn turn(options: &ClusterOptions) -> Result<SemaphorePermit<'static>> {
         _ => 1,
     };
     Ok(TURNS.acquire_many(turns).await?)
+}
+
+/// Reports the test as skipped, for the summary of `make test`. The test must then return.
+pub fn skip(reason: impl std::fmt::Display) {
+    eprintln!("SKIPPED: {reason}");
+}
+
+fn keeps_files() -> bool {
+    std::env::var_os("CARILLON_TEST_KEEP").is_some_and(|keep| keep == "1")
 }
 
 /// A node of a cluster.
@@ -137,6 +150,7 @@ pub struct Cluster {
     removed_logs: Vec<(u64, String)>,
     options: ClusterOptions,
     mounts: Vec<PathBuf>,
+    volumes: BTreeMap<u64, Volume>,
     // Dropped after the processes have exited.
     dir: tempfile::TempDir,
     _turn: SemaphorePermit<'static>,
@@ -177,6 +191,7 @@ impl Cluster {
             options,
             removed_logs: Vec::new(),
             mounts: Vec::new(),
+            volumes: BTreeMap::new(),
             dir,
             _turn: turn,
         };
@@ -186,6 +201,13 @@ impl Cluster {
             os::mount_tmpfs(&at, disk.size_bytes)
                 .with_context(|| format!("could not mount a tmpfs at {}", at.display()))?;
             cluster.mounts.push(at);
+        }
+        if cluster.options.has_volumes {
+            for node in &cluster.nodes {
+                cluster
+                    .volumes
+                    .insert(node.id, Volume::mount(&node.data_dir)?);
+            }
         }
         Ok(cluster)
     }
@@ -297,13 +319,17 @@ impl Cluster {
             let name = "CARILLON_NODE__LOG__SEGMENT_BYTES".to_owned();
             all.insert(name, LOG_SEGMENT_BYTES.to_string());
         }
+        all.insert(
+            "CARILLON_SIMULATION_HOST".to_owned(),
+            self.host(id).to_string(),
+        );
         all.extend(own.env);
         if !failpoints.is_empty() {
             all.insert(FAILPOINTS.to_owned(), failpoints.to_owned());
         }
         let all: Vec<(String, String)> = all.into_iter().collect();
         let network = self.options.network.as_ref();
-        let namespace = network.map(|network| network.of(id)).transpose()?;
+        let namespace = network.and_then(|network| network.of(id));
         let node = self.node_mut(id);
         if node.process.as_ref().map(Process::exit_status) == Some(None) {
             bail!("node {id} is already running");
@@ -524,7 +550,7 @@ impl Drop for Cluster {
                 eprintln!("could not unmount {}: {error}", mount.display());
             }
         }
-        if std::env::var_os("CARILLON_TEST_KEEP").is_some() {
+        if keeps_files() {
             self.dir.disable_cleanup(true);
             eprintln!("kept: {}", self.dir.path().display());
         }

@@ -1,5 +1,7 @@
 //! A network between the nodes of a cluster, whose links a test can cut.
 //!
+//! The simulation cuts links itself, and needs nothing of what follows.
+//!
 //! Each node has its own network namespace. A veth pair connects it to the hub: the namespace of
 //! the test's thread, and of every thread that it starts. The hub forwards packets between the
 //! nodes, and drops those of cut links. Clients are in the hub, and can reach every node.
@@ -28,10 +30,10 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use rand::Rng as _;
 
-use super::os;
+use super::{is_simulated, os, simulation};
 
 /// Maximum number of nodes in a network. A node's id is part of its address.
 const NODES_MAX: u64 = 250;
@@ -89,18 +91,18 @@ impl Namespace {
 #[derive(Debug, Clone)]
 pub struct Network(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
-    hub: Namespace,
+    /// `None` in the simulation.
+    hub: Option<Namespace>,
     /// The namespaces of nodes 1, 2, 3 and so on.
     nodes: Vec<Arc<Namespace>>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
 }
 
 impl Network {
-    /// Returns why this machine does not support such networks, or `None`. It tries in a temporary
-    /// namespace.
-    pub fn impossible() -> Option<String> {
+    /// Whether this machine supports such networks. If not, reports the test as skipped.
+    pub fn require() -> bool {
         let probe = || {
             let namespace = Namespace::new()
                 .context("only root (CAP_SYS_ADMIN) may create network namespaces")?;
@@ -110,14 +112,16 @@ impl Network {
                 ip("rule add iif node1 blackhole")
             })
         };
-        probe()
-            .err()
-            .map(|error: anyhow::Error| format!("{error:#}"))
+        let skip = |error| super::skip(format!("a real partition needs namespaces: {error}"));
+        is_simulated() || probe().map_err(skip).is_ok()
     }
 
     /// Creates a network for this number of nodes, and runs a function in its hub, on a separate
     /// thread.
     pub fn run<R: Send>(nodes: u64, what: impl FnOnce(Self) -> R + Send) -> Result<R> {
+        if is_simulated() {
+            return Ok(what(Self(Arc::default())));
+        }
         on_a_thread(|| {
             os::unshare_network().context("could not create a network namespace")?;
             Ok(what(Self::make(nodes)?))
@@ -135,7 +139,7 @@ impl Network {
         // A second cluster, whose nodes have no namespaces, can then run in the hub.
         ip(&format!("address add {}/32 dev lo", *LOOPBACK))?;
         let mut inner = Inner {
-            hub: Namespace::current()?,
+            hub: Some(Namespace::current()?),
             nodes: Vec::new(),
             cut: Mutex::default(),
         };
@@ -147,16 +151,17 @@ impl Network {
 
     /// Returns the address of a node.
     pub fn ip(&self, id: u64) -> Result<Ipv4Addr> {
-        self.of(id)?;
+        ensure!(
+            is_simulated() || self.of(id).is_some(),
+            "the network has no node {id}"
+        );
         node_ip(id)
     }
 
     /// Returns the namespace of a node.
-    pub fn of(&self, id: u64) -> Result<Arc<Namespace>> {
+    pub fn of(&self, id: u64) -> Option<Arc<Namespace>> {
         let index = usize::try_from(id).ok().and_then(|id| id.checked_sub(1));
-        let namespace = index.and_then(|index| self.0.nodes.get(index));
-        let namespace = namespace.with_context(|| format!("the network has no node {id}"))?;
-        Ok(Arc::clone(namespace))
+        self.0.nodes.get(index?).cloned()
     }
 
     /// Drops all packets from one node to another.
@@ -194,7 +199,10 @@ impl Network {
         let verb = if cut { "add" } else { "del" };
         let rule =
             format!("rule {verb} preference {RULE_PREFERENCE} iif node{from} to {ip_to} blackhole");
-        self.0.hub.within(|| ip(&rule))?;
+        match &self.0.hub {
+            Some(hub) => hub.within(|| ip(&rule))?,
+            None => simulation::inject(format!("cut {from} {to} {cut}"))?,
+        }
         if cut {
             all.insert((from, to));
         } else {
@@ -284,7 +292,7 @@ mod tests {
 
     fn socket(network: &Network, id: u64) -> Result<UdpSocket> {
         let at = network.ip(id)?;
-        network.of(id)?.within(|| {
+        network.of(id).context("no namespace")?.within(|| {
             let socket = UdpSocket::bind((at, PORT))?;
             socket.set_read_timeout(Some(PACKET_LIMIT))?;
             Ok(socket)
@@ -333,8 +341,7 @@ mod tests {
 
     #[test]
     fn link_can_be_cut_in_one_or_both_directions() -> Result<()> {
-        if let Some(reason) = Network::impossible() {
-            println!("SKIPPED: partitions of the network need namespaces: {reason}");
+        if !Network::require() {
             return Ok(());
         }
         let before = std::fs::read_link("/proc/thread-self/ns/net")?;

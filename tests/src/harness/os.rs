@@ -176,3 +176,27 @@ pub fn at_exit(function: extern "C" fn()) -> io::Result<()> {
     let result = unsafe { libc::atexit(function) };
     check(result)
 }
+
+/// Stops an ext4 or XFS file system at once, without writing its cache or its journal.
+pub fn shut_down_file_system(root: &File) -> io::Result<()> {
+    const FS_IOC_SHUTDOWN: libc::Ioctl = 0x8004_587d;
+    const NO_LOG_FLUSH: u32 = 2;
+    #[expect(unsafe_code, reason = "ioctl has no safe wrapper in std")]
+    // SAFETY: the request reads one u32.
+    let result = unsafe { libc::ioctl(root.as_raw_fd(), FS_IOC_SHUTDOWN, &NO_LOG_FLUSH) };
+    check(result)
+}
+
+/// Returns the function that injects faults, if the library of the simulation is loaded.
+#[expect(unsafe_code, reason = "the library is preloaded, not linked")]
+pub fn simulation() -> Option<impl Fn(&CString)> {
+    // SAFETY: the symbol is null, or a function of this type.
+    let inject: Option<unsafe extern "C" fn(*const libc::c_char)> = unsafe {
+        std::mem::transmute(libc::dlsym(
+            libc::RTLD_DEFAULT,
+            c"carillon_simulation_inject".as_ptr(),
+        ))
+    };
+    // SAFETY: the command lives through the call.
+    inject.map(|inject| move |command: &CString| unsafe { inject(command.as_ptr()) })
+}

@@ -1,4 +1,5 @@
-//! A healthy cluster that all tests of an executable share. Those tests inject no faults.
+//! A healthy cluster that all tests of an executable share. Those tests inject no faults. With
+//! nextest each test has a process, and so a cluster, of its own.
 //!
 //! The cluster is in a static, which is never dropped. Its processes exit with their threads, and a
 //! function that runs at exit deletes its directory.
@@ -52,9 +53,13 @@ extern "C" fn clean_up() {
         if let Some(process) = node.process.as_ref().filter(|p| pids.contains(&p.pid())) {
             // The process may have exited already.
             let _ = process.signal(os::Signal::Kill);
+            // The CPU time of the test includes only the children that it has reaped.
+            while process.exit_status().is_none() {
+                std::thread::yield_now();
+            }
         }
     }
-    if std::env::var_os("CARILLON_TEST_KEEP").is_none() {
+    if !super::keeps_files() {
         // Best effort: remaining files are in the temporary directory.
         let _ = std::fs::remove_dir_all(dir);
     }

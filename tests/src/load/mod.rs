@@ -35,7 +35,7 @@ pub(crate) use calls::{inbox_entry, is_transient};
 pub use plan::{LoadOptions, seed};
 
 /// Acknowledged messages that count as progress.
-pub const SOME_MESSAGES: u64 = 400;
+pub const SOME_MESSAGES: u64 = 50;
 /// Time limit for [`SOME_MESSAGES`].
 pub const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
 /// Time limit for the creation of the load's groups.

@@ -30,6 +30,9 @@ pub struct LoadOptions {
     pub in_flight_max: usize,
     /// Average time between two sends of a device.
     pub send_interval: Duration,
+    /// All devices send at the same times, and several messages at once. A fault that follows an
+    /// acknowledgement then hits other messages in flight, although the load is low.
+    pub has_bursts: bool,
     /// Time between two calls of a device that read, mark or delete messages.
     pub call_interval: Duration,
     /// Size of a message's text in bytes.
@@ -39,7 +42,7 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// The standard load: 24 devices, about 480 sends a second if the cluster is fast enough.
+    /// The standard load: 24 devices, about 50 sends a second if the cluster is fast enough.
     pub fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -49,19 +52,20 @@ impl LoadOptions {
             group_members: 7,
             directs: 8,
             in_flight_max: 8,
-            send_interval: Duration::from_millis(50),
-            call_interval: Duration::from_millis(150),
+            send_interval: Duration::from_millis(500),
+            has_bursts: true,
+            call_interval: Duration::from_secs(1),
             text_bytes: 128,
             access: Access::default(),
         }
     }
 
-    /// A smaller and slower load, for scenarios that test something else.
-    pub fn light(seed: u64) -> Self {
+    /// About 480 sends a second, so that several of a device are in flight during a short fault.
+    pub fn heavy(seed: u64) -> Self {
         Self {
-            send_interval: Duration::from_millis(200),
-            call_interval: Duration::from_millis(400),
-            in_flight_max: 4,
+            send_interval: Duration::from_millis(50),
+            has_bursts: false,
+            call_interval: Duration::from_millis(150),
             ..Self::new(seed)
         }
     }

@@ -17,7 +17,7 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
 use super::calls::{self, CallResult};
 use super::inbox::Inbox;
@@ -242,11 +242,16 @@ impl Device {
             return;
         }
         let jitter = self.parts.rng.random_range(0.5..1.5);
-        let mut pace = interval(self.parts.options.send_interval.mul_f64(jitter));
-        let mut heartbeat = interval(HEARTBEAT_INTERVAL);
-        let mut call = interval(self.parts.options.call_interval);
+        let (options, started) = (&self.parts.options, self.parts.clock.started().into());
+        let mut pace = if options.has_bursts {
+            interval_at(started, options.send_interval)
+        } else {
+            interval(options.send_interval.mul_f64(jitter))
+        };
+        let mut heartbeat = interval_at(started, HEARTBEAT_INTERVAL);
+        let mut call = interval(options.call_interval);
         for ticker in [&mut pace, &mut heartbeat, &mut call] {
-            ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
         }
         // All arms are cancel-safe: a frame, a tick or a finished call that is not handled now is
         // handled in the next iteration.
@@ -257,7 +262,7 @@ impl Device {
                     Ok(None) => StreamDecision::Reconnect,
                     Err(status) => self.on_status(&status),
                 },
-                _ = pace.tick(), if self.phase() == Phase::Sending => self.send_new(&open),
+                _ = pace.tick(), if self.phase() == Phase::Sending => self.send_some(&open),
                 _ = heartbeat.tick() => self.on_heartbeat(&open),
                 _ = call.tick() => self.start_calls(),
                 Some(done) = self.calls.join_next(), if !self.calls.is_empty() => match done {

@@ -14,10 +14,23 @@ use crate::load::stream::OpenStream;
 use crate::rpc;
 
 impl Device {
-    pub(super) fn send_new(&mut self, open: &OpenStream) -> StreamDecision {
-        if self.outstanding.len() >= self.parts.options.in_flight_max
-            || self.sent_at.elapsed() < self.ack_latency.min(BACKOFF_MAX)
-        {
+    /// Sends one new message on average.
+    pub(super) fn send_some(&mut self, open: &OpenStream) -> StreamDecision {
+        if self.sent_at.elapsed() < self.ack_latency.min(BACKOFF_MAX) {
+            return StreamDecision::Continue;
+        }
+        let count = if self.parts.options.has_bursts {
+            self.parts.rng.random_range(0..=2)
+        } else {
+            1
+        };
+        let mut decisions = (0..count).map(|_| self.send_new(open));
+        let failure = decisions.find(|decision| *decision == StreamDecision::Reconnect);
+        failure.unwrap_or(StreamDecision::Continue)
+    }
+
+    fn send_new(&mut self, open: &OpenStream) -> StreamDecision {
+        if self.outstanding.len() >= self.parts.options.in_flight_max {
             return StreamDecision::Continue;
         }
         self.sent += 1;

@@ -1,0 +1,47 @@
+#!/usr/bin/env bash
+# Runs one test for nextest, and prints its CPU time for the summary. .config/nextest.toml chooses the layer.
+#   tests/run-test.sh unit|contract|simulation|real-time EXECUTABLE ARGUMENT...
+# The layers contract and simulation run in virtual time, unless CARILLON_REAL_TIME is set.
+set -euo pipefail
+layer=$1
+shift
+# Free memory in /dev/shm from which the simulation keeps its files there.
+SHARED_MEMORY_KIB_MIN=$((4 << 20))
+prefix=()
+
+simulate() {
+    local library=${1%/*}/libcarillon_simulation.so seed=${CARILLON_TEST_SEED:-1} base=${TMPDIR:-/tmp} cpus
+    if ! env LD_PRELOAD="$library" true 2>&1 | grep -q '^simulated'; then
+        echo "NOTE: ran in real time: the simulation needs Linux 5.3 with glibc, and make build" >&2
+        return
+    fi
+    echo "REPEAT: CARILLON_TEST_SEED=$seed make test TESTS=$3" >&2
+    [ "$(df --output=avail /dev/shm 2>/dev/null | tail -n 1)" -ge $SHARED_MEMORY_KIB_MIN ] 2>/dev/null && base=/dev/shm
+    directory=$(mktemp -d "$(realpath "$base")/carillon-XXXXXXXX")
+    trap '[ -n "${CARILLON_TEST_KEEP:-}" ] || rm -rf "$directory"' EXIT
+    # Threads hand over much faster on one processor, and programs then see one core on each machine.
+    read -ra cpus < <(awk -F '[\t,]' '/^Cpus_allowed_list/ {for (i = 2; i <= NF; i++) {
+        n = split($i, ends, "-"); for (cpu = ends[1]; cpu <= ends[n]; cpu++) printf "%d ", cpu}; print ""}' /proc/self/status)
+    prefix+=(taskset --cpu-list "${cpus[${NEXTEST_TEST_GLOBAL_SLOT:-$RANDOM} % ${#cpus[@]}]}")
+    ! chrt --batch 0 true 2>/dev/null || prefix+=(chrt --batch 0)
+    # The order of hash tables depends on addresses, and those of the stack on the size of the environment.
+    if setarch --addr-no-randomize true 2>/dev/null; then
+        prefix+=(setarch --addr-no-randomize)
+    else
+        echo "NOTE: a seed may not repeat a run: this machine forbids setarch --addr-no-randomize" >&2
+    fi
+    prefix+=(env --ignore-environment "LD_PRELOAD=$library" "TMPDIR=$directory" "CARILLON_TEST_SEED=$seed"
+        "TOKIO_WORKER_THREADS=$((2 - seed % 2))" "CARILLON_TEST_KEEP=${CARILLON_TEST_KEEP:-0}"
+        MALLOC_ARENA_MAX=1 MALLOC_TOP_PAD_=$((16 << 20)) ${CARILLON_NODE_BIN:+"CARILLON_NODE_BIN=$CARILLON_NODE_BIN"})
+}
+
+# The mounts of a test then end with it, however it ends.
+if [ "$layer" != unit ] && unshare --mount true 2>/dev/null; then
+    prefix=(unshare --mount)
+fi
+if [[ ($layer = contract || $layer = simulation) && -z ${CARILLON_REAL_TIME:-} ]]; then
+    simulate "$@"
+fi
+LC_NUMERIC=C TIMEFORMAT="CPU: $layer %U %S"
+time "${prefix[@]}" "$@" || status=$?
+exit "${status:-0}"
