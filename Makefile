@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run build test test-clients e2e e2e-gitops soak fuzz bench lint lint-charts test-release dist clean
+.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops soak planted-bugs fuzz bench lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -12,6 +12,7 @@ help:
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
+	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
 	@echo 'make bench  repeat the measurements of docs/performance.md'
 	@echo 'make lint   check format, code, layers, words and dependencies'
@@ -62,7 +63,12 @@ soak: MINUTES ?= 120
 soak:
 	@scripts/install-tools.sh test
 	@scripts/build.sh all
-	@scripts/soak.sh $(MINUTES)
+	@scripts/soak.sh $(MINUTES) $(TEST)
+
+planted-bugs:
+	@scripts/install-tools.sh test
+	@scripts/build.sh all
+	@$(ENVIRONMENT) tests/planted-bugs.py
 
 fuzz: MINUTES ?= 15
 fuzz:

@@ -15,6 +15,7 @@ scripts/check-wall-clock.sh
 scripts/check-base-images.sh
 scripts/unify-features.py --check
 scripts/rocksdb.sh --check
+tests/planted-bugs.py --check
 run_cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
 scripts/check-core-is-pure.sh
 "$cache/bin/cargo-deny" --log-level error --locked check licenses bans sources
