@@ -82,6 +82,10 @@ struct World {
     disk: disk::Disk,
 }
 
+/// An index into `World::processes`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct ProcessId(usize);
+
 /// A machine. The test is on host 0, and `CARILLON_SIMULATION_HOST` names that of a node.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct HostId(u64);

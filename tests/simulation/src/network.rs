@@ -7,9 +7,8 @@ use std::ops::Range;
 
 use libc::c_int;
 
-use crate::processes::ProcessId;
 use crate::scheduler::NEVER;
-use crate::{HostId, Result, World};
+use crate::{HostId, ProcessId, Result, World};
 
 /// The time of a packet on a link without a fault.
 const LATENCY_NS: Range<u64> = 30_000..200_000;

@@ -10,16 +10,12 @@ use crate::memory::{self, handover};
 use crate::random::{Random, mix};
 use crate::scheduler::{Event, NEVER, ThreadId, Turn};
 use crate::sockets::Descriptors;
-use crate::{HostId, World};
+use crate::{HostId, ProcessId, World};
 
 /// The pid that each process sees as its own. It is above all real ones.
 const OWN_PID: pid_t = 1 << 23;
 /// A thread that keeps the turn for this long in real time fails the test.
 const TURN_SECONDS_MAX: u32 = 60;
-
-/// An index into `World::processes`.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct ProcessId(pub usize);
 
 /// The process of the test.
 pub const TEST: ProcessId = ProcessId(0);
@@ -93,6 +89,11 @@ impl World {
 }
 
 impl Turn {
+    pub fn process(&mut self) -> &mut Process {
+        let id = self.process_id();
+        &mut self.processes[id.0]
+    }
+
     /// The process must exit right after this call.
     unsafe fn leave(&mut self) {
         let id = self.process_id();

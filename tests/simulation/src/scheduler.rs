@@ -5,8 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use crate::memory::{self, THREADS_MAX, handover};
-use crate::processes::{Process, ProcessId};
-use crate::{Host, World, random};
+use crate::{Host, ProcessId, World, random};
 
 /// The deadline of a wait without a timeout.
 pub const NEVER: u64 = u64::MAX;
@@ -146,11 +145,6 @@ impl Turn {
     pub fn process_id(&self) -> ProcessId {
         let process = self.threads[self.thread.0].process;
         process.expect("a running thread has a process")
-    }
-
-    pub fn process(&mut self) -> &mut Process {
-        let id = self.process_id();
-        &mut self.processes[id.0]
     }
 
     pub fn host(&mut self) -> &mut Host {

@@ -9,9 +9,8 @@ use libc::{c_int, epoll_event, sockaddr_in, socklen_t};
 
 use crate::clock::MILLISECOND_NS;
 use crate::network::SocketId;
-use crate::processes::ProcessId;
 use crate::scheduler::{Event, NEVER, Turn};
-use crate::{World, to_libc};
+use crate::{ProcessId, World, to_libc};
 
 /// The sockets and epoll instances of a process.
 #[derive(Default)]
