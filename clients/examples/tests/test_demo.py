@@ -36,7 +36,7 @@ def test_demo_opens_on_the_picture_of_the_readme(url, visit):
     page = visit(f"{url}?as=alice")
     page.resize(1000, 740, scale=1.25)
     page.wait_for("document.querySelector('.carillon-picture img')?.naturalWidth", 640)
-    page.sees(f"[data-own=true]:has(.carillon-reply) {labelled('Read')}")
+    page.sees(f"[data-own=true]:has(.carillon-reply) {labelled('Read by 3')}")
     page.sees(".carillon-message", "😍")
     page.wait_for("document.title", "(3) alice · Carillon")
     page.wait_for("['Release team', 'Dave Kim'].every(name => document.body.innerText.includes(name))", True)
