@@ -82,8 +82,8 @@ pub(super) async fn run(connection: &Connection, name: &str, output: Output) -> 
         let client = Client::builder([grpc.endpoint()]).user(user);
         Ok(client.credentials(credentials).api()?)
     };
-    // The cluster has no media store. A relative URL still works after a change of the port.
-    let created = demo::create(api_of, Some(demo::PICTURE_NAME.to_owned())).await;
+    // The cluster has no media store, so this command serves the picture.
+    let created = demo::create(api_of, Some(format!("{origin}/{}", demo::PICTURE_NAME))).await;
     created.map_err(|error| explained(&grpc, name, error))?;
     drop(grpc);
 
