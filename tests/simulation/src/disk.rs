@@ -24,9 +24,10 @@ fn file_id(file: &Metadata) -> FileId {
 }
 
 struct UnsyncedData {
+    last_change: u64,
     synced_bytes: u64,
-    /// The synced content of overwritten sectors, by offset.
-    sectors: BTreeMap<u64, Vec<u8>>,
+    /// The synced content of overwritten sectors, by offset, with the number of their first change.
+    sectors: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
 /// A change of a name in a directory.
@@ -41,8 +42,10 @@ pub enum NameChange {
 #[derive(Default)]
 pub struct Disk {
     data: BTreeMap<FileId, UnsyncedData>,
-    /// The unsynced changes, oldest first. Those of one inner list are atomic.
-    names: Vec<(PathBuf, Vec<NameChange>)>,
+    /// The unsynced changes, oldest first, with their numbers. Those of one inner list are atomic.
+    names: Vec<(PathBuf, u64, Vec<NameChange>)>,
+    /// The number of the last change. A sync covers only the changes before its start.
+    pub last_change: u64,
     deletions: u64,
 }
 
@@ -55,10 +58,13 @@ impl Disk {
         offset: u64,
         new: &[u8],
     ) -> io::Result<()> {
+        self.last_change += 1;
         let data = self.data.entry(file_id(file)).or_insert(UnsyncedData {
+            last_change: 0,
             synced_bytes: file.len(),
             sectors: BTreeMap::new(),
         });
+        data.last_change = self.last_change;
         data.synced_bytes = data.synced_bytes.min(file.len());
         if offset >= data.synced_bytes {
             return Ok(());
@@ -70,13 +76,26 @@ impl Disk {
         if start != offset || old != new {
             let offsets = (start..).step_by(SECTOR_BYTES as usize);
             for (at, sector) in offsets.zip(old.chunks(SECTOR_BYTES as usize)) {
-                data.sectors.entry(at).or_insert_with(|| sector.to_vec());
+                data.sectors
+                    .entry(at)
+                    .or_insert_with(|| (self.last_change, sector.to_vec()));
             }
         }
         Ok(())
     }
 
-    pub fn sync_data(&mut self, file: &Metadata) {
+    /// `file` and `through` are of the start of the sync.
+    pub fn sync_data(&mut self, file: &Metadata, through: u64) {
+        if let Some(data) = self.data.get_mut(&file_id(file)) {
+            data.synced_bytes = file.len();
+            data.sectors.retain(|_, (change, _)| *change > through);
+            if data.last_change <= through {
+                self.reset_file(file);
+            }
+        }
+    }
+
+    pub fn reset_file(&mut self, file: &Metadata) {
         self.data.remove(&file_id(file));
     }
 
@@ -90,14 +109,16 @@ impl Disk {
     }
 
     pub fn change_name(&mut self, path: &Path, changes: Vec<NameChange>) {
-        self.names.push((path.to_owned(), changes));
+        self.last_change += 1;
+        self.names
+            .push((path.to_owned(), self.last_change, changes));
     }
 
-    pub fn sync_directory(&mut self, directory: &Path) {
-        let synced = self
-            .names
-            .extract_if(.., |(path, _)| path.parent() == Some(directory));
-        for change in synced.flat_map(|(_, changes)| changes) {
+    pub fn sync_directory(&mut self, directory: &Path, through: u64) {
+        let synced = self.names.extract_if(.., |(path, change, _)| {
+            *change <= through && path.parent() == Some(directory)
+        });
+        for change in synced.flat_map(|(.., changes)| changes) {
             if let NameChange::Deletion(link) = change {
                 // The runner deletes what remains.
                 let _ = fs::remove_file(link);
@@ -110,9 +131,9 @@ impl Disk {
         let loses_all = random.one_of(2);
         let mut is_lost = BTreeMap::new();
         let mut lost = Vec::new();
-        for (path, changes) in self
+        for (path, _, changes) in self
             .names
-            .extract_if(.., |(path, _)| path.starts_with(root))
+            .extract_if(.., |(path, ..)| path.starts_with(root))
         {
             let is_lost = is_lost
                 .entry(path.parent().map(Path::to_owned))
@@ -152,7 +173,7 @@ impl Disk {
             return Ok(());
         };
         let file = File::options().write(true).open(path)?;
-        for (offset, sector) in data.sectors {
+        for (offset, (_, sector)) in data.sectors {
             if loses_all || random.one_of(2) {
                 file.write_all_at(&sector, offset)?;
             }

@@ -67,6 +67,7 @@ impl Turn {
     }
 
     unsafe fn sync(&mut self, fd: c_int) -> Option<c_int> {
+        let (file, through) = (metadata(fd)?, self.disk.last_change);
         let usual_end_ns = self.now_ns + self.random.within(SYNC_NS);
         loop {
             let end_ns = usual_end_ns.saturating_add(self.host().sync_delay_ns);
@@ -77,11 +78,11 @@ impl Turn {
         if self.host().syncs_fail {
             return to_libc(Err(libc::EIO));
         }
-        let file = metadata(fd)?;
         if file.is_dir() {
-            self.disk.sync_directory(&fs::read_link(path_of(fd)).ok()?);
+            self.disk
+                .sync_directory(&fs::read_link(path_of(fd)).ok()?, through);
         } else {
-            self.disk.sync_data(&file);
+            self.disk.sync_data(&file, through);
         }
         Some(0)
     }
@@ -92,7 +93,7 @@ impl Turn {
         if fd >= 0 && (is_new || flags & libc::O_TRUNC != 0) {
             // The inode may have belonged to another file.
             self.disk
-                .sync_data(&metadata(fd).expect("the file is open"));
+                .reset_file(&metadata(fd).expect("the file is open"));
             self.process().written.insert(fd);
         }
         self.record(fd, path, is_new.then_some(NameChange::Creation))

@@ -21,6 +21,7 @@
 //! # Limits
 //! Code takes almost no virtual time. Threads switch only in replaced functions. TCP is IPv4 and
 //! non-blocking. Children of `posix_spawn` and system calls without libc are not simulated.
+//! A power cut closes connections as a kill does; cut the links, too, for a silent machine.
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![expect(
     unsafe_code,
