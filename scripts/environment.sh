@@ -36,8 +36,11 @@ print_failures() {
 
 # run_nextest REPORT ARGUMENT...: runs tests with nextest, which writes a report in the format of JUnit.
 run_nextest() {
+    # A cluster and its files take up to 1 GiB of memory.
+    local threads
+    threads=$(awk -v cores="$(nproc)" '/^MemTotal/ {n = int($2 / 2 ^ 21) + 1; print (n < cores ? n : cores)}' /proc/meminfo)
     printf '[store]\ndir = "%s"\n[profile.default.junit]\npath = "%s"\n' "$CARGO_TARGET_DIR/nextest" "$1" >"$1.toml"
     # Backtraces of errors would only hide their messages.
     RUST_LIB_BACKTRACE=0 "$CARILLON_CACHE/bin/cargo-nextest" nextest run $CARILLON_TESTED --locked --cargo-quiet \
-        --tool-config-file "carillon:$1.toml" "${@:2}"
+        --test-threads "$threads" --tool-config-file "carillon:$1.toml" "${@:2}"
 }

@@ -113,7 +113,8 @@ if [ ${#packages[@]} -gt 0 ]; then
 fi
 
 # The tests of proxies are skipped without these. Only extract them: an installed package starts its server.
-if [ "$what" = test ] && [ ! -d "$cache/proxies" ] && grep -qsx ID=debian /etc/os-release; then
+if [ "$what" = test ] && [ ! -d "$cache/proxies" ] && grep -qsx ID=debian /etc/os-release &&
+    { [ "$(id -u)" = 0 ] || apt-cache show haproxy >/dev/null 2>&1; }; then
     echo "installs: nginx haproxy"
     [ "$(id -u)" != 0 ] || apt-get update -qq
     names=$(apt-get install --simulate --no-install-recommends nginx haproxy | awk '/^Inst/ {print $2}')

@@ -15,9 +15,11 @@ mkdir -p "$logs"
 echo "logs: $logs"
 # `make test` runs about a tenth of the cases of the model tests, and always the same.
 if [ -z "${2:-}" ]; then
-    CARILLON_TEST_SOAK=1 PROPTEST_CASES=1000 run_nextest "$logs/models.xml" --filterset \
-        'package(carillon-control) | package(carillon-operator-plan) | binary_id(carillon-core::model)'
+    CARILLON_TEST_SOAK=1 run_nextest "$logs/plans.xml" simulated_clusters_
+    run_nextest "$logs/models.xml" --stress-count 10 --filterset \
+        'binary(placement) | binary(model) | test(search_matches_full_scan)'
 fi
+SECONDS=0
 cd tests
 
 run_seeds() {
@@ -51,4 +53,4 @@ for log in "${failed[@]}"; do
     grep '^REPEAT: ' "$log" || true
 done
 echo "seeds: ${#passed[@]} passed, ${#failed[@]} failed"
-[ ${#failed[@]} = 0 ]
+[[ ${#failed[@]} = 0 && ${#passed[@]} != 0 ]]

@@ -40,7 +40,7 @@ BUGS = {
         else { self.group.append(records, done) }.map_err(failed)""",
     ),
     "no-deduplication": Bug(
-        "node_failures::writes_survive_leader_pause",
+        "power::writes_survive_power_cuts",
         "node/core/src/apply/sending.rs",
         "load_plain::<DedupRecord>(view, &dedup) {",
         "load_plain::<DedupRecord>(view, &dedup).filter(|_| !BUG) {",

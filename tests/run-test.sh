@@ -31,7 +31,7 @@ simulate() {
         echo "NOTE: a seed may not repeat a run: this machine forbids setarch --addr-no-randomize" >&2
     fi
     prefix+=(env --ignore-environment "LD_PRELOAD=$library" "TMPDIR=$directory" "CARILLON_TEST_SEED=$seed"
-        "TOKIO_WORKER_THREADS=$((2 - seed % 2))" "CARILLON_TEST_KEEP=${CARILLON_TEST_KEEP:-0}"
+        "TOKIO_WORKER_THREADS=$((1 + (seed + ${#3}) % 2))" "CARILLON_TEST_KEEP=${CARILLON_TEST_KEEP:-0}"
         MALLOC_ARENA_MAX=1 MALLOC_TOP_PAD_=$((16 << 20)) ${CARILLON_NODE_BIN:+"CARILLON_NODE_BIN=$CARILLON_NODE_BIN"})
 }
 
@@ -41,7 +41,11 @@ if [ "$layer" != unit ] && unshare --mount true 2>/dev/null; then
 fi
 if [[ ($layer = contract || $layer = simulation) && -z ${CARILLON_REAL_TIME:-} ]]; then
     simulate "$@"
+elif [ "$layer" = real-time ]; then
+    export CARILLON_TEST_SEED=${CARILLON_TEST_SEED:-1}
 fi
 LC_NUMERIC=C TIMEFORMAT="CPU: $layer %U %S"
 time "${prefix[@]}" "$@" || status=$?
+# The test was aborted, and could not print the logs of its nodes.
+[[ ${status:-0} -lt 128 || -z ${directory:-} ]] || tail --verbose --lines 30 "$directory"/*/node-*/node.log >&2 || true
 exit "${status:-0}"

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_tests::harness::{Cluster, ClusterOptions};
-use carillon_tests::load::{self, Load, SOME_MESSAGES};
+use carillon_tests::load::{self, Load};
 use carillon_tests::scenario::Scenario;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -18,7 +18,7 @@ const SHARDS: u32 = 4;
 const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\nretained_entries_max = 0\n";
 /// Time limit from the node's start until it reaches its failpoint.
 const CRASH_LIMIT: Duration = Duration::from_secs(180);
-/// Time limit for `SOME_MESSAGES`.
+/// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 /// A failpoint in the path of every write is hit at most this many times before the crash.
 const HITS_MAX: u32 = 40;
@@ -66,8 +66,7 @@ async fn crashed_and_back(cluster: &mut Cluster, load: &Load, point: &str) -> Re
         .restart(NODE)
         .await
         .with_context(|| format!("after a crash at {point}"))?;
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-        .await?;
+    load.wait_progress_within(PROGRESS_LIMIT).await?;
     println!("{point}: crashed and came back");
     Ok(())
 }
@@ -118,8 +117,7 @@ async fn replica_survives_crashes_during_snapshot_install() {
             for point in INSTALL_POINTS {
                 let last = cluster.last_indexes(NODE).await?;
                 cluster.kill9(NODE).await?;
-                load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                    .await?;
+                load.wait_progress_within(PROGRESS_LIMIT).await?;
                 let behind = cluster.purge_beyond(NODE, &last, SHARDS as usize).await?;
                 ensure!(behind > 0, "no shard needs a snapshot");
                 cluster.spawn_with(NODE, &format!("{point}=crash@1"))?;

@@ -10,7 +10,7 @@ use carillon_proto::admin::NodeStatus;
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, require_small_disks};
-use carillon_tests::load::{LoadOptions, SOME_MESSAGES};
+use carillon_tests::load::LoadOptions;
 use carillon_tests::rpc;
 use carillon_tests::scenario::Scenario;
 use tokio::time::{Instant, sleep};
@@ -38,7 +38,7 @@ const FILL_LIMIT: Duration = Duration::from_secs(240);
 const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\n";
 /// Time limit until a node has noticed disk pressure and transferred its leaders.
 const NOTICE_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit for `SOME_MESSAGES`.
+/// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
 /// Interval between two checks of a node.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -131,13 +131,11 @@ async fn cluster_stays_available_when_one_disk_is_full() {
                 leads_nothing,
             )
             .await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
 
             says(cluster, "disk nearly full").await?;
             fill(cluster, NODE, OUT_BYTES)?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             says(cluster, "disk almost full").await?;
             // Everything that the node has applied is then on disk, and no flush is in progress.
             cluster.flush_shard(SHARD, NODE).await?;
@@ -145,18 +143,16 @@ async fn cluster_stays_available_when_one_disk_is_full() {
             // No byte is free. The node keeps running, because it needs no disk space in this
             // state.
             fill(cluster, NODE, 0)?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             sleep(IDLE).await;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             ensure!(cluster.node(NODE).is_up(), "node {NODE} has exited");
 
             free_disk(cluster, NODE)?;
             let roomy = |status: &NodeStatus| !status.disk_pressure;
             until(cluster, NODE, "free of disk pressure", roomy).await?;
             cluster.wait_preferred_leaders(NOTICE_LIMIT).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -176,12 +172,11 @@ async fn node_exits_on_full_disk_and_recovers() {
             ensure!(flushed.is_err(), "the flush to a full disk succeeded");
             cluster.wait_exit(NODE, NOTICE_LIMIT).await?;
             says(cluster, "No space left on device").await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
 
             free_disk(cluster, NODE)?;
             cluster.restart(NODE).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -222,7 +217,7 @@ async fn reads_work_when_all_disks_are_full() {
             for node in cluster.node_ids() {
                 free_disk(cluster, node)?;
             }
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -258,7 +253,7 @@ async fn nodes_keep_running_when_messages_fill_all_disks() {
                 ensure!(cluster.node(node).is_up(), "node {node} has exited");
                 cluster.grow_disk(node, GROWN_BYTES)?;
             }
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }

@@ -17,7 +17,7 @@ use carillon_tests::session::{End, Session};
 use carillon_tests::{rpc, timeline};
 use tokio::time::{Instant, sleep};
 
-/// Time limit for `SOME_MESSAGES` with a node down, including the election.
+/// Time limit for the progress of the load with a node down, including the election.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
 /// Maximum time without any acknowledgement while a minority is down. It is far longer than one
 /// election: this limit only detects a cluster that hangs, and the benchmark measures the time.
@@ -51,11 +51,10 @@ fn short_pause(load: &Load) -> Result<()> {
 }
 
 async fn check_progress_without(cluster: &mut Cluster, load: &Load, victim: u64) -> Result<()> {
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-        .await?;
+    load.wait_progress_within(PROGRESS_LIMIT).await?;
     short_pause(load)?;
     cluster.restart(victim).await?;
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+    load.wait_progress_within(PROGRESS_LIMIT).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,10 +102,9 @@ async fn writes_stop_without_quorum_and_resume() {
                 after - before
             );
             cluster.restart(first).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             cluster.restart(second).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -125,15 +123,14 @@ async fn preferred_leaders_return_after_restart() {
             let before = cluster.leader_counts().await?;
             let victim = cluster.leader_heavy_node().await?;
             cluster.kill9(victim).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             cluster.restart(victim).await?;
             load.reset_longest_pause();
             cluster.wait_preferred_leaders(RETURN_LIMIT).await?;
             short_pause(load)?;
             let after = cluster.leader_counts().await?;
             println!("leaders before {before:?}, after {after:?}");
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -147,10 +144,9 @@ async fn writes_survive_leader_pause() {
             cluster.pause(victim)?;
             sleep(LEADER_PAUSE).await;
             short_pause(load)?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             cluster.resume(victim)?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -193,8 +189,7 @@ async fn pause_majorities(name: &'static str, nodes: u64) {
                 for id in &others {
                     cluster.resume(*id)?;
                 }
-                load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                    .await?;
+                load.wait_progress_within(PROGRESS_LIMIT).await?;
             }
             Ok(())
         })
@@ -275,8 +270,7 @@ async fn acknowledged_writes_survive_kill_of_all_nodes() {
             for round in 0..2 {
                 cluster.kill_and_restart_all().await?;
                 println!("round {round}: all nodes are back");
-                load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                    .await?;
+                load.wait_progress_within(PROGRESS_LIMIT).await?;
             }
             Ok(())
         })
@@ -323,13 +317,12 @@ async fn node_with_wiped_disk_is_rejected() {
                 log.contains("identity") || log.contains("data directory"),
                 "the log does not name the reason"
             );
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
 
             std::fs::remove_dir_all(&data)?;
             std::fs::rename(&aside, &data)?;
             cluster.restart(victim).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }

@@ -14,7 +14,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const NODES: u64 = 3;
-/// Time limit for `SOME_MESSAGES`.
+/// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
 /// Maximum time without an acknowledgement in a chat group while there is a majority. It is far
 /// longer than one election: this limit only detects a cluster that hangs.
@@ -75,8 +75,7 @@ fn short_pauses(load: &Load) -> Result<()> {
 /// Keeps the partition for a while, in which every shard must make progress.
 async fn check_progress(load: &Load, cut: Duration) -> Result<()> {
     let until = Instant::now() + cut;
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-        .await?;
+    load.wait_progress_within(PROGRESS_LIMIT).await?;
     sleep_until(until).await;
     // Check again at the end: a buffer may have filled up meanwhile.
     load.wait_acknowledged(SOME_MESSAGES / 4, PAUSE_MAX).await?;
@@ -85,7 +84,7 @@ async fn check_progress(load: &Load, cut: Duration) -> Result<()> {
 
 async fn heal(cluster: &Cluster, load: &Load) -> Result<()> {
     cluster.network()?.heal_all()?;
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+    load.wait_progress_within(PROGRESS_LIMIT).await
 }
 
 /// Cuts the links of the node with the most leaders. Other nodes become leaders of its shards. Its

@@ -1,10 +1,11 @@
 //! Power cuts and faulty syncs lose nothing that was acknowledged.
 
+use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_tests::harness::{
-    Cluster, ClusterOptions, RESTART_LIMIT, Syncs, Volume, require_simulation,
+    Cluster, ClusterOptions, RESTART_LIMIT, Syncs, Volume, is_simulated, require_simulation,
 };
 use carillon_tests::scenario::Scenario;
 use futures_util::TryStreamExt as _;
@@ -17,7 +18,7 @@ const SHARDS: u32 = 2;
 const NODE: u64 = 2;
 /// Time limit for a split or a merge.
 const OPERATION_LIMIT: Duration = Duration::from_secs(60);
-/// Time until a node has reached its failpoint. It may also pass it by, with a snapshot.
+/// Time until a node has reached its failpoint.
 const FAILPOINT_WAIT: Duration = Duration::from_secs(10);
 /// Time until the answers have arrived that were in flight.
 const SETTLE: Duration = Duration::from_millis(200);
@@ -48,7 +49,12 @@ async fn arm(cluster: &mut Cluster, point: &str) -> Result<()> {
 
 async fn cut_at_failpoint(cluster: &mut Cluster) -> Result<()> {
     let exit = cluster.wait_exit(NODE, FAILPOINT_WAIT).await;
-    println!("the failpoint was reached: {}", exit.is_ok());
+    let is_reached = exit.is_ok_and(|status| status.signal() == Some(libc::SIGKILL));
+    // On a busy machine a merge may roll back, or the node may get the result as a snapshot.
+    ensure!(
+        is_reached || !is_simulated(),
+        "the node has not reached its failpoint"
+    );
     cut_all(cluster, &[]).await
 }
 

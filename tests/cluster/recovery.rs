@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{NodeState, ShardStatus, UpdateClusterSettingsRequest};
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
-use carillon_tests::load::{Load, SOME_MESSAGES};
+use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
 use tokio::time::{Instant, sleep};
 
-/// Time limit for `SOME_MESSAGES`.
+/// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit for all replica moves under load, with the limits of the cluster settings.
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
@@ -80,8 +80,7 @@ async fn lose(cluster: &mut Cluster, load: &Load, lost: [u64; 2]) -> Result<()> 
     };
     cluster.update_cluster_settings(calm).await?;
     cluster.kill9(lost[0]).await?;
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-        .await?;
+    load.wait_progress_within(PROGRESS_LIMIT).await?;
     cluster.kill9(lost[1]).await
 }
 
@@ -175,8 +174,7 @@ async fn recovers_shards_after_quorum_loss() {
                 rejected.expect_err("the shard has a quorum");
             }
             recover(cluster, &hit).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             let left = cluster.node_ids();
             wait_recovered(cluster, &left).await?;
             for node in lost {
@@ -187,7 +185,7 @@ async fn recovers_shards_after_quorum_loss() {
             let event = events.iter().find(|event| event.message.contains(&text));
             let event = event.with_context(|| format!("{events:?}"))?;
             ensure!(event.actor == "the tests", "{event:?}");
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -202,8 +200,7 @@ async fn returning_lost_nodes_cannot_form_old_quorum() {
             lose(cluster, load, lost).await?;
             mark_all_lost(cluster, lost, hit[0]).await?;
             recover(cluster, &hit).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-                .await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
             for node in lost {
                 cluster.spawn(node)?;
             }
@@ -212,7 +209,7 @@ async fn returning_lost_nodes_cannot_form_old_quorum() {
                 cluster.set_node_state(node, NodeState::Active).await?;
             }
             wait_recovered(cluster, &cluster.node_ids()).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -246,7 +243,7 @@ async fn shard_recovery_survives_crash_at_each_step() {
             cluster.restart(survivor).await?;
             recover(cluster, &hit[1..]).await?;
             wait_recovered(cluster, &left).await?;
-            load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS, NodeOptions, RESTART_LIMIT};
-use carillon_tests::load::{Load, SOME_MESSAGES};
+use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
 
-/// Time limit for `SOME_MESSAGES`.
+/// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
 const SHARDS: u32 = 4;
 /// The newest cluster version that this release supports, and the one after it.
@@ -62,8 +62,7 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) -> Result<()> {
         exchange(cluster, node, next_release(), false)
             .await
             .with_context(|| format!("node {node} is upgraded"))?;
-        load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-            .await?;
+        load.wait_progress_within(PROGRESS_LIMIT).await?;
         rejected(
             cluster.benchmark_replication(node).await,
             "UPGRADE_NOT_FINALIZED",
@@ -90,8 +89,7 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) -> Result<()> {
     );
     // A node can be downgraded before the upgrade is finalized.
     exchange(cluster, 2, NodeOptions::default(), true).await?;
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
-        .await?;
+    load.wait_progress_within(PROGRESS_LIMIT).await?;
     exchange(cluster, 2, next_release(), true).await
 }
 
@@ -110,7 +108,7 @@ async fn finalize(cluster: &Cluster, load: &Load) -> Result<()> {
         .find(|event| event.message.contains("upgraded to version"));
     let raised = raised.context("there is no event about the new version")?;
     ensure!(raised.actor == "the tests", "by {}", raised.actor);
-    load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+    load.wait_progress_within(PROGRESS_LIMIT).await
 }
 
 /// Checks that a node of the older release does not start in the upgraded cluster, and then returns

@@ -19,8 +19,8 @@ import urllib.error
 import urllib.request
 
 # Below the range that Linux uses for outgoing connections, so that no client can take the port of a
-# node before the node listens on it.
-PORTS = range(12_000, 32_000)
+# node before the node listens on it. The tests of `carillon dev` run beside these, on lower ports.
+PORTS = range(21_000, 32_000)
 PORT_TRIES_MAX = 1_000
 READY_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 30.0

@@ -81,4 +81,6 @@ if [ ${#untested[@]} = 0 ]; then
 else
     printf -v list '; %s' "${untested[@]}"
     echo "all tests on Kubernetes passed, but NOT tested: ${list:2}"
+    # CI expects none of these skips.
+    [ -z "${CARILLON_EXPECTED_SKIPS:-}" ]
 fi

@@ -118,7 +118,7 @@ impl Place {
         let random: u64 = rand::random();
         let dir = std::env::temp_dir().join(format!("carillon-cluster-{random:x}"));
         // Outgoing connections get the ports from 32,768 on, and could take one of a stopped node.
-        let base = (10_000 + (random % 50) as u16 * 310..32_000)
+        let base = (10_000 + (random % 25) as u16 * 310..32_000)
             .step_by(310)
             .find(|base| {
                 (1..=4u16)

@@ -25,7 +25,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
 pub use addresses::Addresses;
@@ -71,6 +71,19 @@ const LOG_SEGMENT_BYTES: u64 = 2 << 20;
 const AT_ONCE: u32 = 2;
 
 static TURNS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
+
+/// Makes some devices of each load send a message now.
+pub(crate) static WAVE: Notify = Notify::const_new();
+/// Number of waves before a fault, one in each tick of tokio's timer.
+const WAVES: u32 = 4;
+
+/// Puts messages at each step of their way. A fault would rarely hit one under a low load.
+async fn start_messages() {
+    for _ in 0..WAVES {
+        WAVE.notify_waiters();
+        sleep(Duration::from_micros(1)).await;
+    }
+}
 
 /// Waits until a cluster may run, alone or with others. The permit is valid until it is dropped.
 async fn turn(options: &ClusterOptions) -> Result<SemaphorePermit<'static>> {
@@ -410,15 +423,16 @@ impl Cluster {
 
     /// Kills a node, starts it with these failpoints, and waits until it is ready.
     pub async fn kill_and_restart(&mut self, id: u64, failpoints: &str) -> Result<()> {
-        self.kill9(id).await?;
+        self.kill_now(id).await?;
         self.spawn_with(id, failpoints)?;
         self.wait_ready(id, RESTART_LIMIT).await
     }
 
     /// Kills all nodes, starts them again, and waits until they are ready.
     pub async fn kill_and_restart_all(&mut self) -> Result<()> {
+        start_messages().await;
         for id in self.node_ids() {
-            self.kill9(id).await?;
+            self.kill_now(id).await?;
         }
         for id in self.node_ids() {
             self.spawn(id)?;
@@ -439,8 +453,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills a node with SIGKILL.
+    /// Kills a node with SIGKILL, while messages are in flight.
     pub async fn kill9(&mut self, id: u64) -> Result<()> {
+        start_messages().await;
+        self.kill_now(id).await
+    }
+
+    async fn kill_now(&mut self, id: u64) -> Result<()> {
         self.signal(id, Signal::Kill)?;
         self.wait_exit(id, KILL_LIMIT).await.map(drop)
     }
@@ -461,6 +480,7 @@ impl Cluster {
 
     /// Stops a node with SIGTERM, and waits until it has exited. Its exit code must be 0.
     pub async fn stop_gracefully(&mut self, id: u64) -> Result<()> {
+        start_messages().await;
         self.signal(id, Signal::Term)?;
         let status = self.wait_exit(id, GRACEFUL_STOP_LIMIT).await?;
         if !status.success() {

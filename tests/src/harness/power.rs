@@ -49,12 +49,20 @@ impl Volume {
             run("mkfs.ext4", "-qElazy_journal_init", &[image.path()])?;
             mount(image, directory)?;
             fs::remove_dir(directory.join("lost+found"))?;
+            volume.write_synced_canary()?;
         }
         Ok(volume)
     }
 
     fn canaries(&self) -> [PathBuf; 2] {
         ["synced", "unsynced"].map(|name| self.directory.join(name))
+    }
+
+    /// Not just before a cut: the sync would also commit the nodes' changes to the journal.
+    fn write_synced_canary(&self) -> Result<()> {
+        let [synced, _] = self.canaries();
+        fs::write(&synced, CANARY)?;
+        Ok(File::open(synced)?.sync_all()?)
     }
 
     fn power_off(&self) -> Result<()> {
@@ -72,9 +80,7 @@ impl Volume {
             "{self:?} is on {backing}"
         );
 
-        let [synced, unsynced] = self.canaries();
-        fs::write(&synced, CANARY)?;
-        File::open(synced)?.sync_all()?;
+        let [_, unsynced] = self.canaries();
         fs::write(unsynced, CANARY)?;
         Ok(os::shut_down_file_system(&root)?)
     }
@@ -93,7 +99,7 @@ impl Volume {
             survivors == [true, false],
             "only the synced canary must survive: {survivors:?}"
         );
-        Ok(())
+        self.write_synced_canary()
     }
 }
 
@@ -122,6 +128,7 @@ impl Cluster {
     /// Cuts the power of these nodes and further volumes at once. The nodes stay down. Needs
     /// [`super::ClusterOptions::has_volumes`].
     pub async fn cut_power(&mut self, ids: &[u64], others: &[&Volume]) -> Result<()> {
+        super::start_messages().await;
         self.for_volumes(ids, others, Volume::power_off)?;
         for id in ids {
             // The node may have exited already.

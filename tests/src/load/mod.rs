@@ -38,6 +38,8 @@ pub use plan::{LoadOptions, seed};
 pub const SOME_MESSAGES: u64 = 50;
 /// Time limit for [`SOME_MESSAGES`].
 pub const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
+/// An acknowledgement within this time after a fault may be from before it.
+const ANSWERS_IN_FLIGHT: Duration = Duration::from_millis(100);
 /// Time limit for the creation of the load's groups.
 const CREATE_LIMIT: Duration = Duration::from_secs(15);
 /// Delay between two attempts to create a group.
@@ -224,9 +226,25 @@ impl Load {
         Ok(())
     }
 
-    /// Waits until [`SOME_MESSAGES`] further messages are acknowledged.
+    /// [`Load::wait_progress_within`] the usual limit.
     pub async fn wait_progress(&self) -> Result<()> {
-        self.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT).await
+        self.wait_progress_within(PROGRESS_LIMIT).await
+    }
+
+    /// Waits until [`SOME_MESSAGES`] further messages are acknowledged, and one in each group. The
+    /// number alone would not notice a shard without a leader.
+    pub async fn wait_progress_within(&self, limit: Duration) -> Result<()> {
+        let started = Instant::now();
+        self.wait_acknowledged(SOME_MESSAGES, limit).await?;
+        for group in &self.plan.groups {
+            while self.progress.of_each()[&group.id].last < started + ANSWERS_IN_FLIGHT {
+                let waited = self
+                    .wait_acknowledged(1, limit.saturating_sub(started.elapsed()))
+                    .await;
+                waited.with_context(|| format!("{} has made no progress", group.id))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the time of the last reset.

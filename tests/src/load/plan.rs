@@ -30,8 +30,8 @@ pub struct LoadOptions {
     pub in_flight_max: usize,
     /// Average time between two sends of a device.
     pub send_interval: Duration,
-    /// All devices send at the same times, and several messages at once. A fault that follows an
-    /// acknowledgement then hits other messages in flight, although the load is low.
+    /// All devices send at the same times, and several messages at once. So a low load still
+    /// fills batches, and has messages that could overtake each other.
     pub has_bursts: bool,
     /// Time between two calls of a device that read, mark or delete messages.
     pub call_interval: Duration,

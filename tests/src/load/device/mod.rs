@@ -25,6 +25,7 @@ use super::plan::LoadOptions;
 use super::stream::{OpenError, OpenStream};
 use super::{Phase, Position, Progress};
 use crate::access::Target;
+use crate::harness::WAVE;
 use crate::history::{
     ClientMessageId, Clock, ConversationId, DeviceHistory, Event, InboxSeq, Record, Seq,
     StreamNumber, UserId,
@@ -263,6 +264,7 @@ impl Device {
                     Err(status) => self.on_status(&status),
                 },
                 _ = pace.tick(), if self.phase() == Phase::Sending => self.send_some(&open),
+                () = WAVE.notified(), if self.phase() == Phase::Sending => self.join_wave(&open),
                 _ = heartbeat.tick() => self.on_heartbeat(&open),
                 _ = call.tick() => self.start_calls(),
                 Some(done) = self.calls.join_next(), if !self.calls.is_empty() => match done {

@@ -13,7 +13,18 @@ use crate::load::calls;
 use crate::load::stream::OpenStream;
 use crate::rpc;
 
+/// One of this many devices sends in a wave.
+const WAVE_ONE_OF: u32 = 5;
+
 impl Device {
+    pub(super) fn join_wave(&mut self, open: &OpenStream) -> StreamDecision {
+        if self.parts.rng.random_ratio(1, WAVE_ONE_OF) {
+            self.send_new(open)
+        } else {
+            StreamDecision::Continue
+        }
+    }
+
     /// Sends one new message on average.
     pub(super) fn send_some(&mut self, open: &OpenStream) -> StreamDecision {
         if self.sent_at.elapsed() < self.ack_latency.min(BACKOFF_MAX) {
