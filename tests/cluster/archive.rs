@@ -153,7 +153,12 @@ async fn point_in_time_recovery() -> Result<()> {
     for shard in 1..=3 {
         cluster.split(shard).await?;
     }
-    api(&cluster, "ann")?.mark_read(group("bea"), 3).await?;
+    let (ann, deadline) = (api(&cluster, "ann")?, Instant::now() + ARCHIVE_LIMIT);
+    // This fails until Bea has sent two messages.
+    while let Err(error) = ann.mark_read(group("bea"), 3).await {
+        ensure!(Instant::now() < deadline, "{error}");
+        sleep(POLL_INTERVAL).await;
+    }
     cluster.respawn_all("").await?;
     cluster.wait_all_ready(ARCHIVE_LIMIT).await?;
     let target_ms = archived_since(&first_admin, &store, now_ms()).await?;
