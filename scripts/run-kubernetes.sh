@@ -284,6 +284,7 @@ chat_pid() {
 stop_chat() {
     local pid
     pid=$(chat_pid) || return 0
+    echo "stopping the web chat of the last run"
     kill -INT "$pid"
     (. $bed/lib/settings.sh && within "$STOP_SECONDS_MAX" "the earlier web chat to stop" gone "$pid")
 }
@@ -367,11 +368,12 @@ remove() {
         fail "the context $context is not a local cluster" "name it: make clean-kubernetes CONTEXT=$context"
     if [[ $provider = test-bed && -e $bed_run/started-by-run-kubernetes ]]; then
         $bed/down
+        echo "stopped and removed the test bed"
     elif [ "$provider" != test-bed ] || is_bed_up; then
         remove_objects
     fi
     [ "$context" != "$last" ] || remove_state
-    echo "$context has no demo any more"
+    echo "the demo is gone from $context; make clean also removes the build output"
 }
 
 install() {
