@@ -34,9 +34,9 @@ definitions() {
         "$work/crds.json" --args "$@"
 }
 
-# examples VERSION: prints the example objects.
+# examples VERSION: prints example objects with different names.
 examples() {
-    "$yq" --output-format json ".apiVersion = \"$API_GROUP/$1\"" docs/examples/kubernetes/*.yaml
+    "$yq" --output-format json ".apiVersion = \"$API_GROUP/$1\"" docs/examples/kubernetes/{backups,one-node,production}.yaml
 }
 
 # state VERSION: prints the parts of all objects that must not change.
