@@ -85,7 +85,9 @@ def test_remote_context_needs_its_name_and_a_registry(tmp_path, name, options):
 def test_two_users_chat_during_all_suggested_commands(tmp_path):
     with started(SCRIPT, "run", until="clean-kubernetes") as output, chromium(tmp_path) as open_window:
         urls = re.findall(r"http://\S+", output)
-        alice, bob = (Page(open_window(url)) for url in urls)
+        alice, bob = (Page(open_window("data:,")) for _ in urls)
+        alice.load(urls[0])
+        bob.load(urls[1])
         bob.wait_for("document.querySelector('.carillon-picture img')?.naturalWidth", 640)
         select, *commands = re.findall(r"^  (\S.*?) +# ", output, re.MULTILINE)
         assert len(commands) == 4, output
