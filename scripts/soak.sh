@@ -28,7 +28,7 @@ run_seeds() {
         seed=$SRANDOM result=passed
         CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 ./run-test.sh simulation "$executable" \
             --exact "$test" --nocapture >"$logs/$seed" 2>&1 || result=failed
-        if grep -E '^SKIPPED: |^running 0 tests' "$logs/$seed"; then
+        if grep -E 'SKIPPED: |^running 0 tests' "$logs/$seed"; then
             result=failed
             : >"$logs/stop"
         fi
