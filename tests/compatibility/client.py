@@ -10,7 +10,7 @@ import itertools
 import queue
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import grpc
 import pytest
@@ -29,6 +29,15 @@ HEARTBEAT_SECONDS = 0.5
 IDLE_NONCE = 0
 
 _numbers = itertools.count(1)
+
+
+def wait_until(find: Callable[[], object], seconds: float = WAIT_SECONDS_MAX):
+    """Polls a state that has no event, and returns the first result that is true."""
+    deadline = time.monotonic() + seconds
+    while not (found := find()):
+        assert time.monotonic() < deadline, f"still {found!r} after {seconds} s"
+        time.sleep(0.05)
+    return found
 
 
 def unique(name: str) -> str:
@@ -133,31 +142,18 @@ class Caller:
 class Device:
     """A Connect stream. A separate thread reads its frames into one list per kind.
 
-    Sends heartbeats while it sends nothing else, unless `heartbeats` is false.
+    Sends heartbeats while it sends nothing else.
     """
 
-    def __init__(
-        self,
-        channel: grpc.Channel,
-        hello: chat.Hello | None = None,
-        *,
-        heartbeats: bool = True,
-        reads: bool = True,
-    ) -> None:
+    def __init__(self, channel: grpc.Channel, hello: chat.Hello) -> None:
         self._outgoing: queue.SimpleQueue[chat.ClientFrame | None] = queue.SimpleQueue()
-        self._heartbeats = heartbeats
         self._changed = threading.Condition()
         self._frames: dict[str, collections.deque] = collections.defaultdict(collections.deque)
         self._order: list[str] = []
         self._ended = False
         self._error: grpc.RpcError | None = None
-        if hello is not None:
-            self.write(hello=hello)
+        self.write(hello=hello)
         self.call = chat_pb2_grpc.ChatStub(channel).Connect(self._requests())
-        if reads:
-            self.start_reading()
-
-    def start_reading(self) -> None:
         threading.Thread(target=self._read, daemon=True).start()
 
     def write(self, **frame: object) -> None:
@@ -180,8 +176,6 @@ class Device:
             try:
                 frame = self._outgoing.get(timeout=HEARTBEAT_SECONDS)
             except queue.Empty:
-                if not self._heartbeats:
-                    continue
                 frame = chat.ClientFrame(heartbeat=chat.Heartbeat(nonce=IDLE_NONCE))
             if frame is None:
                 return

@@ -47,8 +47,8 @@ def open_channel() -> Iterator[Callable[[str], grpc.Channel]]:
     """Opens channels that are closed at the end of the test."""
     with contextlib.ExitStack() as opened:
 
-        def open_one(address: str, *options: tuple[str, int]) -> grpc.Channel:
-            channel = grpc.insecure_channel(address, options=[*CHANNEL_OPTIONS, *options])
+        def open_one(address: str) -> grpc.Channel:
+            channel = grpc.insecure_channel(address, options=CHANNEL_OPTIONS)
             return opened.enter_context(channel)
 
         yield open_one
@@ -86,13 +86,11 @@ def connect(channels) -> Iterator[Callable[..., Device]]:
             node: int = 1,
             device: str = "phone",
             cursor: int | None = None,
-            channel: grpc.Channel | None = None,
-            **options: bool,
         ) -> Device:
             hello = chat.Hello(
                 user_id=user, device_id=device, platform="python", inbox_cursor=cursor
             )
-            stream = Device(channel or channels[node - 1], hello, **options)
+            stream = Device(channels[node - 1], hello)
             opened.callback(stream.close)
             return stream
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests a cluster with independent clients: Python's grpcio, with stubs generated from Carillon's
 # .proto files, and grpcurl, which uses only reflection. Creates everything that it needs in the
-# cache. Arguments go to pytest (for example: -k groups).
+# cache. Arguments go to pytest (for example: -k stream).
 set -euo pipefail
 
 GRPCURL_VERSION=1.9.3

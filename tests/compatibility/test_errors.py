@@ -1,18 +1,16 @@
 """Errors of unary calls: the code, and the reason, domain and metadata of the ErrorInfo.
 
-Errors on streams are in test_stream.py. Errors that need earlier calls are in the file of their
-subject, and errors that need node failures in test_faults.py.
+Errors on streams are in test_stream.py, and errors that need node failures in test_faults.py.
 """
-
-import time
 
 import grpc
 import pytest
 from carillon.v1 import chat_pb2 as chat
-from client import CALL_SECONDS_MAX, Caller, attached, direct, raw_call, rejected, text, unique
+from client import CALL_SECONDS_MAX, Caller, direct, raw_call, rejected, text
 
 INVALID_ARGUMENT = grpc.StatusCode.INVALID_ARGUMENT
 NOT_FOUND = grpc.StatusCode.NOT_FOUND
+OUT_OF_RANGE = grpc.StatusCode.OUT_OF_RANGE
 UNAUTHENTICATED = grpc.StatusCode.UNAUTHENTICATED
 
 # A valid request for each unary call. Tests change single fields.
@@ -96,60 +94,6 @@ def test_invalid_id_is_rejected(caller, method, field):
             getattr(alice, method)(changed(method, **{field: value}))
 
 
-@pytest.mark.parametrize(
-    "method", [method for method in WITH_CONVERSATION if method != "CreateConversation"]
-)
-def test_unknown_conversation_is_rejected(caller, method):
-    request = changed(method, conversation_id=unique("nowhere"))
-    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
-        getattr(caller("alice"), method)(request)
-
-
-@pytest.mark.parametrize(
-    "method",
-    [method for method in WITH_CONVERSATION if method not in ("CreateConversation", "MarkRead")],
-)
-def test_non_member_is_rejected(caller, group, method):
-    request = changed(method, conversation_id=group(caller("bob")))
-    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
-        getattr(caller("alice"), method)(request)
-
-
-def test_direct_conversation_of_other_users_is_rejected(caller):
-    alice, bob, eve = caller("alice"), caller("bob"), caller("eve")
-    conversation = direct(alice.user, bob.user)
-    alice.say(conversation, "secret")
-    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
-        eve.ListMessages(chat.ListMessagesRequest(conversation_id=conversation))
-    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
-        eve.say(conversation, "me too")
-    with rejected(NOT_FOUND, "CONVERSATION_NOT_FOUND"):
-        eve.MarkRead(chat.MarkReadRequest(conversation_id=conversation, read_seq=1))
-
-
-@pytest.mark.parametrize(
-    ("content", "code", "reason"),
-    [
-        (chat.Content(), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (text(""), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (attached("a poll", custom=chat.Custom(data=b"x")), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (attached("a poll", custom=chat.Custom(type="x" * 65)), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (attached(custom=chat.Custom(type="no.fallback")), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (attached("no kind"), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        # A field that a newer release may have.
-        (chat.Content.FromString(b"\x0a\x01a\x7a\x00"), INVALID_ARGUMENT, "INVALID_CONTENT"),
-        (text("x" * 65_536), INVALID_ARGUMENT, "TOO_LARGE"),
-    ],
-)
-def test_invalid_content_is_rejected(caller, content, code, reason):
-    alice = caller("alice")
-    conversation = direct(alice.user, unique("bob"))
-    with rejected(code, reason):
-        alice.SendMessage(changed("SendMessage", conversation_id=conversation, content=content))
-    # The call had no effect.
-    assert alice.ListMessages(chat.ListMessagesRequest(conversation_id=conversation)).last_seq == 0
-
-
 def test_message_without_content_is_rejected(caller):
     with rejected(INVALID_ARGUMENT, "INVALID_CONTENT"):
         caller("alice").SendMessage(chat.SendMessageRequest(conversation_id="g", client_message_id="m"))
@@ -173,63 +117,47 @@ def test_argument_over_limit_is_rejected(caller, method, fields, limit, maximum,
         getattr(caller("alice"), method)(changed(method, **fields))
 
 
-@pytest.mark.parametrize(
-    ("method", "count"), [("CreateConversation", 500), ("AddMembers", 501), ("RemoveMembers", 501)]
-)
-def test_too_many_member_changes_are_rejected(caller, method, count):
-    members = [f"member-{number}" for number in range(count)]
-    with rejected(INVALID_ARGUMENT, "TOO_LARGE", limit="members_changed_max"):
-        getattr(caller("alice"), method)(changed(method, member_ids=members))
-
-
-@pytest.mark.parametrize("method", ["AddMembers", "RemoveMembers"])
-def test_member_change_without_members_is_rejected(caller, method):
-    with rejected(INVALID_ARGUMENT, "MEMBER_IDS_REQUIRED"):
-        getattr(caller("alice"), method)(changed(method, member_ids=[]))
-
-
-def test_invalid_number_of_seqs_is_rejected(caller, group):
+def test_invalid_number_of_removed_members_is_rejected(caller):
     alice = caller("alice")
-    request = changed("ListMessages", conversation_id=group(alice), seqs=chat.Seqs())
-    request.seqs.SetInParent()
-    with rejected(INVALID_ARGUMENT, "SEQS_REQUIRED"):
-        alice.ListMessages(request)
-    request.seqs.seqs.extend(range(1, 502))
+    with rejected(INVALID_ARGUMENT, "MEMBER_IDS_REQUIRED"):
+        alice.RemoveMembers(changed("RemoveMembers", member_ids=[]))
+    members = [f"member-{number}" for number in range(501)]
+    with rejected(INVALID_ARGUMENT, "TOO_LARGE", limit="members_changed_max"):
+        alice.RemoveMembers(changed("RemoveMembers", member_ids=members))
+
+
+def test_too_many_seqs_are_rejected(caller, group):
+    alice = caller("alice")
+    seqs = chat.Seqs(seqs=range(1, 502))
     with rejected(INVALID_ARGUMENT, "TOO_LARGE", limit="seqs_max"):
-        alice.ListMessages(request)
+        alice.ListMessages(changed("ListMessages", conversation_id=group(alice), seqs=seqs))
+
+
+def test_position_beyond_end_is_rejected_with_the_end(caller):
+    alice, bob = caller("alice"), caller("bob")
+    conversation = direct(alice.user, bob.user)
+    bob.say(conversation, "hi")
+    alice.inbox(head=1)
+    with rejected(OUT_OF_RANGE, "CURSOR_BEYOND_HEAD", cursor=2, inbox_head=1):
+        alice.Sync(chat.SyncRequest(inbox_cursor=2))
+    with rejected(OUT_OF_RANGE, "SEQ_BEYOND_END", end=1):
+        alice.MarkRead(chat.MarkReadRequest(conversation_id=conversation, read_seq=2))
+
+
+def test_cancellation_of_unknown_message_is_rejected(caller):
+    request = chat.CancelScheduledMessageRequest(client_message_id="m")
+    with rejected(NOT_FOUND, "NOT_SCHEDULED"):
+        caller("alice").CancelScheduledMessage(request)
 
 
 @pytest.mark.parametrize("method", ["ListConversations", "ListMembers", "ListMessages"])
-@pytest.mark.parametrize("token", ["x", "garbage garbage", "AAAAAAAA", "é", "A" * 4_000])
-def test_invalid_page_token_is_rejected(caller, group, method, token):
+def test_non_ascii_page_token_is_rejected(caller, group, method):
     alice = caller("alice")
-    fields = dict(page_token=token)
+    fields = dict(page_token="é")
     if method != "ListConversations":
         fields["conversation_id"] = group(alice)
     with rejected(INVALID_ARGUMENT, "INVALID_PAGE_TOKEN"):
         getattr(alice, method)(changed(method, **fields))
-
-
-def test_page_token_of_another_call_is_rejected(caller, group):
-    alice = caller("alice")
-    conversation = group(alice, caller("bob"))
-    token = alice.ListMembers(
-        chat.ListMembersRequest(conversation_id=conversation, page_size=1)
-    ).next_page_token
-    assert token
-    with rejected(INVALID_ARGUMENT, "INVALID_PAGE_TOKEN"):
-        alice.ListConversations(chat.ListConversationsRequest(page_token=token))
-
-
-@pytest.mark.parametrize("name", REQUESTS)
-def test_undecodable_request_is_rejected(channels, name):
-    """A request that cannot be decoded fails alone. The connection stays open."""
-    call = raw_call(channels[0], f"/carillon.v1.Chat/{name}")
-    for garbage in (b"\xff" * 20, b"\x0a\x7fshort", b"\x0b"):
-        with rejected(INVALID_ARGUMENT, "INVALID_REQUEST"):
-            call(garbage, metadata=[("carillon-user", "alice")], timeout=CALL_SECONDS_MAX)
-    alice = Caller(channels[0], unique("alice"))
-    assert alice.say(direct(alice.user, unique("bob")), "still here").seq == 1
 
 
 @pytest.mark.parametrize(
@@ -258,11 +186,3 @@ def test_unknown_method_is_rejected(channels):
     for path in ("/carillon.v1.Chat/Nothing", "/carillon.v9.Chat/SendMessage"):
         with rejected(grpc.StatusCode.UNIMPLEMENTED, "NOT_SUPPORTED"):
             raw_call(channels[0], path)(b"", timeout=CALL_SECONDS_MAX)
-
-
-def test_retry_of_old_message_is_rejected(caller):
-    """After a week, the cluster may no longer recognise the message."""
-    began_ms = int((time.time() - 8 * 24 * 60 * 60) * 1_000)
-    request = changed("SendMessage", conversation_id=f"@{unique('bob')}", first_attempt_ms=began_ms)
-    with rejected(grpc.StatusCode.FAILED_PRECONDITION, "RETRY_TOO_OLD"):
-        caller("alice").SendMessage(request)

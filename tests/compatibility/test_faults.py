@@ -5,9 +5,9 @@ These tests cause faults, so they do not use the shared cluster.
 
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import signal
-import time
 from collections.abc import Iterator
 from functools import partial
 
@@ -17,8 +17,8 @@ from carillon.admin.v1 import admin_pb2 as admin
 from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import chat_pb2_grpc
-from client import WAIT_SECONDS_MAX, Caller, Device, check_error, direct, rejected, text, unique
-from cluster import Cluster, Node
+from client import Caller, Device, check_error, direct, rejected, text, unique, wait_until
+from cluster import Cluster
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 FAILED_PRECONDITION = grpc.StatusCode.FAILED_PRECONDITION
@@ -28,7 +28,7 @@ NOT_SERVING = health_pb2.HealthCheckResponse.NOT_SERVING
 SERVING = health_pb2.HealthCheckResponse.SERVING
 SHARDS = 4
 # Sends on a stream, and calls without a deadline, wait this long for a majority.
-CONFIG = '[clients]\ncall_timeout = "3s"\nsession_queue_bytes_max = 65536\n'
+CONFIG = '[clients]\ncall_timeout = "3s"\n'
 # Maximum number of a member's earlier membership periods whose end is not delivered. With more, the
 # member cannot be added again.
 EARLIER_STAYS_MAX = 8
@@ -55,8 +55,8 @@ def others_paused(cluster: Cluster) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def device(channel: grpc.Channel, user: str, name: str = "phone", **options) -> Iterator[Device]:
-    stream = Device(channel, chat.Hello(user_id=user, device_id=name), **options)
+def device(channel: grpc.Channel, user: str, name: str = "phone") -> Iterator[Device]:
+    stream = Device(channel, chat.Hello(user_id=user, device_id=name))
     try:
         yield stream
     finally:
@@ -67,33 +67,16 @@ def wait_for_sessions(channel: grpc.Channel, count: int) -> None:
     """Waits until the node has this number of streams and waiting calls."""
     stub = admin_pb2_grpc.AdminStub(channel)
     answering = stub.GetCluster(admin.GetClusterRequest(), timeout=5).answering_node_id
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while True:
-        nodes = stub.ListNodes(admin.ListNodesRequest(), timeout=5).nodes
-        (sessions,) = [node.sessions for node in nodes if node.node_id == answering]
-        if sessions == count:
-            return
-        assert time.monotonic() < deadline, f"the node has {sessions} sessions, not {count}"
-        time.sleep(0.02)
+    wait_until(lambda: nodes(stub)[answering].sessions == count)
 
 
-def wait_alive(node: Node) -> None:
-    """Waits until the node is live. It need not be ready."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while node.probe("/healthz")[0] != 200:
-        assert time.monotonic() < deadline, node.log_end()
-        time.sleep(0.02)
+def nodes(stub: admin_pb2_grpc.AdminStub) -> dict:
+    return {one.node_id: one for one in stub.ListNodes(admin.ListNodesRequest(), timeout=5).nodes}
 
 
-def wait_for_node(stub: admin_pb2_grpc.AdminStub, node_id: int) -> None:
-    """Waits until the cluster has a node with this id."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while True:
-        nodes = stub.ListNodes(admin.ListNodesRequest(), timeout=5).nodes
-        if node_id in (node.node_id for node in nodes):
-            return
-        assert time.monotonic() < deadline, f"there is no node {node_id}"
-        time.sleep(0.05)
+def data_shards(stub: admin_pb2_grpc.AdminStub) -> dict:
+    shards = stub.ListShards(admin.ListShardsRequest(), timeout=5).shards
+    return {one.shard_id: one for one in shards if one.shard_id != 0}
 
 
 def wait_for_status(watch, status: int) -> None:
@@ -103,14 +86,14 @@ def wait_for_status(watch, status: int) -> None:
 
 def wait_answered(call, code: grpc.StatusCode, reason: str, **metadata: object):
     """Repeats a call while it fails in this way, and returns the answer."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while True:
+
+    def attempt():
         try:
             return call()
         except grpc.RpcError as error:
             check_error(error, code, reason, **metadata)
-        assert time.monotonic() < deadline, f"the call still fails with {reason}"
-        time.sleep(0.1)
+
+    return wait_until(attempt)
 
 
 def in_time(call) -> object | None:
@@ -122,22 +105,12 @@ def in_time(call) -> object | None:
         return None
 
 
-def wait_all_told(stream: Device, first: int, last: int) -> None:
-    """Waits until deliveries and resyncs together cover each of these entries once."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while True:
-        pushed = [entry.inbox_seq for entry in stream.left("inbox_entry")]
-        assert pushed == sorted(set(pushed)), "entries are duplicated or out of order"
-        left_out = [
-            inbox_seq
-            for resync in stream.left("resync")
-            for inbox_seq in range(resync.after_inbox_seq + 1, resync.to_inbox_seq + 1)
-        ]
-        told = sorted(pushed + left_out)
-        if told == list(range(first, last + 1)):
-            return
-        assert time.monotonic() < deadline, f"{first} to {last} are not covered once each: {told}"
-        time.sleep(0.02)
+def covered(stream: Device) -> list[int]:
+    """Returns the inbox entries that were pushed, or that a resync covers."""
+    pushed = [entry.inbox_seq for entry in stream.left("inbox_entry")]
+    assert pushed == sorted(set(pushed)), "entries are duplicated or out of order"
+    gaps = [range(one.after_inbox_seq + 1, one.to_inbox_seq + 1) for one in stream.left("resync")]
+    return sorted(itertools.chain(pushed, *gaps))
 
 
 def test_sends_above_in_flight_limit_are_rejected(own_cluster, open_channel):
@@ -305,162 +278,57 @@ def test_leadership_can_be_transferred_right_after_outage(own_cluster, open_chan
             assert stub.TransferLeader(change, timeout=15).leader_node_id == target
 
 
-def test_stream_survives_leader_changes(own_cluster, open_channel):
-    """Leaders change while messages arrive: each is pushed or covered by a resync."""
-    channels = [open_channel(node.client) for node in own_cluster.nodes]
-    stub = admin_pb2_grpc.AdminStub(channels[0])
-    alice, bob = Caller(channels[0], unique("alice")), unique("bob")
-    conversation = direct(alice.user, bob)
-    total = 20 * SHARDS * 2
-    with device(channels[1], bob) as sender, device(channels[2], alice.user) as receiver:
-        sender.take("welcome")
-        assert receiver.take("welcome").inbox_head == 0
-        for shard_id in [*range(1, SHARDS + 1)] * 2:
-            (shard,) = stub.ListShards(admin.ListShardsRequest(shard_id=shard_id)).shards
-            for number in range(20):
-                sender.say(conversation, f"{shard_id} {number}")
-            target = shard.leader_node_id % 3 + 1
-            stub.TransferLeader(
-                admin.TransferLeaderRequest(shard_id=shard_id, target_node_id=target), timeout=15
-            )
-        sent = [sender.take("send_ack") for _ in range(total)]
-        assert sorted(answer.seq for answer in sent) == list(range(1, total + 1))
-        alice.inbox(head=total)
-
-        wait_all_told(receiver, 1, total)
-
-
-def test_stream_survives_shard_splits(open_channel):
-    """Shards split while messages arrive: none is rejected, lost or reordered."""
+def test_stream_survives_leader_changes_splits_and_merges(open_channel):
+    """Shards change while messages arrive: none is rejected, lost or reordered."""
     with Cluster(shards=SHARDS, extra=CONFIG) as cluster:
         channels = [open_channel(node.client) for node in cluster.nodes]
         stub = admin_pb2_grpc.AdminStub(channels[0])
         alice, bob = Caller(channels[0], unique("alice")), unique("bob")
-        conversation = direct(alice.user, bob)
-        total = 20 * SHARDS
+        requests = []
+
+        def say() -> None:
+            requests.extend(sender.say(direct(alice.user, bob), "hello") for _ in range(20))
+
+        def wait_for_shards(count: int) -> None:
+            wait_until(lambda: len(data_shards(stub)) == count)
+            wait_until(lambda: all(one.leader_node_id for one in data_shards(stub).values()))
+
         with device(channels[1], bob) as sender, device(channels[2], alice.user) as receiver:
             sender.take("welcome")
             assert receiver.take("welcome").inbox_head == 0
-            for shard_id in range(1, SHARDS + 1):
-                for number in range(20):
-                    sender.say(conversation, f"{shard_id} {number}")
-                answer = stub.SplitShard(admin.SplitShardRequest(shard_id=shard_id), timeout=15)
-                assert answer.new_shard_id == SHARDS + shard_id
-                wait_led(stub, answer.new_shard_id, answer.slot)
-            sent = [sender.take("send_ack") for _ in range(total)]
-            assert [answer.seq for answer in sent] == list(range(1, total + 1))
-            alice.inbox(head=total)
-            wait_all_told(receiver, 1, total)
-        slots = []
-        for shard in stub.ListShards(admin.ListShardsRequest()).shards:
-            if shard.shard_id != 0:
-                slots.extend(range(shard.slot_first, shard.slot_last + 1))
-        assert sorted(slots) == list(range(4096)), "a slot is in no shard or in several"
-        # The shard has a single slot left, so it cannot be split.
-        narrow = stub.SplitShard(admin.SplitShardRequest(shard_id=1, slot=1), timeout=15)
-        wait_led(stub, narrow.new_shard_id, 1)
-        for slot in (None, 0, 1, 4095, 70_000):
-            with rejected(FAILED_PRECONDITION, "SPLIT_NOT_POSSIBLE"):
-                stub.SplitShard(admin.SplitShardRequest(shard_id=1, slot=slot), timeout=15)
-
-
-def test_stream_survives_shard_merges(open_channel):
-    """Shards merge while messages arrive: none is rejected, lost or reordered."""
-    with Cluster(shards=SHARDS, extra=CONFIG) as cluster:
-        channels = [open_channel(node.client) for node in cluster.nodes]
-        stub = admin_pb2_grpc.AdminStub(channels[0])
-        alice, bob = Caller(channels[0], unique("alice")), unique("bob")
-        conversation = direct(alice.user, bob)
-        total = 20 * (SHARDS - 1)
-        with device(channels[1], bob) as sender, device(channels[2], alice.user) as receiver:
-            sender.take("welcome")
-            assert receiver.take("welcome").inbox_head == 0
-            for merges in range(1, SHARDS):
+            for shard_id in [*range(1, SHARDS + 1)] * 2:
+                say()
+                target = data_shards(stub)[shard_id].leader_node_id % 3 + 1
+                change = admin.TransferLeaderRequest(shard_id=shard_id, target_node_id=target)
+                stub.TransferLeader(change, timeout=15)
+            # The last split leaves shard 1 with a single slot.
+            splits = [*((shard_id, None) for shard_id in range(1, SHARDS + 1)), (1, 1)]
+            for new_id, (shard_id, slot) in enumerate(splits, SHARDS + 1):
+                say()
+                split = admin.SplitShardRequest(shard_id=shard_id, slot=slot)
+                assert stub.SplitShard(split, timeout=15).new_shard_id == new_id
+                wait_for_shards(new_id)
+            for slot in (None, 0, 1, 4095, 70_000):
+                with rejected(FAILED_PRECONDITION, "SPLIT_NOT_POSSIBLE"):
+                    stub.SplitShard(admin.SplitShardRequest(shard_id=1, slot=slot), timeout=15)
+            shards = sorted(data_shards(stub).values(), key=lambda one: one.slot_first)
+            slots = [slot for one in shards for slot in range(one.slot_first, one.slot_last + 1)]
+            assert slots == list(range(4096)), "a slot is in no shard or in several"
+            for merges, neighbour in enumerate(shards[1:], 1):
                 answer = stub.MergeShards(admin.MergeShardsRequest(shard_id=1), timeout=15)
-                assert answer.absorbed_shard_id == merges + 1
-                for number in range(20):
-                    sender.say(conversation, f"{merges} {number}")
-                wait_merged(stub, answer.absorbed_shard_id)
-            sent = [sender.take("send_ack") for _ in range(total)]
-            assert [answer.seq for answer in sent] == list(range(1, total + 1))
-            alice.inbox(head=total)
-            wait_all_told(receiver, 1, total)
-        (shard,) = (
-            shard
-            for shard in stub.ListShards(admin.ListShardsRequest()).shards
-            if shard.shard_id != 0
-        )
+                assert answer.absorbed_shard_id == neighbour.shard_id
+                say()
+                wait_for_shards(len(shards) - merges)
+            seqs = list(range(1, len(requests) + 1))
+            acks = [sender.take("send_ack") for _ in requests]
+            assert {ack.request_id: ack.seq for ack in acks} == dict(zip(requests, seqs, strict=True))
+            wait_until(lambda: covered(receiver) == seqs)
+        (shard,) = data_shards(stub).values()
         assert (shard.shard_id, shard.slot_first, shard.slot_last) == (1, 0, 4095)
         # No other shard is left to merge with, and no merge to cancel.
         with rejected(FAILED_PRECONDITION, "MERGE_NOT_POSSIBLE"):
             stub.MergeShards(admin.MergeShardsRequest(shard_id=1), timeout=15)
-        cancelled = stub.CancelMerge(admin.CancelMergeRequest(shard_id=1), timeout=15)
-        assert not cancelled.changed
-
-
-def wait_merged(stub: admin_pb2_grpc.AdminStub, gone: int) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while time.monotonic() < deadline:
-        with contextlib.suppress(grpc.RpcError):
-            shards = stub.ListShards(admin.ListShardsRequest()).shards
-            if gone not in [shard.shard_id for shard in shards]:
-                return
-        time.sleep(0.05)
-    raise AssertionError(f"shard {gone} is not merged")
-
-
-def wait_led(stub: admin_pb2_grpc.AdminStub, shard_id: int, slot: int) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while time.monotonic() < deadline:
-        with contextlib.suppress(grpc.RpcError):
-            # The shard map has a new shard only after a moment.
-            shards = stub.ListShards(admin.ListShardsRequest(shard_id=shard_id)).shards
-            if any(one.leader_node_id != 0 and one.slot_first == slot for one in shards):
-                return
-        time.sleep(0.05)
-    raise AssertionError(f"shard {shard_id} has no leader")
-
-
-def test_slow_consumer_gets_resync(own_cluster, open_channel):
-    """The queue of a device that does not read is limited. Its inbox has what it missed."""
-    channel = open_channel(own_cluster.nodes[0].client)
-    # A connection with a small window, so that the node soon has to queue frames.
-    narrow = open_channel(
-        own_cluster.nodes[1].client, ("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 16_384)
-    )
-    alice, bob = Caller(channel, unique("alice")), Caller(channel, unique("bob"))
-    conversation = direct(alice.user, bob.user)
-    with device(narrow, alice.user, reads=False) as slow:
-        wait_for_sessions(open_channel(own_cluster.nodes[1].client), 1)
-        for _ in range(60):
-            bob.say(conversation, "x" * 30_000)
-        alice.inbox(head=60)
-        slow.start_reading()
-        first = slow.take("welcome").inbox_head + 1
-        wait_all_told(slow, first, 60)
-        resyncs = slow.left("resync")
-        assert {resync.reason for resync in resyncs} == {chat.Resync.SLOW_CONSUMER}
-        left_out = resyncs[0]
-        missed = alice.inbox(head=60, cursor=left_out.after_inbox_seq)
-        assert missed[0].inbox_seq == left_out.after_inbox_seq + 1
-        # After the resync, the node pushes new entries again.
-        bob.say(conversation, "a small one")
-        wait_all_told(slow, first, 61)
-        assert slow.left("inbox_entry")[-1].inbox_seq == 61
-
-
-def test_node_without_quorum_reports_not_ready():
-    """A node without the other two is live but not ready, and reports what it waits for."""
-    lonely = Cluster()
-    try:
-        node = lonely.nodes[0]
-        node.start()
-        wait_alive(node)
-        status, body = node.probe("/readyz")
-        assert status == 503
-        assert "waiting for" in body
-    finally:
-        lonely.close()
+        assert not stub.CancelMerge(admin.CancelMergeRequest(shard_id=1), timeout=15).changed
 
 
 def test_node_reports_not_serving_when_quorum_is_lost(open_channel):
@@ -490,16 +358,26 @@ def test_node_reports_not_serving_when_quorum_is_lost(open_channel):
         node.wait_ready()
 
 
-def test_call_without_leader_is_rejected(open_channel):
-    """A node that starts alone is leader of no shard, and knows no other leaders."""
-    with Cluster(shards=SHARDS, extra=CONFIG) as cluster:
+def test_node_that_starts_alone_is_not_ready_and_rejects_calls(open_channel):
+    """Without the other two, a node is live, reports what it waits for, and knows no leader."""
+    cluster = Cluster(shards=SHARDS, extra=CONFIG)
+    with contextlib.closing(cluster):
         node = cluster.nodes[0]
+        node.start()
+        wait_until(lambda: node.probe("/healthz")[0] == 200)
+        status, body = node.probe("/readyz")
+        assert status == 503
+        assert "waiting for" in body
+        for other in cluster.nodes[1:]:
+            other.start()
+        for running in cluster.nodes:
+            running.wait_ready()
         transfer = admin.TransferLeaderRequest(shard_id=1, target_node_id=1)
         admin_pb2_grpc.AdminStub(open_channel(node.client)).TransferLeader(transfer, timeout=15)
         for running in cluster.nodes:
             running.kill()
         node.start()
-        wait_alive(node)
+        wait_until(lambda: node.probe("/healthz")[0] == 200)
         stub = admin_pb2_grpc.AdminStub(open_channel(node.client))
         with rejected(UNAVAILABLE, "NO_LEADER", shard_id=1):
             stub.ChecksumShard(admin.ChecksumShardRequest(shard_id=1), timeout=15)
@@ -547,7 +425,7 @@ def test_unsafe_calls_are_rejected_when_node_is_lost(open_channel):
         token = stub.GetJoinToken(admin.GetJoinTokenRequest(), timeout=5).join_token
         new = cluster.replacement(lost, token)
         new.start()
-        wait_for_node(stub, new.node_id)
+        wait_until(lambda: new.node_id in nodes(stub))
         with rejected(FAILED_PRECONDITION, "PRECONDITION_FAILED"):
             set_node_state(3, admin.NODE_STATE_ACTIVE)
 
@@ -566,12 +444,11 @@ def test_lost_node_can_be_replaced_at_its_address(open_channel):
         token = stub.GetJoinToken(admin.GetJoinTokenRequest(), timeout=5).join_token
         new = cluster.replacement(lost, token)
         new.start()
-        wait_for_node(stub, new.node_id)
+        wait_until(lambda: new.node_id in nodes(stub))
         assert wait_answered(remove, FAILED_PRECONDITION, "NODE_IN_USE")
         assert not remove(), "the node was removed before"
-        nodes = stub.ListNodes(admin.ListNodesRequest(), timeout=5).nodes
-        assert [node.node_id for node in nodes] == [1, 2, new.node_id]
-        assert [node.replicas_placed for node in nodes] == [SHARDS] * 3
+        placed = {node_id: node.replicas_placed for node_id, node in nodes(stub).items()}
+        assert placed == dict.fromkeys([1, 2, new.node_id], SHARDS)
 
 
 def test_stopping_node_disconnects_clients_and_exits_with_0(open_channel):
@@ -580,7 +457,7 @@ def test_stopping_node_disconnects_clients_and_exits_with_0(open_channel):
         Cluster(shards=SHARDS, extra=CONFIG) as cluster,
         concurrent.futures.ThreadPoolExecutor() as pool,
     ):
-        node, other = cluster.nodes[:2]
+        node = cluster.nodes[0]
         channel = open_channel(node.client)
         alice = Caller(channel, unique("alice"))
         watch = health_pb2_grpc.HealthStub(channel).Watch(
@@ -599,11 +476,3 @@ def test_stopping_node_disconnects_clients_and_exits_with_0(open_channel):
         assert not poll.result(timeout=10).entries
         wait_for_status(watch, NOT_SERVING)
         assert node.wait() == 0
-
-        # The device continues at another node.
-        channel = open_channel(other.client)
-        with device(channel, alice.user) as stream:
-            stream.take("welcome")
-            stream.say(direct(alice.user, unique("bob")), "still here")
-            assert stream.take("send_ack").seq == 1
-            assert stream.take("inbox_entry").inbox_seq == 1

@@ -1,7 +1,5 @@
-"""Media files, with the HTTP client of the standard library."""
+"""Errors about media files. test_s3.py uploads and downloads one."""
 
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 
 import grpc
@@ -25,7 +23,7 @@ def picture(url: str) -> chat.Content:
     return attached(image=chat.Image(media=chat.Media(url=url, size_bytes=len(FILE))))
 
 
-def test_picture_can_be_uploaded_sent_and_downloaded(caller):
+def test_file_that_was_not_uploaded_is_rejected_with_its_url(caller):
     alice, bob = caller("alice"), caller("bob")
     upload = alice.CreateUpload(
         chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
@@ -37,22 +35,6 @@ def test_picture_can_be_uploaded_sent_and_downloaded(caller):
     )
     with rejected(grpc.StatusCode.FAILED_PRECONDITION, "MEDIA_NOT_FOUND", url=upload.url):
         alice.SendMessage(send)
-    request = urllib.request.Request(
-        upload.upload_url, data=FILE, method=upload.method, headers=dict(upload.headers)
-    )
-    with urllib.request.urlopen(request, timeout=10) as answer:
-        assert answer.status == 200
-    alice.SendMessage(send)
-
-    message = bob.inbox(head=1)[0].message
-    address = message.content.attachments[0].image.media.url
-    urls = bob.GetMediaUrls(chat.GetMediaUrlsRequest(urls=[address])).urls
-    with urllib.request.urlopen(urls[0], timeout=10) as answer:
-        assert answer.read() == FILE
-    with pytest.raises(urllib.error.HTTPError) as forged:
-        urllib.request.urlopen(urls[0][:-1] + "x", timeout=10)
-    with forged.value as error:
-        assert error.code == 403
 
 
 def test_url_of_unknown_file_is_rejected(caller):

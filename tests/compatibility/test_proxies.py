@@ -19,12 +19,11 @@ from carillon.admin.v1 import admin_pb2 as admin
 from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import chat_pb2_grpc
-from client import WAIT_SECONDS_MAX, rejected, text, unique
+from client import WAIT_SECONDS_MAX, rejected, text, unique, wait_until
 from cluster import Cluster, free_ports
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from test_javascript import NODE_JS
 from test_secured import LIFETIME_SECONDS, CertificateAuthority, Signers, bearer, ca, signers
-from web import wait_until
 
 HERE = pathlib.Path(__file__).parent
 PAGE = HERE.parent.parent / "docs" / "proxies.md"

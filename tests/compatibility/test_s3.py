@@ -15,7 +15,7 @@ from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import backend_pb2 as backend
 from carillon.v1 import backend_pb2_grpc
-from client import CALL_SECONDS_MAX, Caller, direct, unique
+from client import CALL_SECONDS_MAX, Caller, direct, unique, wait_until
 from cluster import Cluster, free_ports
 
 FILE = b"\x89PNG and more"
@@ -137,10 +137,7 @@ def test_old_messages_are_offloaded_to_s3_and_readable(caller, channels):
         ),
         timeout=CALL_SECONDS_MAX,
     )
-    deadline = time.monotonic() + MOVE_SECONDS_MAX
-    while (moved := cold_messages(channels[0])) < MESSAGES - HOT_ENTRIES_MIN:
-        assert time.monotonic() < deadline, f"only {moved} messages are offloaded"
-        time.sleep(POLL_SECONDS)
+    wait_until(lambda: cold_messages(channels[0]) >= MESSAGES - HOT_ENTRIES_MIN, MOVE_SECONDS_MAX)
     assert bodies(bob, conversation) == said
 
 
@@ -165,10 +162,7 @@ def test_search_ignores_case_and_accents(channels):
     conversation = direct(alice.user, unique("bob"))
     sent = alice.say(conversation, "Grüße aus Köln")
     request = chat.SearchRequest(query="grusse koln", page_size=5)
-    deadline = time.monotonic() + MOVE_SECONDS_MAX
-    while not (hits := alice.Search(request).hits):
-        assert time.monotonic() < deadline, "the search does not find the message"
-        time.sleep(POLL_SECONDS)
+    hits = wait_until(lambda: alice.Search(request).hits, MOVE_SECONDS_MAX)
     assert [hit.message.seq for hit in hits] == [sent.seq]
     words = [hits[0].snippet.encode()[part.start : part.end] for part in hits[0].ranges]
     assert [word.decode() for word in words] == ["Grüße", "Köln"]

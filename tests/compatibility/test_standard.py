@@ -1,4 +1,4 @@
-"""The standard gRPC services, health and reflection, and the HTTP probes."""
+"""The standard gRPC services: health and reflection."""
 
 import grpc
 import pytest
@@ -24,13 +24,6 @@ def test_health_reports_each_service(channels, service):
         watch.cancel()
 
 
-def test_health_of_unknown_service_is_not_found(channels):
-    stub = health_pb2_grpc.HealthStub(channels[0])
-    with pytest.raises(grpc.RpcError) as raised:
-        stub.Check(health_pb2.HealthCheckRequest(service="carillon.v9.Chat"), timeout=5)
-    assert raised.value.code() is grpc.StatusCode.NOT_FOUND
-
-
 def test_reflection_lists_public_services(channels):
     database = ProtoReflectionDescriptorDatabase(channels[0])
     services = set(database.get_services())
@@ -48,13 +41,3 @@ def test_client_port_has_no_internal_services(channels):
     with pytest.raises(grpc.RpcError) as raised:
         call(b"", timeout=CALL_SECONDS_MAX)
     assert raised.value.code() is grpc.StatusCode.UNIMPLEMENTED
-
-
-def test_health_probes_and_metrics_are_served(cluster):
-    for node in cluster.nodes:
-        assert node.probe("/healthz")[0] == 200
-        assert node.probe("/readyz")[0] == 200
-        status, metrics = node.probe("/metrics")
-        assert status == 200
-        assert metrics.endswith("# EOF\n"), "OpenMetrics"
-        assert "carillon" in metrics

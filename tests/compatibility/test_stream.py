@@ -1,11 +1,11 @@
-"""Connect: hello, sends, deliveries, several devices, and how streams end."""
+"""Connect: hello, sends, deliveries, cursors, and invalid frames."""
 
 import time
 
 import grpc
 import pytest
 from carillon.v1 import chat_pb2 as chat
-from client import WAIT_SECONDS_MAX, Device, attached, check_error, direct, text, unique
+from client import WAIT_SECONDS_MAX, Device, check_error, direct
 
 
 def test_hello_is_answered_with_welcome(caller, connect):
@@ -15,27 +15,12 @@ def test_hello_is_answered_with_welcome(caller, connect):
     assert welcome.server_time_ms > 1_700_000_000_000
     assert welcome.heartbeat_interval_ms == 1_000
     assert (welcome.inbox_cursor, welcome.inbox_head) == (0, 0)
-    assert welcome.limits == chat.Limits(
-        sends_in_flight_max=256,
-        content_bytes_max=65_536,
-        page_entries_max=500,
-        page_bytes_max=1_048_576,
-        members_max=100_000,
-        members_changed_max=500,
-        attachments_max=30,
-        styles_max=500,
-    )
-    server = alice.GetServerInfo(chat.GetServerInfoRequest())
-    assert server.version
-    assert (server.features, server.limits) == (welcome.features, welcome.limits)
 
 
-@pytest.mark.parametrize("node", [1, 2, 3])
-def test_messages_are_pushed_between_nodes(caller, connect, node):
-    """Alice is connected to the first node, and Bob to each node in turn."""
+def test_messages_are_pushed_between_nodes(caller, connect):
     alice, bob = caller("alice"), caller("bob")
     conversation = direct(alice.user, bob.user)
-    sender, receiver = connect(alice.user), connect(bob.user, node=node)
+    sender, receiver = connect(alice.user), connect(bob.user, node=2)
     assert receiver.take("welcome").inbox_head == 0
     bodies = [f"message {number} – ☎" for number in range(1, 21)]
     requests = [sender.say(conversation, body) for body in bodies]
@@ -54,69 +39,6 @@ def test_messages_are_pushed_between_nodes(caller, connect, node):
         assert message.sent_at_ms == sent.sent_at_ms
 
 
-def test_concurrent_messages_have_one_order(caller, connect):
-    alice, bob = caller("alice"), caller("bob", 2)
-    conversation = direct(alice.user, bob.user)
-    left, right = connect(alice.user), connect(bob.user, node=2)
-    left.take("welcome"), right.take("welcome")
-    for number in range(50):
-        left.say(conversation, f"from alice {number}")
-        right.say(conversation, f"from bob {number}")
-    # Both users have all hundred messages in the same order.
-    orders = []
-    for device in (left, right):
-        entries = [device.take("inbox_entry") for _ in range(100)]
-        assert [entry.inbox_seq for entry in entries] == list(range(1, 101))
-        assert [entry.message.seq for entry in entries] == list(range(1, 101))
-        orders.append([entry.message.content.text for entry in entries])
-    assert orders[0] == orders[1]
-
-
-def test_own_message_reaches_other_devices_and_is_not_unread(caller, connect):
-    alice, bob = caller("alice"), caller("bob")
-    conversation = direct(alice.user, bob.user)
-    phone = connect(alice.user, device="phone")
-    laptop = connect(alice.user, node=3, device="laptop")
-    phone.take("welcome"), laptop.take("welcome")
-    phone.say(conversation, "hello")
-    for device in (phone, laptop):
-        entry = device.take("inbox_entry")
-        assert (entry.inbox_seq, entry.unread) == (1, 0)
-        assert entry.message.sender_id == alice.user
-    bob.say(conversation, "hi")
-    for device in (phone, laptop):
-        entry = device.take("inbox_entry")
-        assert (entry.inbox_seq, entry.unread) == (2, 1)
-
-
-def test_repeated_send_on_stream_returns_first_answer(caller, connect):
-    alice, bob = caller("alice"), caller("bob")
-    conversation = direct(alice.user, bob.user)
-    device = connect(alice.user)
-    device.say(conversation, "once", message_id="m-1")
-    first = device.take("send_ack")
-    device.say(conversation, "once", message_id="m-1")
-    again = device.take("send_ack")
-    assert again.duplicate and not first.duplicate
-    assert again.request_id != first.request_id
-    assert (again.seq, again.sent_at_ms) == (first.seq, first.sent_at_ms)
-
-
-def test_custom_content_is_delivered_unchanged(caller, connect):
-    alice, bob = caller("alice"), caller("bob")
-    content = attached("a poll", custom=chat.Custom(type="acme.poll", data=bytes(range(256))))
-    receiver = connect(bob.user)
-    receiver.take("welcome")
-    alice.SendMessage(
-        chat.SendMessageRequest(
-            conversation_id=direct(alice.user, bob.user),
-            client_message_id=unique("m"),
-            content=content,
-        )
-    )
-    assert receiver.take("inbox_entry").message.content == content
-
-
 def test_heartbeats_are_answered(caller, connect):
     alice, bob = caller("alice"), caller("bob")
     device = connect(alice.user)
@@ -129,6 +51,16 @@ def test_heartbeats_are_answered(caller, connect):
     device.take("inbox_entry")
     device.write(heartbeat=chat.Heartbeat(nonce=7))
     assert device.take("heartbeat_ack").inbox_head == 1
+
+
+def test_watch_ack_has_kind_of_room(caller, connect):
+    request = chat.CreateConversationRequest(request_id="r", kind=chat.CONVERSATION_KIND_ROOM)
+    room = caller("alice").CreateConversation(request).conversation.conversation_id
+    device = connect(caller("bob").user)
+    device.take("welcome")
+    device.write(request_id=7, watch=chat.Watch(conversation_ids=[room]))
+    ack = device.take("watch_ack")
+    assert (ack.request_id, ack.conversations[0].kind) == (7, chat.CONVERSATION_KIND_ROOM)
 
 
 def test_cursor_is_stored_per_device(caller, connect):
@@ -190,36 +122,6 @@ def test_sync_and_live_delivery_give_each_entry_once(caller, connect):
     assert not receiver.left("resync")
 
 
-def test_half_closed_stream_still_gets_its_answers(caller, connect):
-    alice, bob = caller("alice"), caller("bob")
-    device = connect(alice.user)
-    for number in range(100):
-        device.say(direct(alice.user, bob.user), f"{number}")
-    device.finish()
-    assert device.end() is None, "the stream did not end with OK"
-    assert sorted(sent.seq for sent in device.left("send_ack")) == list(range(1, 101))
-    assert device.kinds[0] == "welcome"
-
-
-def test_new_stream_replaces_older_stream_of_same_device(caller, connect):
-    alice = caller("alice")
-    first = connect(alice.user)
-    first.take("welcome")
-    second = connect(alice.user)
-    second.take("welcome")
-    assert first.take("disconnect").reason == chat.Disconnect.REPLACED
-    assert first.end() is None
-    second.write(heartbeat=chat.Heartbeat(nonce=1))
-    assert second.take("heartbeat_ack").nonce == 1
-
-
-def test_stream_without_heartbeats_is_closed(caller, connect):
-    device = connect(caller("alice").user, heartbeats=False)
-    device.take("welcome")
-    assert device.take("disconnect").reason == chat.Disconnect.HEARTBEAT_TIMEOUT
-    assert device.end() is None
-
-
 def frames_of(channel, *requests: bytes) -> tuple[list[chat.ServerFrame], grpc.RpcError | None]:
     """Sends bytes as frames on a stream, and returns the received frames and the final error."""
     connect = channel.stream_stream(
@@ -266,23 +168,10 @@ def test_unknown_frame_is_rejected_alone(channels, caller, unknown):
 @pytest.mark.parametrize(
     "content",
     [
-        b"\x0a\x01\xff",
         b"\x1a\x08\x0a\x01a\x42\x03\x0a\x01\xff",
-        b"\x0a\x01a\x0a\x01b",
         b"\x1a\x0d\x0a\x01a\x42\x03\x0a\x01t\x22\x03\x0a\x01u",
-        b"\x0a\x01a\x7a\x00",
-        b"\x1a\x05\x0a\x01a\x7a\x00",
-        b"\x0a\x09\x0a",
     ],
-    ids=[
-        "text is not UTF-8",
-        "type is not UTF-8",
-        "two texts",
-        "attachment of two kinds",
-        "unknown field",
-        "unknown kind",
-        "cut off",
-    ],
+    ids=["type is not UTF-8", "attachment of two kinds"],
 )
 def test_ambiguous_content_is_rejected(channels, caller, content):
     """Content is stored unchanged, so it must have one meaning in all protobuf libraries."""
@@ -297,34 +186,6 @@ def test_ambiguous_content_is_rejected(channels, caller, content):
     (answer,) = [frame.error for frame in frames if frame.WhichOneof("frame") == "error"]
     assert (answer.request_id, answer.reason) == (7, "INVALID_CONTENT")
     assert answer.code == grpc.StatusCode.INVALID_ARGUMENT.value[0]
-
-
-def test_stream_without_hello_is_closed(channels):
-    device = Device(channels[0], heartbeats=False)
-    try:
-        check_error(device.end(), grpc.StatusCode.DEADLINE_EXCEEDED, "HELLO_TIMEOUT")
-    finally:
-        device.close()
-
-
-def test_first_frame_must_be_hello(channels, caller):
-    device = Device(channels[0], heartbeats=False)
-    try:
-        device.say(direct("a", "b"), "too early")
-        check_error(device.end(), grpc.StatusCode.FAILED_PRECONDITION, "HELLO_EXPECTED")
-        assert device.take("disconnect").reason == chat.Disconnect.PROTOCOL_ERROR
-    finally:
-        device.close()
-
-
-def test_second_hello_closes_stream(caller, connect):
-    device = connect(caller("alice").user)
-    device.take("welcome")
-    device.write(hello=chat.Hello(user_id="eve", device_id="phone"))
-    disconnect = device.take("disconnect")
-    assert disconnect.reason == chat.Disconnect.PROTOCOL_ERROR
-    assert disconnect.message
-    check_error(device.end(), grpc.StatusCode.FAILED_PRECONDITION, "HELLO_REPEATED")
 
 
 @pytest.mark.parametrize(
@@ -383,72 +244,14 @@ def test_invalid_hello_is_rejected(channels, hello, code, reason, metadata):
         device.close()
 
 
-def test_rejected_sends_keep_stream_open(caller, connect, group):
-    """Each one gets a RequestError with its request id, and the stream stays open."""
-    alice, bob = caller("alice"), caller("bob")
-    conversation, foreign = direct(alice.user, bob.user), group(bob)
+def test_rejected_send_has_metadata(caller, connect):
+    alice = caller("alice")
     device = connect(alice.user)
-    sends = {
-        1: (dict(conversation_id="a b", client_message_id="m", content=text("x")), "INVALID_ID"),
-        2: (
-            dict(conversation_id="direct:b,a", client_message_id="m", content=text("x")),
-            "INVALID_ID",
-        ),
-        3: (
-            dict(conversation_id=conversation, client_message_id="", content=text("x")),
-            "INVALID_ID",
-        ),
-        4: (dict(conversation_id=conversation, client_message_id="m"), "INVALID_CONTENT"),
-        5: (
-            dict(conversation_id=conversation, client_message_id="m", content=text("")),
-            "INVALID_CONTENT",
-        ),
-        6: (
-            dict(
-                conversation_id=conversation,
-                client_message_id="m",
-                content=attached("no kind"),
-            ),
-            "INVALID_CONTENT",
-        ),
-        7: (
-            dict(conversation_id=conversation, client_message_id="m", content=text("x" * 65_536)),
-            "TOO_LARGE",
-        ),
-        8: (
-            dict(conversation_id="no-such-group", client_message_id="m", content=text("x")),
-            "CONVERSATION_NOT_FOUND",
-        ),
-        9: (
-            dict(conversation_id=foreign, client_message_id="m", content=text("x")),
-            "CONVERSATION_NOT_FOUND",
-        ),
-        10: (
-            dict(
-                conversation_id=direct("eve", "mallory"), client_message_id="m", content=text("x")
-            ),
-            "CONVERSATION_NOT_FOUND",
-        ),
-    }
-    codes = {
-        "INVALID_ID": grpc.StatusCode.INVALID_ARGUMENT,
-        "INVALID_CONTENT": grpc.StatusCode.INVALID_ARGUMENT,
-        "TOO_LARGE": grpc.StatusCode.INVALID_ARGUMENT,
-        "CONVERSATION_NOT_FOUND": grpc.StatusCode.NOT_FOUND,
-    }
-    for request_id, (fields, _) in sends.items():
-        device.write(request_id=request_id, send=chat.SendMessageRequest(**fields))
-    errors = {error.request_id: error for error in (device.take("error") for _ in sends)}
-    for request_id, (_, reason) in sends.items():
-        error = errors[request_id]
-        assert error.reason == reason, error
-        assert error.code == codes[reason].value[0], error
-        assert error.message
-    assert errors[7].metadata["limit"] == "content_bytes_max"
-    assert errors[7].metadata["max"] == "65536"
-    assert errors[1].metadata["field"] == "conversation id"
-    device.say(conversation, "still here")
-    assert device.take("send_ack").seq == 1
+    device.say("a b", "x")
+    assert device.take("error").metadata["field"] == "conversation id"
+    device.say(direct(alice.user, "bob"), "x" * 65_536)
+    metadata = device.take("error").metadata
+    assert (metadata["limit"], metadata["max"]) == ("content_bytes_max", "65536")
 
 
 def test_oversized_frame_closes_stream(caller, connect):

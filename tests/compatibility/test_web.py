@@ -6,8 +6,8 @@ import time
 import pytest
 import requests
 from carillon.v1 import chat_pb2 as chat
-from client import direct, unique
-from web import OWN, Page, post, say, wait_until
+from client import direct, unique, wait_until
+from web import OWN, Page, post, say
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync import client as websocket
 

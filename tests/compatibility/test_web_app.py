@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from client import direct
-from web import JsonCaller, Page, post, say, wait_until
+from client import direct, wait_until
+from web import JsonCaller, Page, post, say
 
 CHANNEL = "CONVERSATION_KIND_CHANNEL"
 # With this update, a group is large.

@@ -1,7 +1,6 @@
 """Clients of the web API: calls as HTTP requests with JSON, and streams as WebSockets."""
 
 import json
-import time
 from collections.abc import Callable
 
 import requests
@@ -18,13 +17,6 @@ def post(node: Node, call: str, user: str, **request: object) -> requests.Respon
     url = f"http://{node.web}/carillon.v1.Chat/{call}"
     headers = {"carillon-user": user, "origin": OWN}
     return requests.post(url, json=request, headers=headers, timeout=WAIT_SECONDS_MAX)
-
-
-def wait_until(holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
 
 
 def say(body: str, **more: object) -> dict:
