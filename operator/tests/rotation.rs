@@ -2,7 +2,7 @@
 //! later, an operator that can stop between any two writes, a second concurrent operator, and users
 //! who change the spec or delete Secrets. The CA Secret itself is never deleted here.
 //!
-//! A failure prints its seed. To repeat only that run: `CARILLON_SEED=7 cargo test -p
+//! A failure prints its seed. To repeat only that run: `CARILLON_TEST_SEED=7 cargo test -p
 //! carillon-operator --test rotation`.
 
 #[path = "../../node/control/tests/controller/rng.rs"]
@@ -23,8 +23,10 @@ use carillon_operator_plan::MemberName;
 use k8s_openapi::api::core::v1::Secret;
 use rng::Rng;
 
-/// Number of simulated clusters in one run.
-const SEEDS: u64 = 200;
+/// Number of simulated clusters in `make test`.
+const USUAL_SEEDS: u64 = 40;
+/// The same in `make soak`, which sets `CARILLON_TEST_SOAK`.
+const SOAK_SEEDS: u64 = 400;
 /// Number of ticks with faults, one second each.
 const TROUBLED_TICKS: u64 = 1_500;
 /// Maximum number of ticks until a cluster without faults converges.
@@ -470,11 +472,12 @@ fn run(seed: u64, pool: &Pool, skips_checks: bool) -> u64 {
 #[test]
 fn rotations_complete_and_keep_every_certificate_trusted() {
     let pool = pool();
-    let seeds: Vec<u64> = match std::env::var("CARILLON_SEED") {
-        Ok(seed) => vec![seed.parse().expect("CARILLON_SEED is a number")],
-        Err(_) => (0..SEEDS).collect(),
+    let seeds: Vec<u64> = match std::env::var("CARILLON_TEST_SEED") {
+        Ok(seed) => vec![seed.parse().expect("CARILLON_TEST_SEED is a number")],
+        Err(_) if std::env::var_os("CARILLON_TEST_SOAK").is_some() => (0..SOAK_SEEDS).collect(),
+        Err(_) => (0..USUAL_SEEDS).collect(),
     };
-    let all = seeds.len() > 1;
+    let runs = seeds.len() as u64;
     let mut switches = 0;
     for seed in seeds {
         match catch_unwind(AssertUnwindSafe(|| run(seed, &pool, false))) {
@@ -484,7 +487,7 @@ fn rotations_complete_and_keep_every_certificate_trusted() {
     }
     println!("{switches} CAs took another one's place");
     assert!(
-        !all || switches > SEEDS,
+        runs == 1 || switches > runs,
         "too few rotations: the test proves nothing"
     );
 }

@@ -65,14 +65,20 @@ fn makes_room<'a>(
             .leaving()
             .all(|member| member.node_state() != Some(NodeState::Decommissioning));
     let is_usable = |member: &&Member<'_>| member.up() && usable(member.node_state());
-    let has_enough = members.all.iter().filter(is_usable).count() > factor;
-    let emptiest = members.leaving().filter(is_usable).min_by_key(|member| {
+    // A new member whose claim was deleted before its Pod started never comes up.
+    let is_empty = |member: &&Member<'_>| {
+        usable(member.node_state()) && member.node.is_some_and(|node| node.replicas == 0)
+    };
+    let candidates = members
+        .leaving()
+        .filter(|one| is_usable(one) || is_empty(one));
+    let emptiest = candidates.min_by_key(|member| {
         let replicas = member.node.map(|node| node.replicas);
         (replicas, member.name.index())
-    });
-    emptiest
-        .filter(|_| is_stuck && has_enough)
-        .map(|member| &member.name)
+    })?;
+    let others = members.all.iter().filter(|one| one.name != emptiest.name);
+    let has_enough = others.filter(is_usable).count() >= factor;
+    (is_stuck && has_enough).then_some(&emptiest.name)
 }
 
 fn usable(state: Option<NodeState>) -> bool {

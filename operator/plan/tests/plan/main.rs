@@ -1,7 +1,7 @@
 //! Tests `plan` in a simulation: Kubernetes with delays, crashed nodes, lost volumes, changes by
 //! users, stale reads, and an operator that can stop between any two steps.
 //!
-//! A failure prints its seed. To repeat only that run: `CARILLON_SEED=7 cargo test -p
+//! A failure prints its seed. To repeat only that run: `CARILLON_TEST_SEED=7 cargo test -p
 //! carillon-operator-plan --test plan`.
 
 mod cases;
@@ -23,8 +23,8 @@ use world::{World, WrongPlan};
 const SEEDS: u64 = 3_000;
 /// `make test` runs this many of them. `make soak` sets `CARILLON_TEST_SOAK`, and runs all.
 const USUAL_SEEDS: u64 = 300;
-/// Number of simulated clusters whose claims are pruned.
-const PRUNING_SEEDS: usize = 200;
+/// The claims are pruned in one of this many.
+const PRUNING_STEP: usize = 5;
 /// Number of ticks with faults.
 const TROUBLED_TICKS: u64 = 400;
 
@@ -43,24 +43,25 @@ fn run(seed: u64, wrong_plan: WrongPlan) -> u64 {
 }
 
 fn seeds() -> Vec<u64> {
-    match std::env::var("CARILLON_SEED") {
-        Ok(seed) => vec![seed.parse().expect("CARILLON_SEED is a number")],
-        Err(_) => (0..SEEDS).collect(),
+    match std::env::var("CARILLON_TEST_SEED") {
+        Ok(seed) => vec![seed.parse().expect("CARILLON_TEST_SEED is a number")],
+        Err(_) if std::env::var_os("CARILLON_TEST_SOAK").is_some() => (0..SEEDS).collect(),
+        Err(_) => (0..USUAL_SEEDS).collect(),
     }
 }
 
 #[test]
 fn simulated_clusters_converge_without_violating_invariants() {
-    let count = std::env::var("CARILLON_TEST_SOAK").map_or(USUAL_SEEDS, |_| SEEDS);
+    let count = seeds().len() as u64;
     let mut disruptions = 0;
-    for seed in seeds().into_iter().take(count as usize) {
+    for seed in seeds() {
         match catch_unwind(AssertUnwindSafe(|| run(seed, WrongPlan::None))) {
             Ok(some) => disruptions += some,
             Err(_) => panic!("seed {seed} failed; see the message above"),
         }
     }
     println!("{disruptions} disruptions");
-    let all = std::env::var("CARILLON_SEED").is_err();
+    let all = std::env::var("CARILLON_TEST_SEED").is_err();
     assert!(
         !all || disruptions > count,
         "too few disruptions: the test proves nothing"
@@ -70,7 +71,8 @@ fn simulated_clusters_converge_without_violating_invariants() {
 /// A tool that prunes deletes every claim, the new ones too.
 #[test]
 fn members_are_bounded_while_all_claims_are_deleted() {
-    for seed in seeds().into_iter().take(PRUNING_SEEDS) {
+    // With seed 1395, the only successor of a single member never starts.
+    for seed in seeds().into_iter().step_by(PRUNING_STEP).chain([1395]) {
         println!("seed {seed}");
         let mut world = World::new(seed, WrongPlan::None);
         invariants::convergence::check(&mut world);

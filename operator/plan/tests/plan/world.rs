@@ -161,7 +161,7 @@ impl World {
 
     pub fn note(&mut self, text: String) {
         let line = format!("{:>5}  {text}", self.now_s);
-        if std::env::var("CARILLON_SEED").is_ok() {
+        if std::env::var("CARILLON_TEST_SEED").is_ok() {
             println!("{line}");
         }
         self.journal.push_back(line);
