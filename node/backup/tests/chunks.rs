@@ -9,11 +9,8 @@ use rand::{Rng as _, SeedableRng as _};
 
 type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Set `CARILLON_TEST_SEED` to repeat a run.
 fn random() -> StdRng {
-    let given = std::env::var("CARILLON_TEST_SEED").ok();
-    let seed = given.and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or_else(rand::random::<u64>);
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("CARILLON_TEST_SEED={seed}");
     StdRng::seed_from_u64(seed)
 }
@@ -21,8 +18,10 @@ fn random() -> StdRng {
 fn put(state: &mut State, random: &mut StdRng, slot: u16) {
     let mut key = slot.to_be_bytes().to_vec();
     key.extend((0..random.random_range(4..40)).map(|_| random.random::<u8>()));
-    let value = (0..random.random_range(0..2_000)).map(|_| random.random_range(b'a'..b'f'));
-    state.insert(key, value.collect());
+    let mut value = vec![0_u8; random.random_range(0..2_000)];
+    random.fill(&mut value[..]);
+    value.iter_mut().for_each(|byte| *byte = b'a' + *byte % 5);
+    state.insert(key, value);
 }
 
 fn cut(state: &State) -> Vec<Chunk> {

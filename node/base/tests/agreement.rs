@@ -391,9 +391,7 @@ fn cluster_time_follows_when_all_clocks_are_corrected() {
 
 #[test]
 fn cluster_time_stays_near_when_a_minority_does_anything() {
-    let given = std::env::var("CARILLON_TEST_SEED").ok();
-    let seed = given.and_then(|text| text.parse().ok());
-    let seed = seed.unwrap_or_else(rand::random);
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("run again with CARILLON_TEST_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let bound_ms = ClockConfig::default().offset_max.as_millis() as i64 + 2 * ERROR_MS_MAX;

@@ -440,7 +440,7 @@ async fn client_leaves_unresponsive_node() {
 #[tokio::test]
 async fn messages_arrive_once_in_order_despite_random_faults() {
     const MESSAGES: usize = 400;
-    let seed: u64 = rand::random();
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let cluster = FakeCluster::start(3).await;

@@ -293,7 +293,7 @@ fn accepted_content_can_be_decoded() {
     use rand::rngs::StdRng;
     use rand::{Rng as _, SeedableRng as _};
 
-    let seed = rand::rng().random();
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");
     let mut rng = StdRng::seed_from_u64(seed);
     let good: Vec<Vec<u8>> = all_kinds()

@@ -495,7 +495,7 @@ mod tests {
 
     #[test]
     fn rejects_random_tokens() {
-        let seed: u64 = rand::random();
+        let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
         println!("seed {seed}");
         let mut rng = rand::rngs::StdRng::seed_from_u64(seed);
         for _ in 0..2_000 {

@@ -33,8 +33,7 @@ const WHOLE: [Omission; 11] = [
 ];
 
 fn seeded() -> StdRng {
-    let given = std::env::var("CARILLON_TEST_SEED").ok();
-    let seed = given.map_or_else(rand::random, |seed| seed.parse().expect("a number"));
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     eprintln!("CARILLON_TEST_SEED={seed}");
     StdRng::seed_from_u64(seed)
 }

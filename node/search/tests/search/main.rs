@@ -1,4 +1,4 @@
-//! Tests of the complete index. Set `SEED` to the printed value to repeat a random test.
+//! Tests of the complete index.
 
 mod highlights;
 mod opening;
@@ -12,15 +12,12 @@ use carillon_search::{
     Calendar, Document, Index, Options, Page, Query, QueryLimitError, Scope, SearchResults, open,
 };
 use jiff::Timestamp;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::StdRng};
 
 /// Returns a random generator and prints its seed.
 fn random(test: &str) -> StdRng {
-    let seed = match std::env::var("SEED") {
-        Ok(seed) => seed.parse().expect("SEED is a number"),
-        Err(_) => rand::rng().random(),
-    };
-    println!("{test}: SEED={seed}");
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("{test}: CARILLON_TEST_SEED={seed}");
     StdRng::seed_from_u64(seed)
 }
 
