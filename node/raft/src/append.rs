@@ -11,6 +11,12 @@
 //! first request of a stream is never held. So heartbeats, which are streams of one request, are
 //! not delayed.
 //!
+//! Outdated requests: openraft takes a success as the answer to all requests that end at the same
+//! entry, also to later ones without entries. It then believes that the follower has confirmed the
+//! leader at the time of the latest, which is enough for a linearizable read. That is harmless only
+//! within the follower's lease. So the success of a much older request is ignored, and the success
+//! of the later request answers both.
+//!
 //! Invariants: in flight ≤ `IN_FLIGHT_MAX`, with consecutive sequence numbers. After an error or a
 //! partial success the stream ends.
 
@@ -91,6 +97,18 @@ struct InFlight {
     /// The request has no entries and may never have been sent. The success of a later request
     /// answers it.
     held: bool,
+    accepted_at: Instant,
+    /// A much later request ends at the same entry. Only the success of a later request answers it.
+    is_outdated: bool,
+}
+
+impl InFlight {
+    fn ignore_outdated_success(&mut self) {
+        let is_success = |response: &mut _| matches!(response, AppendResponse::Success);
+        if self.is_outdated {
+            self.response.take_if(is_success);
+        }
+    }
 }
 
 pub(crate) struct AppendStream<S> {
@@ -98,6 +116,8 @@ pub(crate) struct AppendStream<S> {
     shard: ShardId,
     /// The replica that receives the requests.
     to: u64,
+    /// The age at which a request can be outdated. Shorter than the lease of a follower.
+    outdated_after: Duration,
     input: S,
     input_done: bool,
     done: bool,
@@ -112,11 +132,18 @@ impl<S> AppendStream<S>
 where
     S: Stream<Item = AppendRequest> + Unpin + Send + 'static,
 {
-    pub(crate) fn new(link: &Arc<Link>, shard: ShardId, to: u64, input: S) -> AppendStream<S> {
+    pub(crate) fn new(
+        link: &Arc<Link>,
+        shard: ShardId,
+        to: u64,
+        outdated_after: Duration,
+        input: S,
+    ) -> AppendStream<S> {
         AppendStream {
             exchange: link.exchange(),
             shard,
             to,
+            outdated_after,
             input,
             input_done: false,
             done: false,
@@ -155,7 +182,7 @@ where
                     .in_flight
                     .iter()
                     .find_map(|request| request.response.as_ref())?;
-                if !front.held {
+                if !front.held && !front.is_outdated {
                     return None;
                 }
                 // The success of a later request implies that of the held one. Any other answer
@@ -208,9 +235,11 @@ where
             let waiting = usize::try_from(offset)
                 .ok()
                 .and_then(|offset| self.in_flight.get_mut(offset));
-            waiting
-                .ok_or_else(|| unreachable(&link, "the node answered a request that was not sent"))?
-                .response = Some(response);
+            let waiting = waiting.ok_or_else(|| {
+                unreachable(&link, "the node answered a request that was not sent")
+            })?;
+            waiting.response = Some(response);
+            waiting.ignore_outdated_success();
         }
         Ok(())
     }
@@ -226,17 +255,25 @@ where
             .map(|entry| entry.log_id)
             .or(previous);
         let held = request.entries.is_empty() && sequence > 0;
+        let accepted_at = Instant::now();
+        let earlier = self.in_flight.iter_mut().rev();
+        for earlier in earlier.take_while(|earlier| earlier.last == last) {
+            earlier.is_outdated = accepted_at - earlier.accepted_at > self.outdated_after;
+            earlier.ignore_outdated_success();
+        }
         self.in_flight.push_back(InFlight {
             sequence,
             previous,
             last,
             response: None,
             held,
+            accepted_at,
+            is_outdated: false,
         });
         if held {
             self.held = Some((sequence, request));
             if !self.hold_armed {
-                self.hold.as_mut().reset(Instant::now() + COMMIT_HOLD);
+                self.hold.as_mut().reset(accepted_at + COMMIT_HOLD);
                 self.hold_armed = true;
             }
             return Ok(());
@@ -310,5 +347,52 @@ where
             self.done = true;
         }
         polled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::{BufMut as _, BytesMut};
+    use carillon_core::ids::NodeId;
+    use futures_util::FutureExt as _;
+
+    use super::*;
+    use crate::link::LINK_BUFFER_BYTES_DEFAULT;
+    use crate::types::Vote;
+
+    /// Sends two requests that end at the same entry, with a pause. The follower confirms one after
+    /// the other. Returns how many successes the stream yields each time.
+    async fn successes(outdated_after: Duration) -> [usize; 2] {
+        let link = Link::new(NodeId(2), LINK_BUFFER_BYTES_DEFAULT);
+        let _connection = link.open();
+        let (requests, mut input) = tokio::sync::mpsc::unbounded_channel();
+        let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
+        let mut stream = AppendStream::new(&link, ShardId(1), 2, outdated_after, input);
+        for _ in 0..2 {
+            let request = AppendRequest {
+                vote: Vote::new(1, 1),
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            requests.send(request).unwrap();
+            assert!(stream.next().now_or_never().is_none());
+            tokio::time::sleep(COMMIT_HOLD).await;
+        }
+        [0, 1].map(|sequence| {
+            let mut body = BytesMut::new();
+            body.put_u8(ANSWERED);
+            codec::put_u64(&mut body, sequence);
+            codec::put_append_response(&mut body, &AppendResponse::Success);
+            link.on_response(stream.exchange.correlation(), body.freeze());
+            let answers = std::iter::from_fn(|| stream.next().now_or_never().flatten());
+            answers.filter(|answer| matches!(answer, Ok(Ok(_)))).count()
+        })
+    }
+
+    #[tokio::test]
+    async fn late_success_does_not_confirm_the_leader_for_a_later_request() {
+        assert_eq!(successes(Duration::MAX).await, [1, 1]);
+        assert_eq!(successes(COMMIT_HOLD / 2).await, [0, 2]);
     }
 }

@@ -231,6 +231,7 @@ impl Group {
             snapshots,
             forced: Arc::clone(&forced),
             deferral: Arc::clone(&deferral),
+            heartbeat: options.heartbeat,
         };
         let raft = Raft::new(
             me.replica.0,

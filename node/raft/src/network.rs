@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use carillon_core::ids::{NodeId, ShardId};
@@ -77,6 +77,7 @@ pub(crate) struct Network {
     pub(crate) snapshots: Arc<dyn SnapshotSender>,
     pub(crate) forced: Arc<ForcedElection>,
     pub(crate) deferral: Arc<ElectionDeferral>,
+    pub(crate) heartbeat: Duration,
 }
 
 /// Sends requests to one replica.
@@ -87,6 +88,7 @@ pub(crate) struct Client {
     snapshots: Arc<dyn SnapshotSender>,
     forced: Arc<ForcedElection>,
     deferral: Arc<ElectionDeferral>,
+    heartbeat: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -100,6 +102,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             snapshots: Arc::clone(&self.snapshots),
             forced: Arc::clone(&self.forced),
             deferral: Arc::clone(&self.deferral),
+            heartbeat: self.heartbeat,
         }
     }
 }
@@ -154,6 +157,7 @@ impl NetStreamAppend<TypeConfig> for Client {
             &self.link,
             self.shard,
             self.to.replica.0,
+            self.heartbeat,
             input,
         ));
         Box::pin(std::future::ready(Ok(stream)))
