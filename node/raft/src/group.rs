@@ -3,7 +3,8 @@
 //! [`Group`] is a cheap handle. openraft's tasks, the shard's log and the machine own the state.
 //! This file starts a group and proposes entries. `read` has linearizable reads, `leadership` the
 //! current leader, `control` changes of leader and members. `maintenance` flushes, purges and
-//! installs snapshots, `entries` reads the log, `status` reports the state.
+//! installs snapshots, `entries` reads the log, `status` reports the state. `step_down` ends a
+//! leadership whose followers answer too late.
 //!
 //! Invariants:
 //! - purged ≤ flushed ≤ applied ≤ committed ≤ stored.
@@ -17,6 +18,7 @@ mod leadership;
 mod maintenance;
 mod read;
 mod status;
+mod step_down;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -252,6 +254,13 @@ impl Group {
             progress.applied.subscribe(),
             options.read_timeout,
         );
+        let stepping_down = step_down::spawn(
+            me,
+            raft.clone(),
+            Arc::clone(&links),
+            leadership.clone(),
+            options.election_timeout_max,
+        );
         let inner = Inner {
             shard,
             me,
@@ -267,7 +276,7 @@ impl Group {
             requires_snapshot: AtomicBool::new(false),
             flushing: Mutex::new(()),
             transferring: Mutex::new(()),
-            tasks: vec![watching, reading],
+            tasks: vec![watching, reading, stepping_down],
         };
         Ok(Group {
             inner: Arc::new(inner),

@@ -1,0 +1,78 @@
+//! Makes a leader step down when a majority hears it, but answers too late.
+//!
+//! Without an answer within its lease, a leader rejects all proposals. Its followers still get its
+//! heartbeats, so they elect no other one. openraft's `quorum_loss_probe_interval` would end this, too,
+//! but it turns each pause of a little more than the lease into an election.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::{Instant as _, ServerState};
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+
+use super::Leadership;
+use crate::link::Links;
+use crate::machine::Raft;
+use crate::types::{RaftReplica, voters};
+
+/// A leader checks its lease once in each lease time. It steps down when the checks without a lease
+/// outnumber those with one by this many.
+const CHECKS_WITHOUT_LEASE_MAX: u32 = 3;
+
+pub(super) fn spawn(
+    me: RaftReplica,
+    raft: Raft,
+    links: Arc<Links>,
+    mut leadership: watch::Receiver<Leadership>,
+    lease: Duration,
+) -> AbortHandle {
+    let task = tokio::spawn(async move {
+        let mut checks = 0_u32;
+        while leadership
+            .wait_for(|now| now.leader == Some(me))
+            .await
+            .is_ok()
+        {
+            tokio::time::sleep(lease).await;
+            let Some(successor) = successor_without_lease(me, &raft, &links, lease) else {
+                checks = checks.saturating_sub(1);
+                continue;
+            };
+            checks += 1;
+            if checks == CHECKS_WITHOUT_LEASE_MAX {
+                tracing::warn!(%me, %successor, "the majority answers too late; stepping down");
+                // This also ends the heartbeats, so an election follows even if the successor fails.
+                let _ = raft.trigger().transfer_leader(successor.replica.0).await;
+                checks = 0;
+            }
+        }
+    });
+    task.abort_handle()
+}
+
+/// Returns the connected voter with the longest log, if this leader has no lease although a majority
+/// of other voters is connected.
+fn successor_without_lease(
+    me: RaftReplica,
+    raft: &Raft,
+    links: &Links,
+    lease: Duration,
+) -> Option<RaftReplica> {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let has_lease = metrics
+        .last_quorum_acked
+        .is_some_and(|at| at.elapsed() < lease);
+    if has_lease || metrics.state != ServerState::Leader {
+        return None;
+    }
+    let mut others = voters(metrics.membership_config.membership());
+    let majority = others.len() / 2 + 1;
+    others.retain(|voter| *voter != me && links.link(voter.node).is_up());
+    let replication = metrics.replication.as_ref()?;
+    let matched = |voter: &RaftReplica| replication.get(&voter.replica.0).copied().flatten();
+    let successor = others.iter().copied().max_by_key(matched);
+    successor.filter(|_| others.len() >= majority)
+}
