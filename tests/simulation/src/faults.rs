@@ -2,6 +2,7 @@
 //! a test that linked this crate could not run without the simulation.
 
 use std::ffi::CStr;
+use std::path::Path;
 use std::str::FromStr;
 
 use crate::clock::ClockFault;
@@ -21,6 +22,11 @@ fn parse<T: FromStr>(word: &str) -> T {
 }
 
 impl World {
+    pub fn cut_power(&mut self, directory: &Path) {
+        let cut = self.disk.cut_power(directory, &mut self.random);
+        cut.expect("cannot undo the unsynced changes");
+    }
+
     fn inject(&mut self, command: &str) {
         let host = |word| HostId(parse(word));
         match command.split(' ').collect::<Vec<_>>()[..] {
@@ -41,12 +47,7 @@ impl World {
                 let host = self.hosts.entry(host(id)).or_default();
                 (host.sync_delay_ns, host.syncs_fail) = (parse(delay_ns), parse(fail));
             }
-            ["power", ref directory @ ..] => {
-                let cut = self
-                    .disk
-                    .cut_power(directory.join(" ").as_ref(), &mut self.random);
-                cut.expect("cannot undo the unsynced changes");
-            }
+            ["power", ref directory @ ..] => self.cut_power(directory.join(" ").as_ref()),
             _ => panic!("unknown fault: {command}"),
         }
     }

@@ -186,6 +186,25 @@ replace! {
         (mode == libc::FALLOC_FL_KEEP_SIZE).then_some(0)
     }
 
+    // RocksDB omits syncs of directories on btrfs, which the model of `disk` would punish.
+    fn fstatfs(_, fd: c_int, file_system: *mut libc::statfs) -> c_int {
+        (libc::fstatfs(fd, file_system) == 0).then(|| {
+            (*file_system).f_type = libc::TMPFS_MAGIC;
+            0
+        })
+    }
+
+    // Without these, Rust copies a file with `write`.
+    fn copy_file_range(
+        _, from: c_int, from_at: *mut i64, to: c_int, to_at: *mut i64, size: usize, flags: u32
+    ) -> isize {
+        to_libc(Err(libc::ENOSYS))
+    }
+
+    fn sendfile64(_, to: c_int, from: c_int, from_at: *mut i64, size: usize) -> isize {
+        to_libc(Err(libc::ENOSYS))
+    }
+
     // Other programs change the real free space. A mounted small disk reports its own.
     fn statvfs(_, path: CPath, disk: *mut libc::statvfs) -> c_int {
         let device = |path: &Path| path.metadata().ok().map(|file| file.dev());

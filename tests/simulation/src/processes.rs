@@ -1,6 +1,7 @@
 //! The start and the end of processes, and their signals.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 
 use libc::{c_int, c_void, pid_t};
@@ -30,6 +31,8 @@ pub struct Process {
     pub descriptors: Descriptors,
     /// The descriptors of files that get a new date when they are closed.
     pub written: BTreeSet<c_int>,
+    /// The directory that loses its power when the process exits: `CARILLON_SIMULATION_VOLUME`.
+    volume: Option<PathBuf>,
 }
 
 /// An exit that the kernel is about to complete. Until then its stack or its file locks are in use.
@@ -84,6 +87,9 @@ impl World {
         self.close_sockets(id);
         self.processes[id.0].pid = None;
         self.threads_of(id).for_each(|thread| thread.process = None);
+        if let Some(volume) = self.processes[id.0].volume.take() {
+            self.cut_power(&volume);
+        }
         self.wake_all(Event::Exit);
     }
 }
@@ -92,6 +98,12 @@ impl Turn {
     pub fn process(&mut self) -> &mut Process {
         let id = self.process_id();
         &mut self.processes[id.0]
+    }
+
+    unsafe fn wait_for_exit(&mut self, pid: pid_t, options: c_int) {
+        while options & libc::WNOHANG == 0 && self.find_process(pid).is_some() {
+            self.wait(Some(Event::Exit), NEVER);
+        }
     }
 
     /// The process must exit right after this call.
@@ -156,6 +168,7 @@ unsafe extern "C" fn start() {
     };
     turn.process().pid = Some(pid);
     turn.process().host = HostId(number_in("CARILLON_SIMULATION_HOST"));
+    turn.process().volume = std::env::var_os("CARILLON_SIMULATION_VOLUME").map(PathBuf::from);
     // This early handler runs last, after RocksDB has joined its threads.
     on_exit(end, std::ptr::null_mut());
 }
@@ -240,10 +253,14 @@ replace! {
         Some(0)
     }
 
+    fn waitpid(turn, pid: pid_t, status: *mut c_int, options: c_int) -> pid_t {
+        turn.wait_for_exit(pid, options);
+        None
+    }
+
     fn waitid(turn, kind: libc::idtype_t, pid: pid_t, info: *mut c_void, options: c_int) -> c_int {
-        let blocks = kind == libc::P_PID && options & libc::WNOHANG == 0;
-        while blocks && turn.find_process(pid).is_some() {
-            turn.wait(Some(Event::Exit), NEVER);
+        if kind == libc::P_PID {
+            turn.wait_for_exit(pid, options);
         }
         None
     }

@@ -1,9 +1,9 @@
 //! Kills a real process at every failpoint and checks that no acknowledged data is lost.
 //!
-//! The test binary starts itself again with a failpoint set and runs only the test `child`.
+//! The test binary starts itself again with a failpoint set and runs only the test `child`. In the
+//! simulation of `make test`, the child's exit is a power cut: it loses what it has not synced.
 
-use std::io::{BufRead, BufReader};
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -83,7 +83,9 @@ fn work(dir: &Path) {
 }
 
 fn spawn(dir: &Path, task: &str, failpoints: &str) -> (Vec<String>, std::process::ExitStatus) {
-    let mut child = Command::new(std::env::current_exe().unwrap())
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command
         .args([
             "crash::child",
             "--exact",
@@ -94,15 +96,15 @@ fn spawn(dir: &Path, task: &str, failpoints: &str) -> (Vec<String>, std::process
         .env(DIR_VARIABLE, dir)
         .env(TASK_VARIABLE, task)
         .env(carillon_log::failpoint::VARIABLE, failpoints)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let lines = BufReader::new(child.stdout.take().unwrap())
-        .lines()
-        .map(Result::unwrap)
-        .collect();
-    (lines, child.wait().unwrap())
+        .env("CARILLON_SIMULATION_VOLUME", dir)
+        .stdout(output.reopen().unwrap())
+        .stderr(Stdio::null());
+    #[expect(unsafe_code, reason = "the simulation follows only children of fork")]
+    // SAFETY: the hook does nothing.
+    let command = unsafe { command.pre_exec(|| Ok(())) };
+    let status = command.status().unwrap();
+    let lines = std::fs::read_to_string(output).unwrap();
+    (lines.lines().map(str::to_owned).collect(), status)
 }
 
 fn parse(lines: &[String], acknowledged: &mut [AcknowledgedState]) {

@@ -1,12 +1,12 @@
 //! Checks the state after the process was killed. The test starts itself again as a child process
-//! that sends itself SIGKILL at a named point of the write path.
+//! that sends itself SIGKILL at a named point of the write path. In the simulation of `make test`, that
+//! is a power cut: the child loses what it has not synced.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader};
 use std::ops::ControlFlow;
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,7 +22,6 @@ const DIR: &str = "CARILLON_STORE_TEST_DIR";
 const ROLE: &str = "CARILLON_STORE_TEST_ROLE";
 const POINT: &str = "CARILLON_STORE_TEST_POINT";
 
-const SIGKILL: i32 = 9;
 const SHARDS: u32 = 3;
 const INSTALLED: ShardId = ShardId(1);
 
@@ -39,35 +38,12 @@ fn die_here(point: &'static str) {
         return;
     };
     if name == point && passes.fetch_sub(1, Ordering::Relaxed) == 1 {
-        kill(std::process::id());
-        loop {
-            std::thread::park();
-        }
+        #[expect(unsafe_code, reason = "std cannot send SIGKILL to its own process")]
+        // SAFETY: the calls have no pointers.
+        unsafe {
+            libc::kill(libc::getpid(), libc::SIGKILL)
+        };
     }
-}
-
-fn kill(pid: u32) {
-    let status = Command::new("kill")
-        .args(["-KILL", &pid.to_string()])
-        .status()
-        .unwrap();
-    assert!(status.success());
-}
-
-fn child(role: &str, dir: &Path, point: &str) -> Child {
-    Command::new(std::env::current_exe().unwrap())
-        .args([
-            "crash::child_process",
-            "--exact",
-            "--ignored",
-            "--nocapture",
-        ])
-        .env(ROLE, role)
-        .env(DIR, dir)
-        .env(POINT, point)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap()
 }
 
 #[test]
@@ -101,7 +77,6 @@ fn write_until_killed(store: &Store) {
     let mut shards: Vec<_> = (0..SHARDS)
         .map(|id| store.shard(ShardId(id), shard_slots(ShardId(id))).unwrap())
         .collect();
-    println!("ready");
     for round in 0_u64.. {
         for shard in &mut shards {
             let n = applied(shard) + 1;
@@ -122,29 +97,37 @@ fn write_until_killed(store: &Store) {
 /// The last number that the child printed for each shard, by the first word of the line.
 type ChildReports = BTreeMap<(String, u32), u64>;
 
-fn listen(child: &mut Child, mut until: impl FnMut(&str) -> bool) -> ChildReports {
-    let mut reports = ChildReports::new();
-    for line in BufReader::new(child.stdout.take().unwrap()).lines() {
-        let line = line.unwrap();
+/// Runs a child until it has killed itself at a point.
+fn crash(role: &str, dir: &Path, point: &str) -> ChildReports {
+    // As in a node, the caller of `Store::open` makes the name of the directory durable.
+    std::fs::create_dir_all(states::options(dir).path).unwrap();
+    std::fs::File::open(dir).unwrap().sync_all().unwrap();
+    let output = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command
+        .args([
+            "crash::child_process",
+            "--exact",
+            "--ignored",
+            "--nocapture",
+        ])
+        .env(ROLE, role)
+        .env(DIR, dir)
+        .env(POINT, point)
+        .env("CARILLON_SIMULATION_VOLUME", dir)
+        .stdout(output.reopen().unwrap());
+    #[expect(unsafe_code, reason = "the simulation follows only children of fork")]
+    // SAFETY: the hook does nothing.
+    let command = unsafe { command.pre_exec(|| Ok(())) };
+    let status = command.status().unwrap();
+    assert_eq!(status.signal(), Some(libc::SIGKILL), "{point} was missed");
+    let report = |line: &str| {
         let mut words = line.split(' ');
-        if let (Some(word), Some(Ok(shard)), Some(Ok(n))) = (
-            words.next(),
-            words.next().map(str::parse),
-            words.next().map(str::parse),
-        ) {
-            reports.insert((word.to_owned(), shard), n);
-        }
-        if until(&line) {
-            kill(child.id());
-        }
-    }
-    let status = child.wait().unwrap();
-    assert_eq!(
-        status.signal(),
-        Some(SIGKILL),
-        "the child exited without being killed"
-    );
-    reports
+        let key = (words.next()?.to_owned(), words.next()?.parse().ok()?);
+        Some((key, words.next()?.parse().ok()?))
+    };
+    let lines = std::fs::read_to_string(output).unwrap();
+    lines.lines().filter_map(report).collect()
 }
 
 fn check_prefix(dir: &Path, reports: &ChildReports, what: &str) {
@@ -179,18 +162,13 @@ fn check_prefix(dir: &Path, reports: &ChildReports, what: &str) {
 
 #[test]
 fn killed_process_leaves_prefix_of_whole_batches() {
-    let seed = u64::from(std::process::id());
+    let seed = std::env::var("CARILLON_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");
     let mut random = SmallRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     for round in 0..6 {
-        let lines = random.random_range(50..1550);
-        let mut heard = 0;
-        let mut child = child("write", dir.path(), "");
-        let reports = listen(&mut child, |_| {
-            heard += 1;
-            heard == lines
-        });
+        let point = format!("store.before_commit@{}", random.random_range(50..1550));
+        let reports = crash("write", dir.path(), &point);
         check_prefix(dir.path(), &reports, &format!("round {round}, seed {seed}"));
     }
 }
@@ -208,7 +186,7 @@ fn process_killed_during_write_leaves_prefix_of_whole_batches() {
         "store.after_flush@2",
     ] {
         let dir = tempfile::tempdir().unwrap();
-        let reports = listen(&mut child("write", dir.path(), point), |_| false);
+        let reports = crash("write", dir.path(), point);
         check_prefix(dir.path(), &reports, point);
     }
 }
@@ -227,7 +205,6 @@ fn install(store: &Store, dir: &Path) {
     }
     let sent = snapshot_files(&dir.join("source"), &dir.join("files"));
     assert!(sent.len() > 1);
-    println!("installing");
     shard
         .install(
             &sent,
@@ -237,7 +214,6 @@ fn install(store: &Store, dir: &Path) {
             MergeState::default(),
         )
         .unwrap();
-    println!("installed");
 }
 
 /// Returns a snapshot of the shard after batch [`NEW`] as files in `out`. The shard is in `source`.
@@ -264,14 +240,12 @@ fn install_is_atomic_when_killed_at_any_point() {
     ] {
         let dir = tempfile::tempdir().unwrap();
         let source = dir.path().join("source");
-        let mut child = child("install", dir.path(), point);
-        listen(&mut child, |line| {
-            assert_ne!(line, "installed", "{point}");
-            false
-        });
+        crash("install", dir.path(), point);
 
         let store = states::open(dir.path());
-        assert_eq!(store.interrupted_installs(), [INSTALLED], "{point}");
+        // A power cut may lose the staging directory.
+        let interrupted = store.interrupted_installs();
+        assert!(matches!(interrupted, [] | [INSTALLED]), "{point}");
         assert!(!store.path().join("staging").exists());
         let mut shard = store.shard(INSTALLED, shard_slots(INSTALLED)).unwrap();
         let mut neighbour = store.shard(ShardId(2), shard_slots(ShardId(2))).unwrap();
@@ -340,7 +314,7 @@ fn split_is_atomic_when_killed_at_any_point() {
         ("store.after_flush@1", Some(true)),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        listen(&mut child("split", dir.path(), point), |_| false);
+        crash("split", dir.path(), point);
         let store = states::open(dir.path());
         let found = store.shards().unwrap();
         let new = found.get(&NEW_SHARD).map(|(slots, _)| *slots);
@@ -381,7 +355,6 @@ fn merge(store: &Store) {
     }
     states::prepare_merge(&mut other, OLD + 1, MERGE);
     store.flush().unwrap();
-    println!("prepared");
     states::commit_merge(&mut shard, OLD + 1, MERGE, RIGHT, right());
     for n in 1..=10 {
         other
@@ -418,7 +391,7 @@ fn merge_is_atomic_when_killed_at_any_point() {
         ("store.after_flush@2".to_owned(), Some(true)),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        listen(&mut child("merge", dir.path(), &point), |_| false);
+        crash("merge", dir.path(), &point);
         let store = states::open(dir.path());
         let found = store.merges().unwrap();
         let merged = !found.contains_key(&RIGHT);
