@@ -34,13 +34,22 @@ print_failures() {
         left-- > 0 && !/^$/ {print substr($0, 1, 2000)}' "$1"
 }
 
+# Prints how many tests fit the cores and the memory of this machine, or of this container. A cluster and its
+# files take up to 1 GiB.
+parallel_tests() {
+    local cgroup=/sys/fs/cgroup
+    {
+        nproc
+        awk '/^MemTotal/ {print $2 / 2 ^ 21}' /proc/meminfo
+        cat $cgroup/memory.max $cgroup/memory/memory.limit_in_bytes | awk '$1 + 0 > 0 {print $1 / 2 ^ 31}'
+        cat $cgroup/cpu.max $cgroup/cpu/cpu.cfs_{quota,period}_us | xargs | awk '$1 + 0 > 0 {print $1 / $2}'
+    } 2>/dev/null | awk '{n = int($1) + ($1 > int($1))} NR == 1 || n < least {least = n} END {print least}'
+}
+
 # run_nextest REPORT ARGUMENT...: runs tests with nextest, which writes a report in the format of JUnit.
 run_nextest() {
-    # A cluster and its files take up to 1 GiB of memory.
-    local threads
-    threads=$(awk -v cores="$(nproc)" '/^MemTotal/ {n = int($2 / 2 ^ 21) + 1; print (n < cores ? n : cores)}' /proc/meminfo)
     printf '[store]\ndir = "%s"\n[profile.default.junit]\npath = "%s"\n' "$CARGO_TARGET_DIR/nextest" "$1" >"$1.toml"
     # Backtraces of errors would only hide their messages.
     RUST_LIB_BACKTRACE=0 "$CARILLON_CACHE/bin/cargo-nextest" nextest run $CARILLON_TESTED --locked --cargo-quiet \
-        --test-threads "$threads" --tool-config-file "carillon:$1.toml" "${@:2}"
+        --test-threads "$(parallel_tests)" --tool-config-file "carillon:$1.toml" "${@:2}"
 }

@@ -52,7 +52,7 @@ def print_costs(tests):
     by_layer, by_test = collections.Counter(), collections.Counter()
     for name, _, output in tests:
         for layer, *times in map(str.split, lines("CPU", output)[-1:]):
-            by_test[name] = sum(map(float, times))
+            by_test[name] = sum(float(time.replace(",", ".")) for time in times)
             by_layer[layer] += by_test[name]
     for title, costs in ("the most expensive tests", by_test), ("each layer", by_layer):
         print(f"\n== CPU time of {title}")

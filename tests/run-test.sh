@@ -10,9 +10,11 @@ SHARED_MEMORY_KIB_MIN=$((4 << 20))
 prefix=()
 
 simulate() {
-    local library=${1%/*}/libcarillon_simulation.so seed=${CARILLON_TEST_SEED:-1} base=${TMPDIR:-/tmp} cpus
-    if ! env LD_PRELOAD="$library" true 2>&1 | grep -q '^simulated'; then
-        echo "NOTE: ran in real time: the simulation needs Linux 5.3 with glibc, and make build" >&2
+    local seed=${CARILLON_TEST_SEED:-1} base=${TMPDIR:-/tmp} cpus probe
+    # LD_PRELOAD cannot name a path with a space.
+    local library=("LD_LIBRARY_PATH=${1%/*}" LD_PRELOAD=libcarillon_simulation.so)
+    if ! probe=$(env "${library[@]}" true 2>&1) || [[ $probe != simulated* ]]; then
+        echo "NOTE: ran in real time: the simulation needs Linux 5.3 with glibc, and make build: ${probe//$'\n'/ }" >&2
         return
     fi
     echo "REPEAT: CARILLON_TEST_SEED=$seed make test TESTS=$3" >&2
@@ -28,13 +30,14 @@ simulate() {
     if setarch --addr-no-randomize true 2>/dev/null; then
         prefix+=(setarch --addr-no-randomize)
     else
-        echo "NOTE: a seed may not repeat a run: this machine forbids setarch --addr-no-randomize" >&2
+        echo "NOTE: a seed may not repeat a run: setarch --addr-no-randomize is forbidden; Docker allows it with --security-opt seccomp=unconfined" >&2
     fi
-    prefix+=(env --ignore-environment "LD_PRELOAD=$library" "TMPDIR=$directory" "CARILLON_TEST_SEED=$seed"
+    prefix+=(env --ignore-environment "${library[@]}" "TMPDIR=$directory" "CARILLON_TEST_SEED=$seed"
         "TOKIO_WORKER_THREADS=$((1 + (seed + ${#3}) % 2))" "CARILLON_TEST_KEEP=${CARILLON_TEST_KEEP:-0}"
         MALLOC_ARENA_MAX=1 MALLOC_TOP_PAD_=$((16 << 20)) ${CARILLON_NODE_BIN:+"CARILLON_NODE_BIN=$CARILLON_NODE_BIN"})
 }
 
+ulimit -Sn hard
 # The mounts of a test then end with it, however it ends.
 if [ "$layer" != unit ] && unshare --mount true 2>/dev/null; then
     prefix=(unshare --mount)
@@ -44,7 +47,7 @@ if [[ ($layer = contract || $layer = simulation) && -z ${CARILLON_REAL_TIME:-} ]
 elif [ "$layer" = real-time ]; then
     export CARILLON_TEST_SEED=${CARILLON_TEST_SEED:-1}
 fi
-LC_NUMERIC=C TIMEFORMAT="CPU: $layer %U %S"
+TIMEFORMAT="CPU: $layer %U %S"
 time "${prefix[@]}" "$@" || status=$?
 # The test was aborted, and could not print the logs of its nodes.
 [[ ${status:-0} -lt 128 || -z ${directory:-} ]] || tail --verbose --lines 30 "$directory"/*/node-*/node.log >&2 || true

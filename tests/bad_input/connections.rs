@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_tests::harness::{Cluster, http_get};
+use carillon_tests::harness::{Cluster, http_get, skip};
 use carillon_tests::rpc;
 use carillon_tests::session::Session;
+use rustix::process::{Resource, getrlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -13,6 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::probe::{HELLO_TIMEOUT, assert_healthy, cluster, user};
 
+/// Number of files that this process and each node open: 10,000 connections, and some for the rest.
+const OPEN_FILES: u64 = 16_384;
 /// Connections that send nothing.
 const SILENT: usize = 5_000;
 /// Connections that open a `Connect` stream and never send a hello.
@@ -145,6 +148,13 @@ async fn regular_client_works(address: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_survives_10000_silent_connections() -> Result<()> {
+    if getrlimit(Resource::Nofile)
+        .current
+        .is_some_and(|files| files < OPEN_FILES)
+    {
+        skip(format!("it needs `ulimit -n {OPEN_FILES}`"));
+        return Ok(());
+    }
     let (cluster, _alone) = cluster().await?;
     let node = cluster.node(1);
     let address = &node.addresses().client;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use carillon_tests::harness::{Cluster, ClusterOptions, raise_open_files, shared_cluster};
+use carillon_tests::harness::{Cluster, ClusterOptions, shared_cluster};
 use carillon_tests::rpc;
 use carillon_tests::session::Session;
 use tokio::sync::{Mutex, MutexGuard};
@@ -12,9 +12,6 @@ use tokio::sync::{Mutex, MutexGuard};
 /// Silent connections are closed after this time: long enough to have 10,000 of them open at once.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
 const CONFIG: &str = "\n[clients]\nhello_timeout = \"12s\"\n";
-/// Number of files that this process and each node may open: 10,000 connections, and some for the
-/// rest.
-pub const OPEN_FILES: u64 = 16_384;
 
 pub static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
 static NEXT: AtomicU64 = AtomicU64::new(1);
@@ -23,11 +20,6 @@ static NEXT: AtomicU64 = AtomicU64::new(1);
 /// that one test leaves open must not count in another.
 pub async fn cluster() -> Result<(&'static Cluster, MutexGuard<'static, ()>)> {
     let alone = ONE_AT_A_TIME.lock().await;
-    let allowed = raise_open_files(OPEN_FILES)?;
-    ensure!(
-        allowed >= OPEN_FILES,
-        "this test needs {OPEN_FILES} open files, and the system allows {allowed}; raise `ulimit -n`"
-    );
     let options = ClusterOptions {
         extra_config: CONFIG.to_owned(),
         ..ClusterOptions::default()
