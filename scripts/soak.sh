@@ -6,6 +6,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
+MODEL_RUNS=10
+# The tests outside of tests/cluster that draw their cases from a seed.
+RANDOM_TESTS='binary(placement) | binary(model) | binary(search) | binary(agreement) | binary(chunks)
+    | test(/^(chaos|mutations)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
+# This many seeds together must reach each fault and each failpoint.
+COVERAGE_SEEDS=400
 minutes=${1:?usage: scripts/soak.sh MINUTES [TEST]}
 test=${2:-soak::cluster_survives_random_combinations_of_faults}
 executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
@@ -15,9 +21,10 @@ mkdir -p "$logs"
 echo "logs: $logs"
 # `make test` runs about a tenth of the cases of the model tests, and always the same.
 if [ -z "${2:-}" ]; then
-    CARILLON_TEST_SOAK=1 run_nextest "$logs/plans.xml" simulated_clusters_
-    run_nextest "$logs/models.xml" --stress-count 10 --filterset \
-        'binary(placement) | binary(model) | test(search_matches_full_scan)'
+    CARILLON_TEST_SOAK=1 run_nextest "$logs/plans.xml" simulated_clusters_ members_are_bounded rotations_complete
+    for _ in $(seq $MODEL_RUNS); do
+        CARILLON_TEST_SEED=$SRANDOM run_nextest "$logs/models.xml" --filterset "$RANDOM_TESTS"
+    done
 fi
 SECONDS=0
 cd tests
@@ -28,7 +35,7 @@ run_seeds() {
         seed=$SRANDOM result=passed
         CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 ./run-test.sh simulation "$executable" \
             --exact "$test" --nocapture >"$logs/$seed" 2>&1 || result=failed
-        if grep -E 'SKIPPED: |^running 0 tests' "$logs/$seed"; then
+        if grep -E 'SKIPPED: |^running 0 tests|^NOTE: ran in real time' "$logs/$seed"; then
             result=failed
             : >"$logs/stop"
         fi
@@ -38,7 +45,7 @@ run_seeds() {
 }
 
 trap ': >"$logs/stop"' INT TERM
-for core in $(seq "$(nproc)"); do
+for core in $(seq "$(parallel_tests)"); do
     (trap '' INT && run_seeds "$core") &
 done
 until wait; do echo "waiting for the running seeds"; done
@@ -47,10 +54,15 @@ shopt -s nullglob
 passed=("$logs"/*.passed) failed=("$logs"/*.failed)
 awk '/^count: / {count[$2] += $3} / finished in .* acknowledged/ {count["(acknowledged messages)"] += $5}
     /^simulated / {count["(simulated seconds)"] += $2}
-    END {for (name in count) printf "%10d  %s\n", count[name], name}' "${passed[@]}" /dev/null | sort -k 2
+    END {for (name in count) printf "%10d  %s\n", count[name], name}' "${passed[@]}" /dev/null |
+    sort -k 2 | tee "$logs/counts"
 for log in "${failed[@]}"; do
     print_failures "$log"
-    grep '^REPEAT: ' "$log" || true
+    grep -E '^(REPEAT|NOTE): ' "$log" || true
 done
 echo "seeds: ${#passed[@]} passed, ${#failed[@]} failed"
+if [ ${#passed[@]} -ge $COVERAGE_SEEDS ] && grep '^ *0 ' "$logs/counts"; then
+    echo "error: no seed has reached these" >&2
+    exit 1
+fi
 [[ ${#failed[@]} = 0 && ${#passed[@]} != 0 ]]

@@ -10,10 +10,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto as proto;
 use carillon_client::{AdminClient, Api, text};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::backup::{
     USERS, address, check_unread_counts, create_groups, files_in, group, timeline, try_backup,
@@ -22,7 +23,6 @@ use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
 /// Time limit until a change is in the archive.
 const ARCHIVE_LIMIT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// In virtual time, a client without pauses would send thousands of messages a second.
 const SEND_INTERVAL: Duration = Duration::from_millis(40);
 /// How long clients keep sending after the target time of the restore.
@@ -34,7 +34,7 @@ pub(super) struct TimedMessage {
     pub acknowledged_ms: i64,
     pub says: String,
     /// The `seq` and the time in its acknowledgement.
-    place: (u64, i64),
+    pub place: (u64, i64),
 }
 
 /// Tells for each message of a user's group whether the cluster has it at its `seq`.
@@ -101,6 +101,20 @@ impl Writers {
     }
 }
 
+/// Returns the options of a cluster that starts from a store. `settings` are those of `[restore]`.
+pub(super) fn restored(store: &TempDir, cold: &TempDir, settings: &str) -> ClusterOptions {
+    let mut options = tiers::options(cold);
+    options.extra_config += &format!("\n[restore]\nstore = \"{}\"\n{settings}\n", address(store));
+    (options.shards, options.is_second) = (5, true);
+    options
+}
+
+/// Returns the setting that restores to a time.
+pub(super) fn target_time(target_ms: i64) -> String {
+    let at = UNIX_EPOCH + Duration::from_millis(target_ms as u64);
+    format!("target_time = \"{}\"", humantime::format_rfc3339_millis(at))
+}
+
 pub(super) fn archived(store: &TempDir, cold: &TempDir) -> ClusterOptions {
     let mut options = tiers::options(cold);
     let archive = format!(
@@ -111,9 +125,9 @@ pub(super) fn archived(store: &TempDir, cold: &TempDir) -> ClusterOptions {
     options
 }
 
-async fn window(admin: &AdminClient, store: &str) -> Result<Option<proto::LogArchive>> {
+pub(super) async fn window(admin: &AdminClient, store: &str) -> Result<proto::LogArchive> {
     let mut found = admin.list_backups(store).await?.log_archives;
-    Ok(found.pop())
+    found.pop().context("the store has no archive")
 }
 
 /// Waits until the archive covers `since_ms`, and returns the latest archived time.
@@ -127,16 +141,12 @@ pub(super) async fn archived_since(
 
 /// Like [`archived_since`], for any store address.
 pub(super) async fn archived_in(admin: &AdminClient, store: &str, since_ms: i64) -> Result<i64> {
-    let deadline = Instant::now() + ARCHIVE_LIMIT;
-    loop {
-        // Calls fail while nodes are down.
-        let found = window(admin, store).await.ok().flatten();
-        if let Some(window) = found.filter(|window| window.through_ms > since_ms) {
-            return Ok(window.through_ms);
-        }
-        ensure!(Instant::now() < deadline, "the archive makes no progress");
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(ARCHIVE_LIMIT, async || {
+        let through_ms = window(admin, store).await?.through_ms;
+        ensure!(through_ms > since_ms, "the archive makes no progress");
+        Ok(through_ms)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -153,33 +163,18 @@ async fn point_in_time_recovery() -> Result<()> {
     for shard in 1..=3 {
         cluster.split(shard).await?;
     }
-    let (ann, deadline) = (api(&cluster, "ann")?, Instant::now() + ARCHIVE_LIMIT);
+    let ann = api(&cluster, "ann")?;
     // This fails until Bea has sent two messages.
-    while let Err(error) = ann.mark_read(group("bea"), 3).await {
-        ensure!(Instant::now() < deadline, "{error}");
-        sleep(POLL_INTERVAL).await;
-    }
-    cluster.respawn_all("").await?;
-    cluster.wait_all_ready(ARCHIVE_LIMIT).await?;
+    let mark_read = async || Ok(ann.mark_read(group("bea"), 3).await?);
+    eventually(ARCHIVE_LIMIT, mark_read).await?;
+    cluster.kill_and_restart_all().await?;
     let target_ms = archived_since(&first_admin, &store, now_ms()).await?;
     sleep(SEND_AFTER_TARGET).await;
     let written = writers.stop().await?;
     drop(cluster);
 
     let new_cold = tempfile::tempdir()?;
-    let mut options = tiers::options(&new_cold);
-    let at = UNIX_EPOCH + Duration::from_millis(target_ms as u64);
-    let restore = format!(
-        "\n[restore]\nstore = \"{}\"\ntarget_time = \"{}\"\n",
-        address(&store),
-        humantime::format_rfc3339_millis(at)
-    );
-    options.extra_config.push_str(&restore);
-    let cluster = Cluster::start(ClusterOptions {
-        shards: 5,
-        ..options
-    });
-    let cluster = cluster.await?;
+    let cluster = Cluster::start(restored(&store, &new_cold, &target_time(target_ms))).await?;
     for user in USERS {
         let all = &written[user];
         let (mut before, mut after) = (0, 0);
@@ -215,17 +210,8 @@ async fn check_of_a_restore_rejects_small_disk_and_time_after_the_archive() -> R
     drop(cluster);
 
     let error = async |target_ms: Option<i64>, disk_bytes: &str| {
-        let mut restore = format!("\n[restore]\nstore = \"{}\"\n", address(&store));
-        if let Some(target_ms) = target_ms {
-            let at = UNIX_EPOCH + Duration::from_millis(target_ms as u64);
-            restore += &format!(
-                "target_time = \"{}\"\n",
-                humantime::format_rfc3339_millis(at)
-            );
-        }
-        let mut options = tiers::options(&cold);
-        options.extra_config.push_str(&restore);
-        let cluster = Cluster::unstarted(options).await?;
+        let settings = target_ms.map(target_time).unwrap_or_default();
+        let cluster = Cluster::unstarted(restored(&store, &cold, &settings))?;
         let arguments = ["--check-restore", "--disk-bytes", disk_bytes];
         let output = cluster.beside(1, &arguments).await?;
         let error = String::from_utf8(output.stderr)?;
@@ -256,20 +242,15 @@ async fn archive_deletes_data_older_than_retention() -> Result<()> {
     let cluster = Cluster::start(options).await?;
     let admin = admin(&cluster)?;
     let first_ms = archived_since(&admin, &store, 0).await?;
-    let first = window(&admin, &address(&store))
-        .await?
-        .context("the store has no archive")?;
-    let deadline = Instant::now() + ARCHIVE_LIMIT;
-    loop {
-        let ann = api(&cluster, "ann")?;
+    let first = window(&admin, &address(&store)).await?;
+    let ann = api(&cluster, "ann")?;
+    eventually(ARCHIVE_LIMIT, async || {
         ann.create_group(None, "again", &["bea"]).await?;
         let now = window(&admin, &address(&store)).await?;
-        if now.is_some_and(|now| now.from_ms > first.from_ms) {
-            break;
-        }
-        ensure!(Instant::now() < deadline, "no old data is deleted");
-        sleep(POLL_INTERVAL).await;
-    }
+        ensure!(now.from_ms > first.from_ms, "no old data is deleted");
+        Ok(())
+    })
+    .await?;
     let marks = files_in(store.path())?;
     let of_first =
         |path: &std::path::PathBuf| path.ends_with(format!("{first_ms}/checkpoint.json"));

@@ -2,19 +2,17 @@
 //! from it. `store_crashes.rs` tests crashes during a backup and a restore.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::admin_proto as proto;
 use carillon_client::proto as v1;
-use carillon_client::{AdminClient, Api, ClientError, Range, SentMessage, text};
+use carillon_client::{AdminClient, Api, ClientError, Range, text};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use tempfile::TempDir;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
 
+use super::archive::{Writers, restored};
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
 /// Each user is a member of all groups, and writes to their own group only.
@@ -26,7 +24,6 @@ const PAGE: u32 = 500;
 const ARRIVE_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit until a node that cannot restore has exited.
 const START_FAILURE_LIMIT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) fn group(of: &str) -> String {
     format!("group-{of}")
@@ -102,35 +99,13 @@ pub(super) async fn timeline(api: &Api, conversation: &str) -> Result<Vec<v1::Me
     tiers::all_pages(api, conversation, Range::after(0).limit(PAGE)).await
 }
 
-/// Sends messages to the user's group until `stop` is set.
-async fn write(
-    api: Api,
-    user: &str,
-    stop: &AtomicBool,
-    sent: Arc<AtomicBool>,
-) -> Result<Vec<SentMessage>> {
-    let mut all = Vec::new();
-    while !stop.load(Ordering::Acquire) {
-        let (id, says) = (
-            format!("{user}-{}", all.len()),
-            format!("no. {}", all.len()),
-        );
-        all.push(api.send_with_id(group(user), id, text(says)).await?);
-        if all.len() == SENT_BEFORE {
-            sent.store(true, Ordering::Release);
-        }
-    }
-    Ok(all)
-}
-
 /// Checks that the unread counts match the messages from other users after each read position.
 pub(super) async fn check_unread_counts(cluster: &Cluster) -> Result<()> {
-    let deadline = Instant::now() + ARRIVE_LIMIT;
     for user in USERS {
         let api = api(cluster, user)?;
-        loop {
+        // Messages that were in flight during the backup are still being delivered.
+        eventually(ARRIVE_LIMIT, async || {
             let list = api.list_conversations(0, "").await?;
-            let mut wrong = Vec::new();
             for row in list.conversations {
                 let id = row.conversation_id;
                 if !id.starts_with("group-") {
@@ -144,30 +119,24 @@ pub(super) async fn check_unread_counts(cluster: &Cluster) -> Result<()> {
                         && message.seq > state.read_seq
                 };
                 let expected = messages.iter().filter(by_others).count();
-                if expected != state.unread as usize {
-                    wrong.push(format!("{id}: {} instead of {expected}", state.unread));
-                }
+                let unread = state.unread as usize;
+                ensure!(
+                    unread == expected,
+                    "{user} has {unread} unread in {id}, not {expected}"
+                );
             }
-            if wrong.is_empty() {
-                break;
-            }
-            // Messages that were in flight during the backup are still being delivered.
-            ensure!(Instant::now() < deadline, "{user} has unread {wrong:?}");
-            sleep(POLL_INTERVAL).await;
-        }
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }
 
-fn restored(store: &TempDir, cold: &TempDir, nodes: u64, shards: u32) -> ClusterOptions {
-    let mut options = tiers::options(cold);
-    let restore = format!("\n[restore]\nstore = \"{}\"\n", address(store));
-    options.extra_config.push_str(&restore);
+fn one_restored_node(store: &TempDir, cold: &TempDir) -> ClusterOptions {
     ClusterOptions {
-        nodes,
-        shards,
-        replication_factor: nodes as u32,
-        ..options
+        nodes: 1,
+        replication_factor: 1,
+        ..restored(store, cold, "")
     }
 }
 
@@ -183,22 +152,15 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     tiers::import(&cluster).await?;
     wait_offloaded(&cluster).await?;
     create_groups(&cluster).await?;
-    let stop = Arc::new(AtomicBool::new(false));
-    let (mut writers, mut begun) = (JoinSet::new(), Vec::new());
+    let writers = Writers::start(&cluster)?;
     for user in USERS {
-        let (api, stop, sent) = (
-            api(&cluster, user)?,
-            stop.clone(),
-            Arc::<AtomicBool>::default(),
-        );
-        begun.push(sent.clone());
-        writers.spawn(async move {
-            Ok::<_, anyhow::Error>((user, write(api, user, &stop, sent).await?))
-        });
-    }
-    while !begun.iter().all(|begun| begun.load(Ordering::Acquire)) {
-        ensure!(writers.try_join_next().is_none(), "a writer stopped early");
-        sleep(POLL_INTERVAL).await;
+        let api = api(&cluster, user)?;
+        eventually(ARRIVE_LIMIT, async || {
+            let sent = timeline(&api, &group(user)).await?.len();
+            ensure!(sent > SENT_BEFORE, "{user} has sent {sent} messages");
+            Ok(())
+        })
+        .await?;
     }
     api(&cluster, "ann")?.mark_read(group("bea"), 20).await?;
     let admin_of_first = admin(&cluster)?;
@@ -207,11 +169,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
         backup.segments > 0 && backup.new_bytes == backup.bytes,
         "{backup:?}"
     );
-    stop.store(true, Ordering::Release);
-    let mut sent: BTreeMap<&str, Vec<SentMessage>> = BTreeMap::new();
-    while let Some(written) = writers.join_next().await {
-        sent.extend([written??]);
-    }
+    let sent = writers.stop().await?;
     let mut before = BTreeMap::new();
     for user in USERS {
         let messages = timeline(&api(&cluster, user)?, &group(user)).await?;
@@ -222,7 +180,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     drop(cluster);
 
     let new_cold = tempfile::tempdir()?;
-    let cluster = Cluster::start(restored(&store, &new_cold, 1, 5)).await?;
+    let cluster = Cluster::start(one_restored_node(&store, &new_cold)).await?;
     ensure!(
         cluster.overview(1).await?.cluster_id != backup.cluster_id,
         "the restored cluster has the old cluster's id"
@@ -240,7 +198,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
         let again = api
             .send_with_id(group(user), format!("{user}-0"), text("no. 0"))
             .await?;
-        ensure!(again.duplicate && again.seq == first.seq, "{again:?}");
+        ensure!(again.duplicate && again.seq == first.place.0, "{again:?}");
         let new = api.send(group(user), text("new here")).await?;
         ensure!(
             new.seq == now.len() as u64 + 1,
@@ -377,7 +335,7 @@ pub(super) fn files_in(directory: &std::path::Path) -> Result<Vec<std::path::Pat
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_without_backup_fails_with_reason() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let mut cluster = Cluster::unstarted(restored(&store, &cold, 1, 4)).await?;
+    let mut cluster = Cluster::unstarted(one_restored_node(&store, &cold))?;
     cluster.spawn(1)?;
     let status = cluster.wait_exit(1, START_FAILURE_LIMIT).await?;
     let log = cluster.node(1).log_text();

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use carillon_proto::admin::{ClockState, NodeStatus, TransferLeaderRequest};
 use carillon_proto::v1;
 use carillon_tests::access::Access;
+use carillon_tests::eventually;
 use carillon_tests::harness::{
     ClockFault, Cluster, ClusterCredentials, ClusterOptions, http_get, require_simulation,
     since_epoch,
@@ -25,36 +26,30 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 const WEEK_S: u32 = 7 * 24 * 3_600;
 /// Time limit until a node reports the state of its clock and has transferred its leaderships.
 const NOTICED_LIMIT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 fn chat(cluster: &Cluster, id: u64) -> Result<Chat> {
     rpc::chat(&cluster.node(id).addresses().client)
 }
 
 async fn wait_state(cluster: &Cluster, id: u64, state: ClockState) -> Result<NodeStatus> {
-    let deadline = Instant::now() + NOTICED_LIMIT;
-    loop {
+    eventually(NOTICED_LIMIT, async || {
         let status = cluster.node_status(id).await?;
-        if status.clock_state() == state {
-            return Ok(status);
-        }
-        ensure!(Instant::now() < deadline, "not {state:?}: {status:?}");
-        sleep(POLL_INTERVAL).await;
-    }
+        ensure!(status.clock_state() == state, "not {state:?}: {status:?}");
+        Ok(status)
+    })
+    .await
 }
 
 /// Waits until a node reports a skewed clock and other nodes lead all shards.
 async fn wait_skewed(cluster: &Cluster, id: u64) -> Result<NodeStatus> {
     let status = wait_state(cluster, id, ClockState::Skewed).await?;
-    let deadline = Instant::now() + NOTICED_LIMIT;
-    loop {
+    eventually(NOTICED_LIMIT, async || {
         let counts = cluster.leader_counts().await?;
-        if counts[&id] == 0 && !counts.contains_key(&0) {
-            return Ok(status);
-        }
-        ensure!(Instant::now() < deadline, "node {id} leads: {counts:?}");
-        sleep(POLL_INTERVAL).await;
-    }
+        let has_moved = counts[&id] == 0 && !counts.contains_key(&0);
+        ensure!(has_moved, "node {id} leads: {counts:?}");
+        Ok(status.clone())
+    })
+    .await
 }
 
 /// Sets a fault on the node with the most leaders. Its clients create timers before the node has

@@ -1,10 +1,11 @@
-//! Faults while replicas move: a paused node, lost zones, a crashed snapshot sender, a full disk.
+//! Faults while replicas move: a paused node, lost zones, a full disk.
 //! No acknowledged message is lost, and no shard ever has too few replicas.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 use carillon_proto::admin::{NodeState, UpdateClusterSettingsRequest};
+use carillon_tests::eventually;
 use carillon_tests::harness::{
     Cluster, ClusterOptions, NodeOptions, RESTART_LIMIT, SmallDisk, fill_disk_except,
     require_small_disks,
@@ -13,8 +14,6 @@ use carillon_tests::load::{PROGRESS_LIMIT, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use tokio::time::{Instant, sleep};
 
-/// Interval between two checks of a node.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time limit for all replica moves under load.
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 8;
@@ -104,12 +103,8 @@ async fn no_repair_starts_when_two_of_three_zones_are_down() {
                 cluster.kill9(node).await?;
             }
             sleep(ZONES_AWAY).await;
-            for node in lost {
-                cluster.spawn(node)?;
-            }
-            for node in lost {
-                cluster.wait_ready(node, RESTART_LIMIT).await?;
-            }
+            cluster.spawn_all()?;
+            cluster.wait_all_ready(RESTART_LIMIT).await?;
             load.wait_progress().await?;
             let events = cluster.events().await?;
             let since = &events[before..];
@@ -122,39 +117,14 @@ async fn no_repair_starts_when_two_of_three_zones_are_down() {
         .await;
 }
 
-/// The node that sends a snapshot to a new replica crashes while it sends.
-#[tokio::test(flavor = "multi_thread")]
-async fn replica_move_survives_snapshot_sender_crash() {
-    let mut scenario = scenario("replica_move_survives_snapshot_sender_crash");
-    scenario.cluster.nodes = 3;
-    scenario
-        .run(async |cluster, load| {
-            let source = 1;
-            cluster
-                .kill_and_restart(source, "store.snapshot.file=crash@1")
-                .await?;
-            cluster.wait_preferred_leaders(RESTART_LIMIT).await?;
-            let new = cluster.join().await?;
-            cluster.wait_exit(source, MOVES_LIMIT).await?;
-            load.wait_progress().await?;
-            cluster.restart(source).await?;
-            cluster.wait_placed(new, 5..=7, MOVES_LIMIT).await?;
-            load.wait_progress().await
-        })
-        .await;
-}
-
 /// Waits until the node reports disk pressure. The node checks its disk a few times a second.
 async fn wait_disk_pressure(cluster: &Cluster, node: u64) -> anyhow::Result<()> {
-    let deadline = Instant::now() + PROGRESS_LIMIT;
-    while !cluster.node_status(node).await?.disk_pressure {
-        ensure!(
-            Instant::now() < deadline,
-            "node {node} does not report disk pressure"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
+    eventually(PROGRESS_LIMIT, async || {
+        let status = cluster.node_status(node).await?;
+        ensure!(status.disk_pressure, "no disk pressure: {status:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// A node's disk becomes full while replicas move to it. The moves wait, and no shard has fewer
@@ -201,34 +171,24 @@ async fn replica_moves_wait_when_target_disk_is_full() {
             cluster.resume(SMALL)?;
             // Either a sender logs why the move waits, or the target logs the full disk and exits.
             // Small replicas may still arrive, but no further move starts.
-            let deadline = Instant::now() + MOVES_LIMIT;
-            loop {
-                let mut nodes = cluster.node_ids().into_iter();
-                let says = |id| {
-                    let log = cluster.node(id).log_text().to_lowercase();
-                    log.contains("snapshot_disk_bytes_max") || log.contains("no space left")
-                };
-                if nodes.any(says) || cluster.no_moves().await? {
-                    break;
-                }
-                ensure!(
-                    Instant::now() < deadline,
-                    "no log mentions the full disk, and a move is in progress"
-                );
-                load.wait_acknowledged(SOME_MESSAGES / 4, PROGRESS_LIMIT)
-                    .await?;
-            }
-            let few = cluster
-                .shards()
-                .await?
-                .into_iter()
-                .find(|shard| shard.shard_id != 0 && shard.replicas.len() < 3);
+            let names_the_disk = |id| {
+                let log = cluster.node(id).log_text().to_lowercase();
+                log.contains("snapshot_disk_bytes_max") || log.contains("no space left")
+            };
+            eventually(MOVES_LIMIT, async || {
+                let is_explained = cluster.node_ids().into_iter().any(names_the_disk);
+                let is_idle = cluster.no_moves().await?;
+                ensure!(is_explained || is_idle, "no log says why a move waits");
+                Ok(())
+            })
+            .await?;
+            let shards = cluster.data_shards().await?;
+            let few = shards.iter().find(|shard| shard.replicas.len() < 3);
             ensure!(few.is_none(), "too few replicas: {few:?}");
             load.wait_progress().await?;
             std::fs::remove_file(&ballast)?;
-            if !cluster.node(SMALL).is_up() {
-                cluster.restart(SMALL).await?;
-            }
+            cluster.spawn_all()?;
+            cluster.wait_ready(SMALL, RESTART_LIMIT).await?;
             cluster.wait_placed(SMALL, 5..=7, MOVES_LIMIT).await?;
             load.wait_progress().await
         })

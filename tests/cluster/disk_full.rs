@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use carillon_proto::admin::NodeStatus;
-use carillon_proto::v1;
-use carillon_proto::v1::list_messages_request::Start;
 use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, require_small_disks};
 use carillon_tests::load::LoadOptions;
-use carillon_tests::rpc;
 use carillon_tests::scenario::Scenario;
-use tokio::time::{Instant, sleep};
+use carillon_tests::{eventually, rpc, timeline};
+use tokio::time::sleep;
 use tonic::Code;
+
+use super::faults::ballast;
 
 /// The node whose disk fills up.
 const NODE: u64 = 3;
@@ -40,8 +40,6 @@ const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\n";
 const NOTICE_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
-/// Interval between two checks of a node.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Longer than a node needs to notice that its disk is full.
 const IDLE: Duration = Duration::from_secs(3);
 
@@ -62,13 +60,11 @@ fn scenario(name: &'static str, nodes: &[u64]) -> Option<Scenario> {
 }
 
 fn fill(cluster: &Cluster, node: u64, left_bytes: u64) -> Result<()> {
-    let ballast = cluster.node(node).data_dir().join("ballast");
-    fill_disk_except(&ballast, left_bytes)
+    fill_disk_except(&ballast(cluster, node), left_bytes)
 }
 
 fn free_disk(cluster: &Cluster, node: u64) -> Result<()> {
-    let ballast = cluster.node(node).data_dir().join("ballast");
-    Ok(std::fs::remove_file(ballast)?)
+    Ok(std::fs::remove_file(ballast(cluster, node))?)
 }
 
 async fn until(
@@ -87,30 +83,12 @@ async fn until_within(
     what: &str,
     holds: impl Fn(&NodeStatus) -> bool,
 ) -> Result<()> {
-    let deadline = Instant::now() + limit;
-    loop {
+    eventually(limit, async || {
         let status = cluster.node_status(node).await?;
-        if holds(&status) {
-            return Ok(());
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "node {node} is not {what}: {status:?}"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-async fn says(cluster: &Cluster, what: &str) -> Result<()> {
-    let deadline = Instant::now() + NOTICE_LIMIT;
-    while !cluster.node(NODE).log_text().contains(what) {
-        ensure!(
-            Instant::now() < deadline,
-            "the log of node {NODE} does not contain {what:?}"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
+        ensure!(holds(&status), "node {node} is not {what}: {status:?}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,10 +111,14 @@ async fn cluster_stays_available_when_one_disk_is_full() {
             .await?;
             load.wait_progress_within(PROGRESS_LIMIT).await?;
 
-            says(cluster, "disk nearly full").await?;
+            cluster
+                .wait_log(NODE, "disk nearly full", NOTICE_LIMIT)
+                .await?;
             fill(cluster, NODE, OUT_BYTES)?;
             load.wait_progress_within(PROGRESS_LIMIT).await?;
-            says(cluster, "disk almost full").await?;
+            cluster
+                .wait_log(NODE, "disk almost full", NOTICE_LIMIT)
+                .await?;
             // Everything that the node has applied is then on disk, and no flush is in progress.
             cluster.flush_shard(SHARD, NODE).await?;
 
@@ -171,7 +153,9 @@ async fn node_exits_on_full_disk_and_recovers() {
             let flushed = cluster.flush_shard(SHARD, NODE).await;
             ensure!(flushed.is_err(), "the flush to a full disk succeeded");
             cluster.wait_exit(NODE, NOTICE_LIMIT).await?;
-            says(cluster, "No space left on device").await?;
+            cluster
+                .wait_log(NODE, "No space left on device", NOTICE_LIMIT)
+                .await?;
             load.wait_progress_within(PROGRESS_LIMIT).await?;
 
             free_disk(cluster, NODE)?;
@@ -190,29 +174,20 @@ async fn reads_work_when_all_disks_are_full() {
     scenario.limit = Duration::from_secs(180);
     scenario
         .run(async |cluster, load| {
+            let mut chat = rpc::chat(&cluster.node(1).addresses().client)?;
+            let send = |id| rpc::as_user("a", rpc::send_request("direct:a,b", id, rpc::text(id)));
+            chat.send_message(send("before")).await?;
             for node in cluster.node_ids() {
                 fill(cluster, node, SHORT_BYTES)?;
             }
+            let is_short = |status: &NodeStatus| status.disk_pressure;
             for node in cluster.node_ids() {
-                until(cluster, node, "under disk pressure", |status| {
-                    status.disk_pressure
-                })
-                .await?;
+                until(cluster, node, "under disk pressure", is_short).await?;
             }
-            let chat = rpc::chat(&cluster.node(1).addresses().client)?;
-            let send = rpc::send_request("direct:a,b", "m", rpc::text("hello"));
-            let sent = chat.clone().send_message(rpc::as_user("a", send)).await;
+            let sent = chat.send_message(send("after")).await;
             rpc::assert_rejected(sent, Code::ResourceExhausted, "RATE_LIMITED");
-            let mut conversations = load.conversations().iter();
-            let (conversation, members) = conversations.next().expect("the load has conversations");
-            let reader = members.first().expect("the conversation has members");
-            let read = v1::ListMessagesRequest {
-                page_size: 10,
-                ..rpc::list_request(conversation.as_str(), Some(Start::AfterSeq(0)))
-            };
-            let read = rpc::as_user(reader.as_str(), read);
-            let page = chat.clone().list_messages(read).await?.into_inner();
-            ensure!(!page.messages.is_empty(), "no message can be read");
+            let read = timeline::read(&chat, "b", "direct:a,b").await?.entries;
+            ensure!(read.len() == 1, "the conversation has {read:?}");
 
             for node in cluster.node_ids() {
                 free_disk(cluster, node)?;

@@ -12,13 +12,12 @@ use carillon_client::{AdminClient, BackendClient, Credentials, Range, attaching,
 use carillon_core::SlotRange;
 use carillon_proto::v1;
 use carillon_segment::Block;
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
-use tokio::time::{Instant, sleep};
 
 use super::backup::{address, files_in, try_backup};
 use super::tiers::{
-    self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, POLL_INTERVAL, admin, api, reactions,
-    wait_offloaded,
+    self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, admin, api, reactions, wait_offloaded,
 };
 
 const PICTURE: &[u8] = b"a face";
@@ -192,7 +191,7 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn erase_user_deletes_their_reactions() -> Result<()> {
+async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     let cluster = Cluster::start(ClusterOptions::default()).await?;
     let (al, bo) = (api(&cluster, "al")?, api(&cluster, "bo")?);
     for group in ["stayed", "left"] {
@@ -207,12 +206,14 @@ async fn erase_user_deletes_their_reactions() -> Result<()> {
         messages.push((conversation, seq, revision));
     }
     al.remove_members("left", &["al"]).await?;
+    assert_eq!(bo.add_members("left", &["al"]).await?.invited_ids, ["al"]);
     let admin = admin(&cluster)?;
     erase(&admin, "al", true).await?;
     let before = reactions(&bo, "stayed", 2).await?;
     assert_eq!(before, [("🎉".into(), 1), ("👍".into(), 2)], "a dry run");
 
     erase(&admin, "al", false).await?;
+    assert_eq!(bo.list_invitations("left", "").await?.invitations, []);
     for (conversation, seq, revision) in messages {
         let left = reactions(&bo, conversation, seq).await?;
         assert_eq!(left, [("👍".into(), 1)], "{conversation}");
@@ -226,18 +227,6 @@ async fn erase_user_deletes_their_reactions() -> Result<()> {
         let changed = bo.list_messages(conversation, changes).await?.messages;
         ensure!(changed.iter().map(|one| one.seq).eq([seq]), "{changed:?}");
     }
-    cluster.check_checksums(OFFLOAD_LIMIT).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn erase_user_ends_their_invitations() -> Result<()> {
-    let cluster = Cluster::start(ClusterOptions::default()).await?;
-    let (al, bo) = (api(&cluster, "al")?, api(&cluster, "bo")?);
-    bo.create_group(Some("left".into()), "", &["al"]).await?;
-    al.remove_members("left", &["al"]).await?;
-    assert_eq!(bo.add_members("left", &["al"]).await?.invited_ids, ["al"]);
-    erase(&admin(&cluster)?, "al", false).await?;
-    assert_eq!(bo.list_invitations("left", "").await?.invitations, []);
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
 
@@ -273,13 +262,11 @@ async fn erased_messages_leave_cold_tier_and_later_backups() -> Result<()> {
         !is_in(later.path(), CY_SAID)?,
         "the backup has the erased message"
     );
-    let deadline = Instant::now() + OFFLOAD_LIMIT;
-    while is_in(cold.path(), CY_SAID)? {
-        ensure!(
-            Instant::now() < deadline,
-            "a segment still has the erased message"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(OFFLOAD_LIMIT, async || {
+        let is_left = is_in(cold.path(), CY_SAID)?;
+        ensure!(!is_left, "a segment still has the erased message");
+        Ok(())
+    })
+    .await?;
     tiers::check(&api(&cluster, "bo")?, &[]).await
 }

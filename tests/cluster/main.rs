@@ -10,7 +10,7 @@ mod containers;
 mod crash_points;
 mod disk_full;
 mod erasure;
-mod five_nodes;
+mod faults;
 mod large_groups;
 mod media;
 mod merges;

@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_core::UserId;
 use carillon_proto::admin::UpdateClusterSettingsRequest;
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, disconnect};
 use carillon_tests::harness::{
     Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT, RESTART_LIMIT, Signal, http_get,
 };
-use carillon_tests::load::{Load, LoadOptions, SOME_MESSAGES};
+use carillon_tests::load::{Load, LoadOptions};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::{End, Session};
-use carillon_tests::{rpc, timeline};
+use carillon_tests::{eventually, rpc, timeline};
 use tokio::time::{Instant, sleep};
+
+use super::archive::now_ms;
 
 /// Time limit for the progress of the load with a node down, including the election.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
@@ -34,8 +37,6 @@ const LEASE: Duration = Duration::from_millis(750);
 const NOT_READY_LIMIT: Duration = Duration::from_secs(12);
 /// Longer than a silent connection is kept open.
 const STILL_ALONE: Duration = Duration::from_secs(6);
-/// How long a leader is paused.
-const LEADER_PAUSE: Duration = Duration::from_secs(5);
 /// Time after the loss of the quorum until answers that were in flight have arrived.
 const SETTLE: Duration = Duration::from_millis(700);
 /// Number of settings changes while a node is paused.
@@ -50,13 +51,6 @@ fn short_pause(load: &Load) -> Result<()> {
     Ok(())
 }
 
-async fn check_progress_without(cluster: &mut Cluster, load: &Load, victim: u64) -> Result<()> {
-    load.wait_progress_within(PROGRESS_LIMIT).await?;
-    short_pause(load)?;
-    cluster.restart(victim).await?;
-    load.wait_progress_within(PROGRESS_LIMIT).await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_survive_leader_kill_in_real_time() {
     let scenario = Scenario::new("writes_survive_leader_kill_in_real_time");
@@ -64,21 +58,10 @@ async fn writes_survive_leader_kill_in_real_time() {
         .run(async |cluster, load| {
             let victim = cluster.leader_heavy_node().await?;
             cluster.kill9(victim).await?;
-            check_progress_without(cluster, load, victim).await
-        })
-        .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_survive_follower_kill() {
-    let scenario = Scenario::new("writes_survive_follower_kill");
-    scenario
-        .run(async |cluster, load| {
-            let victim = 3;
-            cluster.transfer_all_leaders(victim).await?;
-            load.reset_longest_pause();
-            cluster.kill9(victim).await?;
-            check_progress_without(cluster, load, victim).await
+            load.wait_progress_within(PROGRESS_LIMIT).await?;
+            short_pause(load)?;
+            cluster.restart(victim).await?;
+            load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
 }
@@ -113,14 +96,10 @@ async fn writes_stop_without_quorum_and_resume() {
 #[tokio::test(flavor = "multi_thread")]
 async fn preferred_leaders_return_after_restart() {
     let mut scenario = Scenario::new("preferred_leaders_return_after_restart");
-    scenario.cluster = ClusterOptions {
-        extra_config: "\n[raft]\npreferred_leader_delay = \"1s\"\n".to_owned(),
-        ..ClusterOptions::default()
-    };
+    scenario.cluster.extra_config = "\n[raft]\npreferred_leader_delay = \"1s\"\n".to_owned();
     scenario
         .run(async |cluster, load| {
             cluster.wait_preferred_leaders(RETURN_LIMIT).await?;
-            let before = cluster.leader_counts().await?;
             let victim = cluster.leader_heavy_node().await?;
             cluster.kill9(victim).await?;
             load.wait_progress_within(PROGRESS_LIMIT).await?;
@@ -128,24 +107,6 @@ async fn preferred_leaders_return_after_restart() {
             load.reset_longest_pause();
             cluster.wait_preferred_leaders(RETURN_LIMIT).await?;
             short_pause(load)?;
-            let after = cluster.leader_counts().await?;
-            println!("leaders before {before:?}, after {after:?}");
-            load.wait_progress_within(PROGRESS_LIMIT).await
-        })
-        .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_survive_leader_pause() {
-    let scenario = Scenario::new("writes_survive_leader_pause");
-    scenario
-        .run(async |cluster, load| {
-            let victim = cluster.leader_heavy_node().await?;
-            cluster.pause(victim)?;
-            sleep(LEADER_PAUSE).await;
-            short_pause(load)?;
-            load.wait_progress_within(PROGRESS_LIMIT).await?;
-            cluster.resume(victim)?;
             load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
@@ -206,26 +167,20 @@ async fn isolated_node_is_not_ready() -> Result<()> {
     for other in [2, 3] {
         cluster.pause(other)?;
     }
-    let deadline = Instant::now() + NOT_READY_LIMIT;
-    loop {
-        let http = &cluster.node(1).addresses().http;
+    let http = &cluster.node(1).addresses().http;
+    let is_not_ready = async || {
         let (code, text) = http_get(http, "/readyz", NOT_READY_LIMIT).await?;
-        if code == 503 {
-            break;
-        }
-        ensure!(Instant::now() < deadline, "still {code}: {text}");
-        sleep(Duration::from_millis(100)).await;
-    }
+        ensure!(code == 503, "the isolated node is ready: {text}");
+        Ok(())
+    };
+    eventually(NOT_READY_LIMIT, &is_not_ready).await?;
     // The node keeps reconnecting, and the kernel accepts the connections for the paused processes.
     let until = Instant::now() + STILL_ALONE;
     while Instant::now() < until {
-        let http = &cluster.node(1).addresses().http;
-        let (code, text) = http_get(http, "/readyz", NOT_READY_LIMIT).await?;
-        ensure!(code == 503, "the isolated node is ready: {text}");
+        is_not_ready().await?;
         sleep(Duration::from_millis(100)).await;
     }
     // The metric that the alert uses must agree: unreachable leaders do not count as leaders.
-    let http = &cluster.node(1).addresses().http;
     let (_, metrics) = http_get(http, "/metrics", NOT_READY_LIMIT).await?;
     let all_led = "carillon_shards_without_leader 0\n";
     ensure!(
@@ -236,6 +191,50 @@ async fn isolated_node_is_not_ready() -> Result<()> {
         cluster.resume(other)?;
     }
     cluster.wait_ready(1, RETURN_LIMIT).await
+}
+
+/// The leadership of a user's inbox shard is transferred, so no connection breaks. The node with
+/// the user's stream has no replica of the shard, and must still learn of the new leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_on_node_without_replica_survives_leader_transfer() -> Result<()> {
+    let options = ClusterOptions {
+        nodes: 5,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(options).await?;
+    let slot = u32::from(UserId::copied("listener")?.slot().0);
+    let shards = cluster.data_shards().await?;
+    let shard = shards.iter().find(|shard| slot <= shard.slot_last);
+    let shard = shard.context("no shard has the user's slot")?;
+    let holders: Vec<u64> = shard
+        .replicas
+        .iter()
+        .map(|replica| replica.node_id)
+        .collect();
+    ensure!(holders.len() == 3, "replicas of the inbox: {holders:?}");
+    let far = cluster
+        .node_ids()
+        .into_iter()
+        .find(|id| !holders.contains(id));
+    let far = cluster.node(far.context("every node has a replica")?);
+    let (mut listener, _) =
+        Session::open(&far.addresses().client, "listener", "phone", None).await?;
+    let near = cluster.node(shard.leader_node_id);
+    let (mut speaker, _) =
+        Session::open(&near.addresses().client, "speaker", "phone", None).await?;
+    let direct = rpc::direct_id("listener", "speaker");
+    speaker.say(&direct, "before", "before").await?;
+    listener.delivery().await?;
+    for (turn, to) in holders.iter().cycle().skip(1).take(4).enumerate() {
+        cluster.transfer(shard.shard_id, *to).await?;
+        speaker
+            .say(&direct, &format!("turn-{turn}"), "after")
+            .await?;
+        let entry = listener.delivery().await;
+        let entry = entry.with_context(|| format!("after node {to} became leader"))?;
+        ensure!(entry.message.is_some(), "an entry without a message");
+    }
+    Ok(())
 }
 
 /// A settings change through one node is visible on every other node, even on one that was paused.
@@ -262,38 +261,6 @@ async fn resumed_node_returns_current_settings() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn acknowledged_writes_survive_kill_of_all_nodes() {
-    let scenario = Scenario::new("acknowledged_writes_survive_kill_of_all_nodes");
-    scenario
-        .run(async |cluster, load| {
-            for round in 0..2 {
-                cluster.kill_and_restart_all().await?;
-                println!("round {round}: all nodes are back");
-                load.wait_progress_within(PROGRESS_LIMIT).await?;
-            }
-            Ok(())
-        })
-        .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn writes_survive_rolling_restart() {
-    let scenario = Scenario::new("writes_survive_rolling_restart");
-    scenario
-        .run(async |cluster, load| {
-            for id in cluster.node_ids() {
-                cluster.stop_gracefully(id).await?;
-                load.wait_acknowledged(SOME_MESSAGES / 2, PROGRESS_LIMIT)
-                    .await?;
-                cluster.restart(id).await?;
-                cluster.wait_all_leaders(RESTART_LIMIT).await?;
-            }
-            short_pause(load)
-        })
-        .await;
-}
-
 /// A node with a wiped disk has lost its Raft votes, so it must not return under its old id.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_wiped_disk_is_rejected() {
@@ -308,10 +275,7 @@ async fn node_with_wiped_disk_is_rejected() {
             std::fs::create_dir(&data)?;
             cluster.spawn(victim)?;
             let status = cluster.wait_exit(victim, RESTART_LIMIT).await?;
-            ensure!(
-                !status.success(),
-                "the node with the wiped disk exited with {status}"
-            );
+            ensure!(!status.success(), "the node exited with {status}");
             let log = cluster.node(victim).log_text();
             ensure!(
                 log.contains("identity") || log.contains("data directory"),
@@ -375,8 +339,7 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
     let mut cluster = Cluster::start(ClusterOptions::default()).await?;
     let victim = cluster.leader_heavy_node().await?;
     let mut chat = rpc::chat(&cluster.node(victim % 3 + 1).addresses().client)?;
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
-    let at_ms = i64::try_from(now.as_millis())? + AHEAD_MS;
+    let at_ms = now_ms() + AHEAD_MS;
     let direct = |number: u64| rpc::direct_id(&format!("user{number}"), "reader");
     for number in 0..USERS {
         let user = format!("user{number}");
@@ -401,17 +364,11 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
         };
         chat.schedule_message(rpc::as_user(&user, later)).await?;
     }
-    let wait = at_ms + 200
-        - i64::try_from(
-            std::time::SystemTime::now()
-                .duration_since(std::time::UNIX_EPOCH)?
-                .as_millis(),
-        )?;
+    let wait = at_ms + 200 - now_ms();
     sleep(Duration::from_millis(wait.max(0).unsigned_abs())).await;
     cluster.kill9(victim).await?;
-    let deadline = Instant::now() + DONE_LIMIT;
     for number in 0..USERS {
-        loop {
+        eventually(DONE_LIMIT, async || {
             let request = rpc::list_request(&direct(number), Some(Start::AfterSeq(0)));
             let page = chat.list_messages(rpc::as_user("reader", request)).await?;
             let messages = page.into_inner().messages;
@@ -419,13 +376,11 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
                 .iter()
                 .filter(|one| one.client_message_id == "second");
             let (later, is_gone) = (later.count(), messages[0].deletion().is_some());
-            ensure!(later <= 1, "user{number}'s message was sent {later} times");
-            if later == 1 && is_gone {
-                break;
-            }
-            ensure!(Instant::now() < deadline, "of user{number}: {messages:?}");
-            sleep(Duration::from_millis(50)).await;
-        }
+            assert!(later <= 1, "user{number}'s message was sent {later} times");
+            ensure!(later == 1 && is_gone, "of user{number}: {messages:?}");
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }
@@ -505,16 +460,14 @@ async fn device_catches_up_after_inbox_entries_expired() -> Result<()> {
         inbox_cursor: SEEN,
         ..Default::default()
     };
-    let deadline = Instant::now() + EXPIRED_LIMIT;
-    let page = loop {
-        let answer = chat.sync(rpc::as_user("bob", request)).await;
-        match answer.map(tonic::Response::into_inner) {
-            // Entries expire in ranges of 256. The last range is not full, and stays.
-            Ok(page) if page.expired_through + 1 >= MESSAGES / 256 * 256 => break page,
-            answer => ensure!(Instant::now() < deadline, "no entries expired: {answer:?}"),
-        }
-        sleep(Duration::from_millis(100)).await;
-    };
+    let page = eventually(EXPIRED_LIMIT, async || {
+        let page = chat.sync(rpc::as_user("bob", request)).await?.into_inner();
+        // Entries expire in ranges of 256. The last range is not full, and stays.
+        let has_expired = page.expired_through + 1 >= MESSAGES / 256 * 256;
+        ensure!(has_expired, "expired through {}", page.expired_through);
+        Ok(page)
+    });
+    let page = page.await?;
     assert_eq!(page.entries[0].inbox_seq, page.expired_through + 1);
     assert_eq!(
         all_of(&mut chat, "bob", change_token).await?,

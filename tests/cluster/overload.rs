@@ -8,8 +8,8 @@ use carillon_client::{Client, Range};
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::v1;
 use carillon_tests::harness::{Cluster, ClusterOptions, NodeOptions, http_get};
-use carillon_tests::rpc;
 use carillon_tests::session::Session;
+use carillon_tests::{eventually, rpc};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -53,18 +53,12 @@ async fn overloaded_node_accepts_sends_and_rejects_reads() -> Result<()> {
     options.per_node.insert(SHEDDING, own);
     let cluster = Cluster::start(options).await?;
     let (shedding, calm) = (cluster.node(SHEDDING), cluster.node(2));
-    let deadline = Instant::now() + NOTICED_WITHIN;
-    loop {
+    eventually(NOTICED_WITHIN, async || {
         let (_, page) = http_get(&shedding.addresses().http, "/metrics", PROMPT).await?;
-        if page.contains("\ncarillon_overload_level 2\n") {
-            break;
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "node {SHEDDING} does not report an overload: {page}"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
+        ensure!(page.contains("\ncarillon_overload_level 2\n"), "{page}");
+        Ok(())
+    })
+    .await?;
 
     let mut chat = rpc::chat(&shedding.addresses().client)?;
     let direct = rpc::direct_id("alice", "bob");
@@ -206,18 +200,13 @@ async fn unavailable_shard_does_not_block_other_shards() -> Result<()> {
     let mut seqs = Vec::new();
     for id in ids {
         let again = rpc::send_request(&silent, &id, rpc::text("again"));
-        let deadline = Instant::now() + NOTICED_WITHIN;
-        let sent = loop {
-            match chat.send_message(rpc::as_user(&user, again.clone())).await {
-                Ok(sent) => break sent.into_inner(),
-                Err(status) if Instant::now() < deadline => {
-                    rpc::assert_rejected(Err::<(), _>(status), Code::Unavailable, "NO_LEADER");
-                    sleep(POLL_INTERVAL).await;
-                }
-                Err(status) => return Err(status.into()),
-            }
-        };
-        seqs.push(sent.seq);
+        let sent = eventually(NOTICED_WITHIN, async || {
+            let sent = chat.send_message(rpc::as_user(&user, again.clone())).await;
+            sent.map_err(|status| {
+                rpc::assert_rejected(Err::<(), _>(status), Code::Unavailable, "NO_LEADER").into()
+            })
+        });
+        seqs.push(sent.await?.into_inner().seq);
     }
     seqs.sort_unstable();
     assert!(

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, Network};
 use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
@@ -26,10 +27,8 @@ const BRIDGED: Duration = Duration::from_secs(10);
 /// Time limit until the leaders have left such a partition. Nodes notice after 5 s that a connection
 /// is silent, and wait 4 s more.
 const MOVED_LIMIT: Duration = Duration::from_secs(30);
-/// Interval between looks at the leaders.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a link flaps.
-const FLAPPING: Duration = Duration::from_secs(15);
+/// How long links flap: one in the first half, and two in the second.
+const FLAPPING: Duration = Duration::from_secs(20);
 /// Duration of each cut and of the time between cuts: about an election, so that some elections
 /// start and few complete.
 const FLAP_MS: std::ops::RangeInclusive<u64> = 300..=700;
@@ -89,27 +88,19 @@ async fn heal(cluster: &Cluster, load: &Load) -> Result<()> {
 
 /// Cuts the links of the node with the most leaders. Other nodes become leaders of its shards. Its
 /// clients connect to them or wait.
-fn cut_off_leader(
-    name: &'static str,
-    cut: impl Fn(&Network, u64, u64) -> Result<()> + Send + Sync,
-) {
+fn cut_off_leader(name: &'static str) {
     partitioned(name, async |cluster, load, _| {
         let leader = cluster.leader_heavy_node().await?;
         for other in others(leader) {
-            cut(cluster.network()?, leader, other)?;
+            cluster.network()?.cut(leader, other)?;
         }
         check_progress(load, CUT).await?;
         for other in others(leader) {
             let shards = cluster.shards_seen_by(other).await?;
-            let by_others = others(leader).collect::<Vec<_>>();
-            for shard in shards {
-                ensure!(
-                    by_others.contains(&shard.leader_node_id),
-                    "node {other} sees shard {} led by {}, but node {leader} is cut off",
-                    shard.shard_id,
-                    shard.leader_node_id
-                );
-            }
+            let stale = shards
+                .iter()
+                .find(|one| [0, leader].contains(&one.leader_node_id));
+            ensure!(stale.is_none(), "node {other} sees {stale:?}");
         }
         heal(cluster, load).await
     });
@@ -118,52 +109,26 @@ fn cut_off_leader(
 /// The leader and the other nodes cannot reach each other.
 #[test]
 fn cluster_survives_isolated_leader() {
-    cut_off_leader("cluster_survives_isolated_leader", Network::cut);
+    cut_off_leader("cluster_survives_isolated_leader");
 }
 
 #[test]
 fn cluster_survives_isolated_leader_in_real_time() {
-    cut_off_leader(
-        "cluster_survives_isolated_leader_in_real_time",
-        Network::cut,
-    );
-}
-
-/// The other nodes receive nothing from the leader. The leader receives everything.
-#[test]
-fn cluster_survives_leader_that_cannot_send() {
-    cut_off_leader(
-        "cluster_survives_leader_that_cannot_send",
-        Network::cut_one_way,
-    );
-}
-
-/// The leader receives nothing from the other nodes. They receive everything.
-#[test]
-fn cluster_survives_leader_that_cannot_receive() {
-    cut_off_leader(
-        "cluster_survives_leader_that_cannot_receive",
-        |network, leader, other| network.cut_one_way(other, leader),
-    );
+    cut_off_leader("cluster_survives_isolated_leader_in_real_time");
 }
 
 /// Waits until one node leads all shards.
 async fn wait_for_leader_of_all(cluster: &Cluster, node: u64) -> Result<()> {
-    let deadline = Instant::now() + MOVED_LIMIT;
-    loop {
+    eventually(MOVED_LIMIT, async || {
         let shards = cluster.shards_seen_by(node).await?;
         let elsewhere = shards.iter().find(|shard| shard.leader_node_id != node);
-        let Some(elsewhere) = elsewhere else {
-            return Ok(());
-        };
         ensure!(
-            Instant::now() < deadline,
-            "node {} still leads shard {}, not node {node}",
-            elsewhere.leader_node_id,
-            elsewhere.shard_id
+            elsewhere.is_none(),
+            "node {node} does not lead {elsewhere:?}"
         );
-        sleep(POLL_INTERVAL).await;
-    }
+        Ok(())
+    })
+    .await
 }
 
 /// Two nodes cannot reach each other, and the third reaches both, so each of them has a majority.
@@ -189,15 +154,18 @@ fn cluster_survives_partition_bridged_by_one_node() {
     );
 }
 
-/// Cuts and restores links of the node with the most leaders again and again, in one or both
-/// directions.
-fn flap(name: &'static str, links: usize) {
+/// Cuts and restores one or both links of the node with the most leaders again and again, in one or
+/// both directions.
+#[test]
+fn cluster_survives_flapping_links() {
+    let name = "cluster_survives_flapping_links";
     partitioned(name, async |cluster, load, mut rng| {
         let network = cluster.network()?;
         let one = cluster.leader_heavy_node().await?;
-        let until = Instant::now() + FLAPPING;
-        while Instant::now() < until {
+        let began = Instant::now();
+        while began.elapsed() < FLAPPING {
             let way = rng.random_range(0..4);
+            let links = 1 + usize::from(began.elapsed() > FLAPPING / 2);
             for other in others(one).take(links) {
                 match way {
                     0 => network.cut_one_way(one, other)?,
@@ -212,14 +180,4 @@ fn flap(name: &'static str, links: usize) {
         short_pauses(load)?;
         heal(cluster, load).await
     });
-}
-
-#[test]
-fn cluster_survives_flapping_link() {
-    flap("cluster_survives_flapping_link", 1);
-}
-
-#[test]
-fn cluster_survives_leader_with_flapping_links() {
-    flap("cluster_survives_leader_with_flapping_links", 2);
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{NodeState, ShardStatus, UpdateClusterSettingsRequest};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
-use tokio::time::{Instant, sleep};
 
 /// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
@@ -17,7 +17,6 @@ const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 /// Time limit for the recovery of all shards, with nodes that crash meanwhile.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SHARDS: u32 = 8;
 const REPLICAS: usize = 3;
 /// Failpoints of a node that recovers a shard.
@@ -104,55 +103,36 @@ async fn mark_all_lost(cluster: &Cluster, lost: [u64; 2], shard: u32) -> Result<
 
 /// Requests the recovery of these shards, and retries until it is accepted.
 async fn recover(cluster: &Cluster, shards: &[u32]) -> Result<()> {
-    let deadline = Instant::now() + RECOVERY_LIMIT;
     for shard in shards {
-        loop {
-            let error = match cluster.recover(*shard).await {
-                Ok(()) => break,
-                Err(error) => error,
-            };
-            ensure!(Instant::now() < deadline, "shard {shard}: {error:#}");
-            sleep(POLL_INTERVAL).await;
-        }
+        eventually(RECOVERY_LIMIT, async || cluster.recover(*shard).await).await?;
     }
     Ok(())
 }
 
 /// Requests the recovery until it is decided. The node that decides may crash before it answers.
-async fn order(cluster: &Cluster, shard: u32, survivor: u64) -> Result<()> {
-    let deadline = Instant::now() + RECOVERY_LIMIT;
-    while let Err(error) = cluster.recover(shard).await {
-        let text = format!("{error:#}");
-        // The survivor reaches its failpoint only after the decision. Without it the meta group
-        // may have no quorum.
-        if text.contains("is being recovered") || !cluster.node(survivor).is_up() {
-            break;
+async fn order(cluster: &Cluster, shard: u32) -> Result<()> {
+    eventually(RECOVERY_LIMIT, async || {
+        match cluster.recover(shard).await {
+            Err(error) if format!("{error:#}").contains("is being recovered") => Ok(()),
+            // The survivor reaches its failpoint only after the decision.
+            Err(_) if !cluster.crashed_ids().is_empty() => Ok(()),
+            result => result,
         }
-        ensure!(Instant::now() < deadline, "shard {shard}: {text}");
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
+    })
+    .await
 }
 
 /// Waits until each shard has a leader and all its replicas, all on these nodes.
 async fn wait_recovered(cluster: &Cluster, on: &[u64]) -> Result<()> {
-    let deadline = Instant::now() + MOVES_LIMIT;
-    loop {
-        let shards = cluster.shards().await?;
-        let whole = |shard: &&ShardStatus| {
-            let nodes = nodes_of(shard);
-            shard.shard_id == 0
-                || (nodes.len() == REPLICAS
-                    && shard.leader_node_id != 0
-                    && nodes.iter().all(|node| on.contains(node)))
-        };
-        let missing: Vec<_> = shards.iter().filter(|one| !whole(one)).collect();
-        if missing.is_empty() && cluster.no_moves().await? {
-            return Ok(());
+    eventually(MOVES_LIMIT, async || {
+        for shard in cluster.wait_idle(Duration::ZERO).await? {
+            let nodes = nodes_of(&shard);
+            let is_whole = nodes.len() == REPLICAS && nodes.iter().all(|node| on.contains(node));
+            ensure!(is_whole, "not recovered: {shard:?}");
         }
-        ensure!(Instant::now() < deadline, "{missing:?}");
-        sleep(POLL_INTERVAL).await;
-    }
+        Ok(())
+    })
+    .await
 }
 
 /// Two nodes are lost permanently, with their disks.
@@ -201,9 +181,7 @@ async fn returning_lost_nodes_cannot_form_old_quorum() {
             mark_all_lost(cluster, lost, hit[0]).await?;
             recover(cluster, &hit).await?;
             load.wait_progress_within(PROGRESS_LIMIT).await?;
-            for node in lost {
-                cluster.spawn(node)?;
-            }
+            cluster.spawn_all()?;
             for node in lost {
                 cluster.wait_ready(node, RESTART_LIMIT).await?;
                 cluster.set_node_state(node, NodeState::Active).await?;
@@ -232,9 +210,10 @@ async fn shard_recovery_survives_crash_at_each_step() {
             ensure!(left.contains(&survivor), "node {survivor}");
             cluster.kill9(survivor).await?;
             for (number, step) in STEPS.iter().enumerate() {
-                cluster.spawn_with(survivor, &format!("{step}=crash@1"))?;
+                cluster.arm(&[survivor], step)?;
+                cluster.spawn(survivor)?;
                 if number == 0 {
-                    order(cluster, hit[0], survivor).await?;
+                    order(cluster, hit[0]).await?;
                 }
                 // After a restart the recovery continues automatically, up to the next failpoint.
                 let status = cluster.wait_exit(survivor, RESTART_LIMIT).await;

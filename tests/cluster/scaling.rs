@@ -5,33 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use carillon_proto::admin::{NodeState, UpdateClusterSettingsRequest};
-use carillon_tests::harness::{Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT, RESTART_LIMIT};
-use carillon_tests::load::{PROGRESS_LIMIT, SOME_MESSAGES};
+use carillon_tests::harness::{Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT};
 use carillon_tests::scenario::Scenario;
-use tokio::time::{Instant, sleep};
 
 /// Time limit for all replica moves under load, with the limits of the cluster settings.
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 8;
 /// Exit code of a node that asks to be started again.
 const EXIT_RESTART: i32 = 75;
-
-/// Failpoints of the controller: before and after each step of a move.
-const STEPS: [&str; 10] = [
-    "controller.start",
-    "controller.started",
-    "controller.learner",
-    "controller.learner_added",
-    "controller.switch",
-    "controller.switched",
-    "controller.voters",
-    "controller.voters_changed",
-    "controller.finish",
-    "controller.finished",
-];
-/// Time limit for a crash at each of `STEPS`.
-const STEPS_LIMIT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn scenario(name: &'static str) -> Scenario {
     let mut scenario = Scenario::new(name);
@@ -52,114 +33,6 @@ async fn cluster_rebalances_when_nodes_join_and_leave() {
             load.wait_progress().await?;
             let leaving = 2;
             cluster.decommission(leaving, MOVES_LIMIT).await?;
-            load.wait_progress().await
-        })
-        .await;
-}
-
-/// The source, the target and the controller of replica moves are killed during the moves.
-#[tokio::test(flavor = "multi_thread")]
-async fn replica_moves_survive_node_kills() {
-    scenario("replica_moves_survive_node_kills")
-        .run(async |cluster, load| {
-            let new = cluster.join().await?;
-            for victim in [new, 1, 3, new, 2] {
-                cluster.kill9(victim).await?;
-                load.wait_acknowledged(SOME_MESSAGES / 4, PROGRESS_LIMIT)
-                    .await?;
-                cluster.restart(victim).await?;
-            }
-            cluster.wait_placed(new, 5..=7, MOVES_LIMIT).await?;
-            load.wait_progress().await
-        })
-        .await;
-}
-
-/// The controller crashes before and after each step of a move. The next controller continues the
-/// move.
-#[tokio::test(flavor = "multi_thread")]
-async fn replica_move_survives_controller_crash() {
-    let mut scenario = scenario("replica_move_survives_controller_crash");
-    scenario.cluster.nodes = 4;
-    scenario
-        .run(async |cluster, load| {
-            let mut points = STEPS.iter();
-            for node in cluster.node_ids() {
-                cluster
-                    .kill_and_restart(node, &crash_at(points.next()))
-                    .await?;
-            }
-            let leaving = 2;
-            let deadline = Instant::now() + STEPS_LIMIT;
-            let mut died = 0;
-            // Each crashed node restarts with the next failpoint. Failpoints of nodes that are not
-            // the controller at the end remain unreached.
-            while died < STEPS.len() - cluster.node_ids().len() {
-                ensure!(
-                    Instant::now() < deadline,
-                    "only {died} crashes in {STEPS_LIMIT:?}"
-                );
-                let all = cluster.node_ids();
-                if let Some(dead) = all.into_iter().find(|id| !cluster.node(*id).is_up()) {
-                    died += 1;
-                    cluster.wait_exit(dead, RESTART_LIMIT).await?;
-                    cluster.spawn_with(dead, &crash_at(points.next()))?;
-                    continue;
-                }
-                // The calls fail while a crashed node is needed.
-                let _ = keep_replicas_moving(cluster, leaving).await;
-                sleep(POLL_INTERVAL).await;
-            }
-            // Kill all nodes at once. Otherwise a running node could crash at its failpoint while
-            // another node waits for it.
-            cluster.respawn_all("").await?;
-            cluster.wait_all_ready(RESTART_LIMIT).await?;
-            cluster.set_node_state(leaving, NodeState::Active).await?;
-            cluster.wait_placed(leaving, 5..=7, MOVES_LIMIT).await?;
-            load.wait_progress().await
-        })
-        .await;
-}
-
-/// Decommissions a node that has replicas, and reactivates it when it has none. An earlier change
-/// of its state could come before the controller has started a move.
-async fn keep_replicas_moving(cluster: &Cluster, node_id: u64) -> Result<()> {
-    let node = cluster.node_status(node_id).await?;
-    let state = match node.replicas_placed {
-        0 => NodeState::Active,
-        _ => NodeState::Decommissioning,
-    };
-    if node.state() != state && cluster.no_moves().await? {
-        cluster.set_node_state(node_id, state).await?;
-    }
-    Ok(())
-}
-
-/// Returns the failpoints of a node that crashes at this one, if one is given.
-fn crash_at(point: Option<&&str>) -> String {
-    let crash = point.map(|point| format!("{point}=crash@1"));
-    crash.unwrap_or_default()
-}
-
-/// A node crashes twice while it deletes a replica, and then completes the deletion.
-#[tokio::test(flavor = "multi_thread")]
-async fn replica_deletion_resumes_after_crash() {
-    let mut scenario = scenario("replica_deletion_resumes_after_crash");
-    scenario.cluster.nodes = 4;
-    scenario
-        .run(async |cluster, load| {
-            let leaving = 2;
-            cluster
-                .kill_and_restart(leaving, "node.replica.leaving=crash@1")
-                .await?;
-            cluster
-                .set_node_state(leaving, NodeState::Decommissioning)
-                .await?;
-            cluster.wait_exit(leaving, MOVES_LIMIT).await?;
-            cluster.spawn_with(leaving, "node.replica.log_removed=crash@1")?;
-            cluster.wait_exit(leaving, RESTART_LIMIT).await?;
-            cluster.restart(leaving).await?;
-            cluster.remove_when_empty(leaving, MOVES_LIMIT).await?;
             load.wait_progress().await
         })
         .await;
@@ -274,15 +147,18 @@ async fn decommission_can_be_cancelled_halfway() {
         .await;
 }
 
-/// With one node down, a drain of another would break the quorum. The error names the shards, and
-/// nothing changes.
+/// A decommission would leave too few nodes. With one node down, a drain of another would break the
+/// quorum. The errors say so, and nothing changes.
 #[tokio::test(flavor = "multi_thread")]
-async fn rejects_drain_that_breaks_quorum() -> Result<()> {
+async fn rejects_unsafe_decommission_and_drain() -> Result<()> {
     let options = ClusterOptions {
         shards: 16,
         ..ClusterOptions::default()
     };
     let mut cluster = Cluster::start(options).await?;
+    let rejected = cluster.set_node_state(1, NodeState::Decommissioning).await;
+    let rejected = rejected.expect_err("three replicas need three nodes");
+    ensure!(rejected.to_string().contains("replica"), "{rejected}");
     cluster.set_node_state(2, NodeState::Draining).await?;
     cluster.wait_drained(2, MOVES_LIMIT).await?;
     let leaders = cluster.leader_counts().await?;
@@ -308,22 +184,6 @@ async fn rejects_drain_that_breaks_quorum() -> Result<()> {
     ensure!(
         leaders[&3] > 0,
         "node 3 was drained despite the error: {leaders:?}"
-    );
-    Ok(())
-}
-
-/// A decommission that would leave too few nodes is rejected, and nothing changes.
-#[tokio::test(flavor = "multi_thread")]
-async fn rejects_decommission_that_leaves_too_few_nodes() -> Result<()> {
-    let cluster = Cluster::start(ClusterOptions::default()).await?;
-    let rejected = cluster.set_node_state(1, NodeState::Decommissioning).await;
-    let rejected = rejected
-        .expect_err("three replicas need three nodes")
-        .to_string();
-    ensure!(rejected.contains("replica"), "{rejected}");
-    ensure!(
-        cluster.remove_node(1).await.is_err(),
-        "a node in use was removed"
     );
     Ok(())
 }

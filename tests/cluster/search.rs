@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::proto as v1;
 use carillon_client::{Api, BackendClient, Credentials, Range, text};
-use carillon_tests::harness::{Cluster, ClusterOptions, http_get};
+use carillon_tests::eventually;
+use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS, http_get};
 use carillon_tests::load::seed;
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
@@ -76,30 +77,24 @@ async fn found(api: &Api, query: &str) -> Result<Vec<String>> {
 
 /// Waits until the search returns exactly the expected messages.
 async fn finds(api: &Api, query: &str, expected: &[&str]) -> Result<()> {
-    let deadline = Instant::now() + FOUND_LIMIT;
-    loop {
-        let now = found(api, query).await?;
-        if now == expected {
-            return Ok(());
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "{query:?} finds {now:?}, not {expected:?}"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(FOUND_LIMIT, async || {
+        let now = found(api, query).await.expect("the search succeeds");
+        ensure!(now == expected, "{query:?} finds {now:?}, not {expected:?}");
+        Ok(())
+    })
+    .await
 }
 
 async fn kill_all(cluster: &mut Cluster, forget: bool, failpoints: &str) -> Result<()> {
+    cluster.kill_all().await?;
     for node in cluster.node_ids() {
-        cluster.kill9(node).await?;
         if forget {
             std::fs::remove_dir_all(cluster.node(node).data_dir().join("search"))?;
         }
+        let env = &mut cluster.options_of(node).env;
+        env.insert(FAILPOINTS.to_owned(), failpoints.to_owned());
     }
-    for node in cluster.node_ids() {
-        cluster.spawn_with(node, failpoints)?;
-    }
+    cluster.spawn_all()?;
     cluster.wait_all_ready(START_LIMIT).await?;
     cluster.wait_all_leaders(START_LIMIT).await
 }
@@ -261,15 +256,9 @@ async fn search_finds_messages_sent_while_the_index_could_not_be_written() -> Re
     let aside = index.with_extension("aside");
     std::fs::rename(&index, &aside)?;
     al.send("team", text("note during")).await?;
-    let deadline = Instant::now() + FOUND_LIMIT;
-    while !cluster
-        .node(1)
-        .log_text()
-        .contains("cannot update search index")
-    {
-        ensure!(Instant::now() < deadline, "no write has failed");
-        sleep(POLL_INTERVAL).await;
-    }
+    cluster
+        .wait_log(1, "cannot update search index", FOUND_LIMIT)
+        .await?;
     std::fs::rename(&aside, &index)?;
     al.send("team", text("note after")).await?;
     finds(&al, "note", &["team/4", "team/3", "team/2"]).await
@@ -288,15 +277,13 @@ async fn search_is_incomplete_while_the_index_lags() -> Result<()> {
     let al = api(&cluster, "al")?;
     al.create_group(Some("team".into()), "Team", &[]).await?;
     let answers = async |hits: usize, incomplete: bool| {
-        let deadline = Instant::now() + REPORTED_LAG + FOUND_LIMIT;
-        loop {
-            let found = page(&al, "note", "", 1).await?;
-            if (found.hits.len(), found.incomplete) == (hits, incomplete) {
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "{found:?}");
-            sleep(POLL_INTERVAL).await;
-        }
+        eventually(REPORTED_LAG + FOUND_LIMIT, async || {
+            let found = page(&al, "note", "", 1).await.expect("the search succeeds");
+            let is_expected = (found.hits.len(), found.incomplete) == (hits, incomplete);
+            ensure!(is_expected, "{found:?}");
+            Ok(())
+        })
+        .await
     };
     kill_all(&mut cluster, false, "search.commit=error").await?;
     al.send("team", text("note")).await?;
@@ -465,19 +452,16 @@ async fn search_matches_readable_messages_after_random_actions() -> Result<()> {
             for word in WORDS {
                 let mut expected = readable(api, word).await?;
                 expected.sort();
-                let deadline = Instant::now() + FOUND_LIMIT;
-                loop {
-                    let mut now = found(api, word).await?;
+                eventually(FOUND_LIMIT, async || {
+                    let mut now = found(api, word).await.expect("the search succeeds");
                     now.sort();
-                    if now == expected {
-                        break;
-                    }
                     ensure!(
-                        Instant::now() < deadline,
+                        now == expected,
                         "round {round}: {user} finds {now:?} with {word}, and can read {expected:?}"
                     );
-                    sleep(POLL_INTERVAL).await;
-                }
+                    Ok(())
+                })
+                .await?;
             }
         }
     }

@@ -10,6 +10,7 @@ use carillon_client::{
     AdminClient, Api, BackendClient, Client, ClientError, ConversationId, Credentials, Event,
     Range, admin_proto, text,
 };
+use carillon_tests::eventually;
 use carillon_tests::harness::{
     CertificateAuthority, Cluster, ClusterCredentials, ClusterOptions, http_get, since_epoch,
 };
@@ -20,7 +21,6 @@ use tonic::Code;
 
 /// The nodes check their files every two seconds, and their streams every five seconds.
 const NOTICED_WITHIN: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(100);
 
 async fn started() -> Result<(Cluster, Arc<ClusterCredentials>)> {
     let secured = Arc::new(ClusterCredentials::new()?);
@@ -62,25 +62,17 @@ fn not_reached<T>(answer: Result<T, ClientError>) {
 }
 
 /// Repeats a call until its answer is as expected, at most for `NOTICED_WITHIN`.
-async fn eventually<T>(
+async fn wait_for_answer<T>(
     what: &str,
     expected: impl Fn(&Result<T, ClientError>) -> bool,
     mut tried: impl AsyncFnMut() -> Result<T, ClientError>,
 ) -> Result<()> {
-    let deadline = tokio::time::Instant::now() + NOTICED_WITHIN;
-    loop {
+    eventually(NOTICED_WITHIN, async || {
         let answer = tried().await;
-        if expected(&answer) {
-            return Ok(());
-        }
-        let late = tokio::time::Instant::now() > deadline;
-        ensure!(
-            !late,
-            "still not after {NOTICED_WITHIN:?}: {what}: {:?}",
-            answer.err()
-        );
-        tokio::time::sleep(PAUSE).await;
-    }
+        ensure!(expected(&answer), "not {what}: {:?}", answer.err());
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -290,20 +282,20 @@ async fn api_keys_are_limited_to_their_scopes() -> Result<()> {
     let to_bob = ConversationId::direct("alice", "bob");
     let writes = secured.server(&[Scope::ChatWrite])?;
     let calls = api(&cluster, "alice", secured.anonymous().token(&writes))?;
-    eventually("a new API key is accepted", Result::is_ok, async || {
+    wait_for_answer("a new API key is accepted", Result::is_ok, async || {
         calls.send(&to_bob, text("from the server")).await
     })
     .await?;
     let reads = secured.server(&[Scope::ChatRead])?;
     let gone = unknown("CREDENTIAL_INVALID");
-    eventually(
+    wait_for_answer(
         "the old API key is rejected",
         |answer| is_rejected_as(answer, &gone),
         async || calls.send(&to_bob, text("x")).await,
     )
     .await?;
     let calls = api(&cluster, "bob", secured.anonymous().token(&reads))?;
-    eventually("the next API key is accepted", Result::is_ok, async || {
+    wait_for_answer("the next API key is accepted", Result::is_ok, async || {
         calls.list_messages(&to_bob, Range::newest(1)).await
     })
     .await?;
@@ -323,15 +315,17 @@ fn is_rejected_as<T>(answer: &Result<T, ClientError>, expected: &(Code, String))
 
 /// Waits until the log of every node has this text at least `times` times.
 async fn all_say(cluster: &Cluster, what: &str, times: usize) -> Result<()> {
-    let deadline = tokio::time::Instant::now() + NOTICED_WITHIN;
-    for id in cluster.node_ids() {
-        while cluster.node(id).log_text().matches(what).count() < times {
-            let late = tokio::time::Instant::now() > deadline;
-            ensure!(!late, "node {id} has not logged {what:?} {times} times");
-            tokio::time::sleep(PAUSE).await;
+    eventually(NOTICED_WITHIN, async || {
+        for id in cluster.node_ids() {
+            let logged = cluster.node(id).log_text().matches(what).count();
+            ensure!(
+                logged >= times,
+                "node {id} has logged {what:?} {logged} times"
+            );
         }
-    }
-    Ok(())
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -447,6 +441,6 @@ async fn until_counted(address: &str, name: &str, least: u64) -> Result<()> {
         {
             return Ok(());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

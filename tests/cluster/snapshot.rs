@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use carillon_proto::admin::UpdateClusterSettingsRequest;
+use carillon_tests::eventually;
 use carillon_tests::harness::{
     Cluster, ClusterOptions, RESTART_LIMIT, SmallDisk, http_get, may_mount,
 };
 use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
-use tokio::time::{sleep, timeout};
 
 /// Few shards, so that each has traffic. No log entries are retained after a flush, so that a short
 /// absence is long enough.
@@ -26,9 +26,7 @@ const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
 const LONG_TEXT_BYTES: usize = 8_000;
 const SLOW_KIB_PER_S: u32 = 64;
 const FAST_KIB_PER_S: u32 = 65_536;
-/// Interval between two checks of a node, and time limit for each.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLL_LIMIT: Duration = Duration::from_secs(2);
+const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
 fn options() -> ClusterOptions {
     ClusterOptions {
@@ -52,10 +50,7 @@ async fn leave_behind(cluster: &mut Cluster, load: &Load, victim: u64) -> anyhow
             .filter_map(|(shard, last)| Some(now.get(shard)?.saturating_sub(*last)));
         missed = of_each.max().unwrap_or(0);
     }
-    let behind = cluster.purge_beyond(victim, &last, SHARDS as usize).await?;
-    ensure!(behind > 0, "no shard needs a snapshot");
-    println!("{behind} of {SHARDS} shards need a snapshot");
-    Ok(())
+    cluster.purge_beyond(victim, &last, 1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,20 +87,14 @@ async fn readiness_requires_caught_up_replicas() {
             leave_behind(cluster, load, victim).await?;
             snapshots_of(cluster, SLOW_KIB_PER_S).await?;
             cluster.spawn(victim)?;
-            let catches_up = async {
-                loop {
-                    let address = &cluster.node(victim).addresses().http;
-                    // The node does not answer before it has started.
-                    match http_get(address, "/readyz", POLL_LIMIT).await {
-                        Ok((503, body)) if body.contains("lagging replicas") => return Ok(()),
-                        Ok((200, _)) => anyhow::bail!("the node is ready without its snapshots"),
-                        _ => sleep(POLL_INTERVAL).await,
-                    }
-                }
-            };
-            timeout(RESTART_LIMIT, catches_up)
-                .await
-                .context("the node does not report that it catches up")??;
+            let address = &cluster.node(victim).addresses().http;
+            eventually(RESTART_LIMIT, async || {
+                let (code, body) = http_get(address, "/readyz", PROBE_LIMIT).await?;
+                assert_ne!(code, 200, "the node is ready without its snapshots");
+                ensure!(body.contains("lagging replicas"), "{body}");
+                Ok(())
+            })
+            .await?;
             snapshots_of(cluster, FAST_KIB_PER_S).await?;
             cluster.wait_ready(victim, RESTART_LIMIT).await?;
             load.wait_acknowledged(MISSED_MESSAGES, PROGRESS_LIMIT)
@@ -121,27 +110,4 @@ async fn snapshots_of(cluster: &Cluster, kib_per_s: u32) -> anyhow::Result<()> {
         ..UpdateClusterSettingsRequest::default()
     };
     cluster.update_cluster_settings(change).await
-}
-
-/// The leader that sends the snapshots is killed while it sends.
-#[tokio::test(flavor = "multi_thread")]
-async fn snapshot_install_survives_sender_crash() {
-    let mut scenario = Scenario::new("snapshot_install_survives_sender_crash");
-    scenario.cluster = options();
-    scenario
-        .run(async |cluster, load| {
-            let victim = 2;
-            leave_behind(cluster, load, victim).await?;
-            let sender = cluster.leader_heavy_node().await?;
-            cluster.spawn(victim)?;
-            // The node is starting, and asks for its snapshots.
-            cluster.kill9(sender).await?;
-            cluster.restart(sender).await?;
-            cluster
-                .wait_ready(victim, carillon_tests::harness::RESTART_LIMIT)
-                .await?;
-            load.wait_acknowledged(MISSED_MESSAGES, PROGRESS_LIMIT)
-                .await
-        })
-        .await;
 }

@@ -2,7 +2,7 @@
 //! load. The cluster must recover from each round automatically, and keep all its guarantees.
 //!
 //! The run prints `count: NAME NUMBER` for its faults, operations and checks. `scripts/soak.sh`
-//! adds up these lines.
+//! adds up these lines, and fails if many runs together miss a fault or a failpoint.
 
 mod features;
 mod plan;
@@ -33,26 +33,27 @@ const RUN_LIMIT: Duration = Duration::from_secs(900);
 const DISK_BYTES: u64 = 512 << 20;
 const ARCHIVE: &str = "s3://chat/archive";
 
-#[test]
-fn cluster_survives_random_combinations_of_faults() -> Result<()> {
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_survives_random_combinations_of_faults() -> Result<()> {
     if !require_simulation() {
         return Ok(());
     }
     let scenario = Scenario::new("cluster_survives_random_combinations_of_faults");
     let plan = Plan::new(scenario.load.seed);
     println!("{} nodes, {} shards", plan.nodes, plan.shards);
-    // One more node replaces a lost one.
-    Network::run(plan.nodes + 1, |network| {
-        tokio::runtime::Runtime::new()?.block_on(run(scenario, &plan, &network))
-    })?
+    plan.possible.iter().for_each(|name| count(name, 0));
+    run(scenario, &plan).await
 }
 
-/// Reports that something has happened this many times. The name has no fields.
-fn count(what: impl std::fmt::Debug, times: usize) {
-    let text = format!("{what:?}");
-    let mut words = text.split(|letter: char| !letter.is_alphabetic());
-    let name = words.find(|word| !word.is_empty());
-    println!("count: {} {times}", name.unwrap_or_default());
+/// Reports that something has happened this many times.
+fn count(name: &str, times: usize) {
+    println!("count: {name} {times}");
+}
+
+/// Returns the name of an enum's variant.
+fn name_of(variant: impl std::fmt::Debug) -> String {
+    let text = format!("{variant:?}");
+    text.chars().take_while(char::is_ascii_alphabetic).collect()
 }
 
 /// Settings of a cluster with search, whose old messages go to this prefix of the bucket at once.
@@ -64,14 +65,13 @@ fn storage(prefix: &str) -> String {
     )
 }
 
-fn options(plan: &Plan, network: Network, bucket: &Bucket) -> ClusterOptions {
+fn options(plan: &Plan, bucket: &Bucket) -> ClusterOptions {
     let mut options = ClusterOptions {
         nodes: plan.nodes,
         shards: plan.shards,
-        network: Some(network),
+        network: Some(Network::simulated()),
         env: bucket.environment(),
         has_volumes: true,
-        alone: true,
         ..ClusterOptions::default()
     };
     if plan.has_short_logs {
@@ -92,19 +92,17 @@ fn options(plan: &Plan, network: Network, bucket: &Bucket) -> ClusterOptions {
     options
 }
 
-async fn run(mut scenario: Scenario, plan: &Plan, network: &Network) -> Result<()> {
+async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     let seed = scenario.load.seed;
     let bucket = Bucket::start_at(&format!("{HUB}:0"), Duration::ZERO).await?;
     scenario.limit = RUN_LIMIT;
-    scenario.cluster = options(plan, network.clone(), &bucket);
+    scenario.cluster = options(plan, &bucket);
     if plan.has_heavy_load {
         scenario.load = LoadOptions::heavy(seed);
     }
     let mut injector = Injector::new(&bucket);
-    let standby = match plan.has_standby {
-        true => Some(start_standby(&bucket).await?),
-        false => None,
-    };
+    let standby = plan.has_standby.then(|| start_standby(&bucket));
+    let standby = standby.transpose()?;
     let mut features = None;
     let rounds = scenario.run_and_keep(async |cluster, load| {
         let features = features.insert(FeatureLoad::start(cluster, seed).await?);
@@ -125,7 +123,7 @@ async fn run(mut scenario: Scenario, plan: &Plan, network: &Network) -> Result<(
     Ok(())
 }
 
-async fn start_standby(bucket: &Bucket) -> Result<Cluster> {
+fn start_standby(bucket: &Bucket) -> Result<Cluster> {
     let restore = format!("\n[restore]\nstore = \"{ARCHIVE}\"\nstandby = true\n");
     let options = ClusterOptions {
         nodes: 1,
@@ -136,7 +134,7 @@ async fn start_standby(bucket: &Bucket) -> Result<Cluster> {
         is_second: true,
         ..ClusterOptions::default()
     };
-    let mut standby = Cluster::unstarted(options).await?;
+    let mut standby = Cluster::unstarted(options)?;
     standby.spawn(1)?;
     Ok(standby)
 }

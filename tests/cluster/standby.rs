@@ -3,15 +3,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto::Standby;
 use carillon_client::{AdminClient, Client, text};
-use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
-use carillon_tests::rpc;
+use carillon_tests::harness::{Cluster, MergeEnd};
+use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
 
-use super::archive::{Writers, archived, archived_since, are_there, now_ms};
+use super::archive::{Writers, archived, archived_since, are_there, now_ms, restored, window};
 use super::backup::{USERS, address, check_unread_counts, create_groups, group, timeline};
 use super::tiers::{self, GROUP, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
@@ -19,42 +18,22 @@ use super::tiers::{self, GROUP, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 const FOLLOW_LIMIT: Duration = Duration::from_secs(40);
 /// Time limit from the promotion until all nodes are ready.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits until the standby has everything up to this time.
 pub(super) async fn has(admin: &AdminClient, archived_ms: i64) -> Result<Standby> {
-    let deadline = Instant::now() + FOLLOW_LIMIT;
-    loop {
-        // Calls fail while nodes start or are down.
-        let standby = admin.get_cluster().await.ok().and_then(|one| one.standby);
-        match standby {
-            Some(standby) if standby.replicated_through_ms >= archived_ms => return Ok(standby),
-            standby => ensure!(
-                Instant::now() < deadline,
-                "the standby has not reached {archived_ms}: {standby:?}"
-            ),
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(FOLLOW_LIMIT, async || {
+        let standby = admin.get_cluster().await?.standby.context("no standby")?;
+        let has_all = standby.replicated_through_ms >= archived_ms;
+        ensure!(has_all, "{standby:?} has not reached {archived_ms}");
+        Ok(standby)
+    })
+    .await
 }
 
 /// Starts a standby of the cluster that archives to `store`.
-async fn start_standby(store: &TempDir, cold: &TempDir) -> Result<Cluster> {
-    let mut options = tiers::options(cold);
-    let follow = format!(
-        "\n[restore]\nstore = \"{}\"\nstandby = true\n",
-        address(store)
-    );
-    options.extra_config.push_str(&follow);
-    let standby = Cluster::unstarted(ClusterOptions {
-        shards: 5,
-        is_second: true,
-        ..options
-    });
-    let mut standby = standby.await?;
-    for node in standby.node_ids() {
-        standby.spawn(node)?;
-    }
+fn start_standby(store: &TempDir, cold: &TempDir) -> Result<Cluster> {
+    let mut standby = Cluster::unstarted(restored(store, cold, "standby = true"))?;
+    standby.spawn_all()?;
     Ok(standby)
 }
 
@@ -70,12 +49,12 @@ pub(super) async fn promote_standby(standby: &Cluster) -> Result<()> {
 /// Waits until the promotion of a standby is complete.
 pub(super) async fn wait_promoted(standby: &Cluster) -> Result<()> {
     let admin = admin(standby)?;
-    let deadline = Instant::now() + READY_LIMIT;
-    // Nodes that have just started may not answer.
-    while !matches!(admin.get_cluster().await, Ok(now) if now.standby.is_none()) {
-        ensure!(Instant::now() < deadline, "the cluster is still a standby");
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(READY_LIMIT, async || {
+        let standby = admin.get_cluster().await?.standby;
+        ensure!(standby.is_none(), "the cluster is a standby: {standby:?}");
+        Ok(())
+    })
+    .await?;
     standby.wait_all_ready(READY_LIMIT).await
 }
 
@@ -95,11 +74,7 @@ async fn is_read_only(standby: &Cluster) -> Result<()> {
 
 /// Starts a cluster whose log archive has a backup.
 async fn archived_cluster(store: &TempDir, cold: &TempDir) -> Result<Cluster> {
-    let cluster = Cluster::start(ClusterOptions {
-        alone: true,
-        ..archived(store, cold)
-    });
-    let cluster = cluster.await?;
+    let cluster = Cluster::start(archived(store, cold)).await?;
     archived_since(&admin(&cluster)?, store, 0).await?;
     Ok(cluster)
 }
@@ -111,7 +86,7 @@ async fn standby_serves_reads_and_can_be_promoted() -> Result<()> {
     let first_admin = admin(&first)?;
 
     let other_cold = tempfile::tempdir()?;
-    let mut second = start_standby(&store, &other_cold).await?;
+    let mut second = start_standby(&store, &other_cold)?;
     let second_admin = admin(&second)?;
     has(&second_admin, 1).await?;
 
@@ -137,15 +112,11 @@ async fn standby_serves_reads_and_can_be_promoted() -> Result<()> {
     ensure!(seen.len() > 1, "the standby has no new messages: {seen:?}");
 
     // The standby must resume after a restart.
-    for node in second.node_ids() {
-        second.kill9(node).await?;
-    }
+    second.kill_all().await?;
     let archived_ms = archived_since(&first_admin, &store, now_ms()).await?;
     let written = writers.stop().await?;
     drop(first);
-    for node in second.node_ids() {
-        second.spawn(node)?;
-    }
+    second.spawn_all()?;
     has(&second_admin, 1).await?;
     promote_standby(&second).await?;
     let now = second_admin.get_cluster().await?;
@@ -173,7 +144,7 @@ async fn promoted_standby_has_messages_sent_after_archive_restart() -> Result<()
     let first = archived_cluster(&store, &cold).await?;
     let first_admin = admin(&first)?;
     let other_cold = tempfile::tempdir()?;
-    let second = start_standby(&store, &other_cold).await?;
+    let second = start_standby(&store, &other_cold)?;
     has(&admin(&second)?, 1).await?;
 
     let ann = api(&first, "ann")?;
@@ -187,16 +158,13 @@ async fn promoted_standby_has_messages_sent_after_archive_restart() -> Result<()
         .await?;
     // Wait for the new backup: the archive from before the merge does not reach this time.
     let sent = now_ms();
-    let deadline = Instant::now() + FOLLOW_LIMIT;
-    loop {
-        let mut there = first_admin.list_backups(&address(&store)).await?;
-        let archive = there.log_archives.pop();
-        if archive.is_some_and(|archive| archive.from_ms > begun && archive.through_ms > sent) {
-            break;
-        }
-        ensure!(Instant::now() < deadline, "the archive has no new backup");
-        sleep(POLL_INTERVAL).await;
-    }
+    eventually(FOLLOW_LIMIT, async || {
+        let archive = window(&first_admin, &address(&store)).await?;
+        let is_new = archive.from_ms > begun && archive.through_ms > sent;
+        ensure!(is_new, "the archive has no new backup");
+        Ok(())
+    })
+    .await?;
     promote_standby(&second).await?;
     let seen = timeline(&api(&second, "bea")?, &group("ann")).await?;
     ensure!(
@@ -212,28 +180,20 @@ async fn promoted_standby_has_messages_sent_after_archive_restart() -> Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn promoted_standby_has_data_when_restarted_archive_has_no_backup() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let mut first = archived_cluster(&store, &cold).await?;
+    let first = archived_cluster(&store, &cold).await?;
     let first_admin = admin(&first)?;
     let ann = api(&first, "ann")?;
     ann.create_group(Some(group("ann").into()), "Before", &["bea"])
         .await?;
     ann.send(group("ann"), text("before")).await?;
     let archived_ms = archived_since(&first_admin, &store, now_ms()).await?;
-    for node in first.node_ids() {
-        first.kill9(node).await?;
-        first.spawn_with(node, "backup.chunk=crash@1")?;
-        first.wait_ready(node, READY_LIMIT).await?;
-    }
+    first.arm(&first.node_ids(), "backup.chunk")?;
     first.merge(1).await?;
-    let deadline = Instant::now() + FOLLOW_LIMIT;
-    while first.up_ids().len() == first.node_ids().len() {
-        ensure!(Instant::now() < deadline, "no new backup has started");
-        sleep(POLL_INTERVAL).await;
-    }
+    first.wait_crash(FOLLOW_LIMIT).await?;
     drop(first);
 
     let other_cold = tempfile::tempdir()?;
-    let second = start_standby(&store, &other_cold).await?;
+    let second = start_standby(&store, &other_cold)?;
     has(&admin(&second)?, archived_ms).await?;
     promote_standby(&second).await?;
     let seen = timeline(&api(&second, "bea")?, &group("ann")).await?;

@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use carillon_client::{Api, ClientError, Range, text};
 use carillon_tests::bucket::{BUCKET, Bucket};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use carillon_tests::load::seed;
 use carillon_tests::scenario::Scenario;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::archive::{archived_in, now_ms};
 use super::backup::{timeline, try_backup, verify};
@@ -22,7 +23,6 @@ const READS_FOR: Duration = Duration::from_secs(10);
 const PAGE: u32 = 200;
 /// Time limit for a backup, including its retries.
 const BACKUP_LIMIT: Duration = Duration::from_secs(60);
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const BACKUPS: &str = "s3://chat/backups";
 /// Messages that a standby gets by log replay.
 const LATER: usize = 40;
@@ -54,18 +54,6 @@ async fn read(reader: &Api) -> Result<(u32, u32)> {
     Ok((right, rejected))
 }
 
-async fn back_up(cluster: &Cluster, store: &str) -> Result<carillon_client::admin_proto::Backup> {
-    let admin = admin(cluster)?;
-    let deadline = Instant::now() + BACKUP_LIMIT;
-    loop {
-        match try_backup(&admin, store, "one").await {
-            Ok(done) => return Ok(done),
-            Err(error) if Instant::now() > deadline => bail!("no backup was created: {error}"),
-            Err(_) => sleep(AGAIN_AFTER).await,
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_tolerates_object_store_errors() {
     let bucket = Bucket::start().await.expect("there is a free port");
@@ -93,7 +81,8 @@ async fn cluster_tolerates_object_store_errors() {
                 right > rejected,
                 "{right} reads succeeded, {rejected} failed"
             );
-            let backup = back_up(cluster, &backups).await?;
+            let back_up = async || Ok(try_backup(&admin(cluster)?, &backups, "one").await?);
+            let backup = eventually(BACKUP_LIMIT, back_up).await?;
             let pause = load.pace().longest_pause;
             ensure!(
                 pause < PAUSE_MAX,
@@ -128,22 +117,16 @@ async fn standby_tolerates_object_store_errors() -> Result<()> {
     let seed = seed();
     println!("run again with CARILLON_TEST_SEED={seed}");
     let bucket = Bucket::start().await?;
-    let first = Cluster::start(ClusterOptions {
-        alone: true,
-        ..of_bucket(&bucket, "old", "[log_archive]\ninterval = \"500ms\"")
-    });
-    let first = first.await?;
+    let archive = "[log_archive]\ninterval = \"500ms\"";
+    let first = Cluster::start(of_bucket(&bucket, "old", archive)).await?;
     tiers::import(&first).await?;
     wait_offloaded(&first).await?;
     bucket.fail(seed);
-    let second = Cluster::unstarted(ClusterOptions {
+    let mut second = Cluster::unstarted(ClusterOptions {
         is_second: true,
         ..of_bucket(&bucket, "new", "[restore]\nstandby = true")
-    });
-    let mut second = second.await?;
-    for node in second.node_ids() {
-        second.spawn(node)?;
-    }
+    })?;
+    second.spawn_all()?;
     let ann = api(&first, "ann")?;
     ann.create_group(Some("later".into()), "Later", &["bea"])
         .await?;

@@ -9,22 +9,22 @@ use carillon_client::{AdminClient, Api, BackendClient, Client, Credentials, Rang
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_tests::harness::{Cluster, ClusterOptions};
-use carillon_tests::rpc;
+use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 pub(super) const GROUP: &str = "history";
 /// Messages in the group. The newest `HOT_ENTRIES_MIN` of them are not offloaded.
 pub(super) const MESSAGES: u64 = 3_000;
 const HOT_ENTRIES_MIN: u64 = 10;
+const OFFLOADED_MIN: u64 = MESSAGES - HOT_ENTRIES_MIN - 1;
 const IMPORTED_TOGETHER: usize = 500;
 /// Time at which the first imported message was sent: September 2020.
 const FIRST_SENT_AT_MS: i64 = 1_600_000_000_000;
 /// Time limit until all old messages are offloaded.
 pub(super) const OFFLOAD_LIMIT: Duration = Duration::from_secs(60);
-/// `GetTiers` reads all slots, which is expensive.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Time limit until imported messages are delivered.
+const DELIVERY_LIMIT: Duration = Duration::from_secs(2);
 const PAGE: u32 = 200;
 /// Setting that deletes segments 8 s after their last use.
 pub(super) const ORPHAN_TTL: &str = "orphan_ttl = \"8s\"\n";
@@ -87,18 +87,12 @@ pub(super) async fn import(cluster: &Cluster) -> Result<()> {
 /// Waits until all old messages are offloaded, and returns their number.
 pub(super) async fn wait_offloaded(cluster: &Cluster) -> Result<u64> {
     let admin = admin(cluster)?;
-    let deadline = Instant::now() + OFFLOAD_LIMIT;
-    loop {
+    eventually(OFFLOAD_LIMIT, async || {
         let cold = cold_messages(&admin).await?;
-        if cold >= MESSAGES - HOT_ENTRIES_MIN - 1 {
-            return Ok(cold);
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "only {cold} messages are offloaded"
-        );
-        sleep(POLL_INTERVAL).await;
-    }
+        ensure!(cold >= OFFLOADED_MIN, "only {cold} messages are offloaded");
+        Ok(cold)
+    })
+    .await
 }
 
 /// Checks that an imported message is the one with this `seq`, or deleted if `deleted` names it.
@@ -166,12 +160,6 @@ pub(super) async fn reactions(
     Ok(all.map(|one| (one.reaction.clone(), one.count)).collect())
 }
 
-/// Kills and restarts all nodes, so that their caches are empty.
-async fn restart_all(cluster: &mut Cluster) -> Result<()> {
-    cluster.respawn_all("").await?;
-    cluster.wait_all_ready(READY_LIMIT).await
-}
-
 /// Returns the segments of the only cluster in the store.
 fn segments(store: &Path) -> Result<Vec<PathBuf>> {
     let clusters = list(&store.join("segments"))?;
@@ -221,17 +209,11 @@ async fn offloaded_messages_can_be_read_and_changed() -> Result<()> {
     check(&bo, &deleted).await?;
     // The changed messages are offloaded again, and the rest of their segments is rewritten.
     wait_offloaded(&cluster).await?;
-    let deadline = Instant::now() + OFFLOAD_LIMIT;
-    let renewed = loop {
-        if let Some(name) = (1..=3).find_map(|id| renewed(&cluster.node(id).log_text())) {
-            break name;
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "no segment with deleted messages was rewritten"
-        );
-        sleep(POLL_INTERVAL).await;
-    };
+    let renewed = eventually(OFFLOAD_LIMIT, async || {
+        let name = (1..=3).find_map(|id| renewed(&cluster.node(id).log_text()));
+        name.context("no segment with deleted messages was rewritten")
+    });
+    let renewed = renewed.await?;
     wait_offloaded(&cluster).await?;
     let left = admin(&cluster)?.offload_conversation("kept").await?;
     ensure!(
@@ -242,7 +224,7 @@ async fn offloaded_messages_can_be_read_and_changed() -> Result<()> {
     let files = segments(store.path())?;
     let file = files.iter().find(|file| file.ends_with(&renewed));
     std::fs::remove_file(file.context("the old segment is already deleted")?)?;
-    restart_all(&mut cluster).await?;
+    cluster.kill_and_restart_all().await?;
     check(&bo, &deleted).await?;
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
@@ -256,15 +238,13 @@ async fn offloaded_by_hand(store: &tempfile::TempDir) -> Result<(Cluster, u64)> 
     let cluster = Cluster::start(options).await?;
     import(&cluster).await?;
     let (admin, mut offloaded) = (admin(&cluster)?, 0);
-    let deadline = Instant::now() + OFFLOAD_LIMIT;
     // Messages are offloaded only after their delivery.
-    while offloaded < MESSAGES - HOT_ENTRIES_MIN - 1 {
-        ensure!(
-            Instant::now() < deadline,
-            "only {offloaded} messages are offloaded"
-        );
+    eventually(OFFLOAD_LIMIT, async || {
         offloaded += admin.offload_conversation(GROUP).await?;
-    }
+        ensure!(offloaded >= OFFLOADED_MIN, "only {offloaded} are offloaded");
+        Ok(())
+    })
+    .await?;
     Ok((cluster, offloaded))
 }
 
@@ -347,44 +327,34 @@ pub(super) async fn small_group(cluster: &Cluster, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Creates groups whose old messages are offloaded to a segment each.
-async fn small_files(cluster: &Cluster) -> Result<()> {
+/// Creates a small group whose old messages are offloaded to a segment of their own.
+pub(super) async fn offloaded_small_group(cluster: &Cluster, id: &str) -> Result<()> {
+    small_group(cluster, id).await?;
     let admin = admin(cluster)?;
-    for number in 0..SMALL {
-        let id = format!("small-{number}");
-        let cold = cold_messages(&admin).await?;
-        small_group(cluster, &id).await?;
-        // Messages are offloaded only after their delivery. The periodic scan may offload them
-        // first.
-        let deadline = Instant::now() + OFFLOAD_LIMIT;
-        while admin.offload_conversation(id.as_str()).await? == 0 {
-            if cold_messages(&admin).await? > cold {
-                break;
-            }
-            ensure!(Instant::now() < deadline, "{id} is not offloaded");
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-    Ok(())
+    // Messages are offloaded only after their delivery.
+    let offloaded = eventually(DELIVERY_LIMIT, async || {
+        ensure!(admin.offload_conversation(id).await? > 0);
+        Ok(())
+    });
+    // The periodic scan may have offloaded them first.
+    offloaded.await.or(Ok(()))
 }
 
 /// Waits until the store has at most `files_max` segments, and only segments that are needed.
 async fn few_files(cluster: &Cluster, store: &Path, files_max: usize) -> Result<()> {
-    let (admin, deadline) = (admin(cluster)?, Instant::now() + OFFLOAD_LIMIT);
-    loop {
+    let admin = admin(cluster)?;
+    eventually(OFFLOAD_LIMIT, async || {
         let shards = admin.get_tiers().await?.shards;
         let needed: u32 = shards.iter().map(|shard| shard.segments).sum();
         let there = segments(store)?.len();
         // Shards that were split from one another share segments.
-        if there <= files_max && there <= needed as usize {
-            return Ok(());
-        }
         ensure!(
-            Instant::now() < deadline,
+            there <= files_max && there <= needed as usize,
             "the store has {there} segments, and {needed} are needed: {shards:?}"
         );
-        sleep(POLL_INTERVAL).await;
-    }
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -398,7 +368,9 @@ async fn small_segments_are_compacted_and_unused_segments_deleted() -> Result<()
     })
     .await?;
     import(&cluster).await?;
-    small_files(&cluster).await?;
+    for number in 0..SMALL {
+        offloaded_small_group(&cluster, &format!("small-{number}")).await?;
+    }
     let small = segments(store.path())?.len();
     ensure!(small > SMALL / 2, "there are only {small} segments");
     wait_offloaded(&cluster).await?;
@@ -417,7 +389,7 @@ async fn small_segments_are_compacted_and_unused_segments_deleted() -> Result<()
     al.delete_message(GROUP, 2).await?;
     few_files(&cluster, store.path(), SMALL / 2).await?;
     // Restart, so that no cache has the messages.
-    restart_all(&mut cluster).await?;
+    cluster.kill_and_restart_all().await?;
     check(&api(&cluster, "bo")?, &[700, 2]).await?;
     for number in 0..SMALL {
         let id = format!("small-{number}");
@@ -444,8 +416,7 @@ async fn node_keeps_data_on_second_disk_when_first_is_not_mounted() -> Result<()
         replication_factor: 1,
         extra_config: format!("\n[store]\nwarm_dir = \"{}\"\n", warm.path().display()),
         ..ClusterOptions::default()
-    })
-    .await?;
+    })?;
     let of_another = warm.path().join("state/000007.sst");
     std::fs::create_dir_all(warm.path().join("state"))?;
     std::fs::write(&of_another, "messages")?;

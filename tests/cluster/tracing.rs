@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, http_get};
 use carillon_tests::rpc::{as_user, chat, direct_id, error_summary, send_request, text};
 use carillon_tests::session::Session;
@@ -26,7 +27,6 @@ use tonic::{Request, Response, Status};
 const SPAN_LIMIT: Duration = Duration::from_secs(20);
 /// Time limit until a metric has the expected value.
 const METRIC_LIMIT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A span, and the node that sent it.
 struct ReceivedSpan {
@@ -241,15 +241,12 @@ async fn unreachable_trace_collector_does_not_block_sends() -> Result<()> {
     for number in 0..50 {
         alice.say(&to_bob, &format!("m{number}"), "hello").await?;
     }
-    let failed = async {
-        while spans_counted(&cluster, 1, "failed").await? == 0 {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        anyhow::Ok(())
-    };
-    timeout(METRIC_LIMIT, failed)
-        .await
-        .context("the metric does not count lost spans")??;
+    eventually(METRIC_LIMIT, async || {
+        let lost = spans_counted(&cluster, 1, "failed").await?;
+        ensure!(lost > 0, "the metric does not count lost spans");
+        Ok(())
+    })
+    .await?;
     alice.say(&to_bob, "last", "hello").await?;
     drop(alice);
     cluster.stop_gracefully(1).await?;

@@ -8,9 +8,10 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, Range, text};
 use carillon_core::ConversationId;
 use carillon_proto::v1;
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use carillon_tests::session::Session;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::tiers::{all_pages, api};
 
@@ -21,8 +22,6 @@ const MESSAGES: usize = 120;
 const CHANGES: u64 = (MESSAGES + MESSAGES / 3) as u64;
 /// Time limit for all changes, and until the watchers have them.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Delay between two attempts to open a stream.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// A device of Dov, who only watches.
 struct Watcher {
@@ -135,12 +134,7 @@ async fn watchers_match_a_fresh_read_when_the_leader_crashes() -> Result<()> {
         let ended = moving.follow().await;
         ensure!(ended.is_err(), "the stream outlived its node");
         // A node cannot open a stream while the user's shard has no leader.
-        moving.session = loop {
-            if let Ok(session) = watch(&spare, "laptop").await {
-                break session;
-            }
-            sleep(RETRY_AFTER).await;
-        };
+        moving.session = eventually(LIMIT, async || watch(&spare, "laptop").await).await?;
         moving.follow().await
     };
     let all = async { tokio::try_join!(edit_and_kill, bea, cem, staying.follow(), reconnect) };

@@ -20,11 +20,12 @@ use base64::engine::general_purpose::STANDARD;
 use carillon_client::proto::webhook_event::Event;
 use carillon_client::proto::{QuietHours, UserSettings};
 use carillon_client::{Api, BackendClient, Client, Credentials, Range, text};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, since_epoch};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 const SECRET: &[u8] = b"not so secret: a test's";
 const GROUP: &str = "team";
@@ -34,8 +35,6 @@ const EVENT_LIMIT: Duration = Duration::from_secs(60);
 const QUIET: Duration = Duration::from_secs(6);
 /// Text of messages that the backend always rejects.
 const POISON: &str = "poison";
-/// Interval between two checks.
-const PAUSE: Duration = Duration::from_millis(100);
 /// Messages before a node is killed, and again before it restarts.
 const MESSAGES: u32 = 20;
 
@@ -151,19 +150,22 @@ impl ReceivedEvents {
     }
 }
 
-/// Starts a cluster that sends these events.
+/// Starts a cluster that sends these events. `review` has further settings of the review webhook;
+/// with `None` there is no review.
 async fn cluster(
     told: &ReceivedEvents,
-    events: &str,
+    events: &[&str],
+    review: Option<&str>,
 ) -> Result<(Cluster, tempfile::NamedTempFile)> {
     let mut secret = tempfile::NamedTempFile::new()?;
     writeln!(secret, "whsec_{}", STANDARD.encode(SECRET))?;
+    let (url, path) = (format!("http://{}", told.address), secret.path());
+    let review = review.map(|more| format!("[webhooks.review]\nurl = \"{url}/review\"\n{more}\n"));
     let options = ClusterOptions {
         shards: 4,
         extra_config: format!(
-            "\n[webhooks]\nurl = \"http://{}/events\"\nsecret_file = {:?}\nevents = [{events}]\n",
-            told.address,
-            secret.path()
+            "\n[webhooks]\nurl = \"{url}/events\"\nsecret_file = {path:?}\nevents = {events:?}\n{}",
+            review.unwrap_or_default()
         ),
         ..ClusterOptions::default()
     };
@@ -205,22 +207,22 @@ fn body(message: &Value) -> &str {
 #[tokio::test(flavor = "multi_thread")]
 async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
     let mut told = ReceivedEvents::listen().await?;
-    let (mut cluster, _secret) = cluster(&told, "\"message_created\"").await?;
+    let (mut cluster, _secret) = cluster(&told, &["message_created"], None).await?;
     let ann = api(&cluster, "ann")?;
     ann.create_group(Some(GROUP.into()), GROUP, &["bob"])
         .await?;
     let server = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
     let event_of = |seq: u64| (format!("message_created/{GROUP}/{seq}"), POISON.to_owned());
     let first_rejected = event_of(ann.send(GROUP, text(POISON)).await?.seq);
-    let listed = async {
-        while rejected(&server).await? != [first_rejected.clone()] {
-            sleep(PAUSE).await;
-        }
-        anyhow::Ok(())
-    };
-    timeout(EVENT_LIMIT, listed)
-        .await
-        .context("the rejected event is not in the dead letters")??;
+    eventually(EVENT_LIMIT, async || {
+        let listed = rejected(&server).await?;
+        ensure!(
+            listed == [first_rejected.clone()],
+            "dead letters: {listed:?}"
+        );
+        Ok(())
+    })
+    .await?;
     let mut sent = Vec::new();
     let mut say = async |words: &str| -> Result<()> {
         sent.push(ann.send(GROUP, text(words)).await?.seq);
@@ -269,7 +271,7 @@ async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn missed_events_are_sent_for_offline_users_only() -> Result<()> {
     let mut told = ReceivedEvents::listen().await?;
-    let (cluster, _secret) = cluster(&told, "\"message_missed\"").await?;
+    let (cluster, _secret) = cluster(&told, &["message_missed"], None).await?;
     let addresses = cluster.client_addresses();
     let bob = Client::builder(addresses.clone())
         .user("bob")
@@ -311,7 +313,7 @@ async fn missed_events_are_quiet_in_the_time_zone_of_the_user() -> Result<()> {
     /// India is 5:30 hours ahead of UTC all year.
     const AHEAD_MINUTES: u64 = 330;
     let mut told = ReceivedEvents::listen().await?;
-    let (cluster, _secret) = cluster(&told, "\"message_missed\"").await?;
+    let (cluster, _secret) = cluster(&told, &["message_missed"], None).await?;
     let in_india = since_epoch().as_secs() / 60 + AHEAD_MINUTES;
     let around_now = QuietHours {
         from_minute: ((in_india - 60) % DAY_MINUTES) as u32,
@@ -336,7 +338,7 @@ async fn missed_events_are_quiet_in_the_time_zone_of_the_user() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn annotated_events_report_each_reaction_and_pin() -> Result<()> {
     let mut told = ReceivedEvents::listen().await?;
-    let (cluster, _secret) = cluster(&told, "\"message_annotated\"").await?;
+    let (cluster, _secret) = cluster(&told, &["message_annotated"], None).await?;
     let (ann, bob) = (api(&cluster, "ann")?, api(&cluster, "bob")?);
     ann.create_group(Some(GROUP.into()), GROUP, &["bob"])
         .await?;
@@ -385,19 +387,8 @@ async fn review(
 #[tokio::test(flavor = "multi_thread")]
 async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
     let told = ReceivedEvents::listen().await?;
-    let mut secret = tempfile::NamedTempFile::new()?;
-    writeln!(secret, "whsec_{}", STANDARD.encode(SECRET))?;
-    let options = ClusterOptions {
-        shards: 4,
-        extra_config: format!(
-            "\n[webhooks]\nurl = \"http://{0}/events\"\nsecret_file = {1:?}\nevents = []\n\
-             [webhooks.review]\nurl = \"http://{0}/review\"\nfailure_policy = \"reject\"\n",
-            told.address,
-            secret.path()
-        ),
-        ..ClusterOptions::default()
-    };
-    let cluster = Cluster::start(options).await?;
+    let policy = Some("failure_policy = \"reject\"");
+    let (cluster, _secret) = cluster(&told, &[], policy).await?;
     let ann = api(&cluster, "ann")?;
     let client = Client::builder(cluster.client_addresses())
         .user("bob")
@@ -447,20 +438,8 @@ async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn read_and_presence_events_are_sent_and_unreviewed_messages_accepted() -> Result<()> {
     let mut told = ReceivedEvents::listen().await?;
-    let mut secret = tempfile::NamedTempFile::new()?;
-    writeln!(secret, "whsec_{}", STANDARD.encode(SECRET))?;
-    let options = ClusterOptions {
-        shards: 4,
-        extra_config: format!(
-            "\n[webhooks]\nurl = \"http://{0}/events\"\nsecret_file = {1:?}\n\
-             events = [\"message_read\", \"presence_changed\"]\n\
-             [webhooks.review]\nurl = \"http://{0}/review\"\n",
-            told.address,
-            secret.path()
-        ),
-        ..ClusterOptions::default()
-    };
-    let cluster = Cluster::start(options).await?;
+    let events = ["message_read", "presence_changed"];
+    let (cluster, _secret) = cluster(&told, &events, Some("")).await?;
     let ann = api(&cluster, "ann")?;
     ann.create_group(Some(GROUP.into()), GROUP, &["bob"])
         .await?;

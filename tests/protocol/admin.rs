@@ -8,14 +8,12 @@ use carillon_proto::admin::{
     ListShardsRequest, TransferLeaderRequest, replica_status::Role,
 };
 use carillon_tests::harness::http_get;
-use carillon_tests::rpc;
-use tokio::time::{Instant, sleep};
+use carillon_tests::{eventually, rpc};
 use tonic::Code;
 
 use crate::fixtures::Cast;
 
 const LIMIT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::test]
 async fn all_nodes_report_the_same_cluster() -> Result<()> {
@@ -25,16 +23,14 @@ async fn all_nodes_report_the_same_cluster() -> Result<()> {
     for node in 1..=3 {
         let mut admin = cast.cluster.admin_of(node)?;
         // Leadership of a shard may just be moving to another node.
-        let deadline = Instant::now() + LIMIT;
-        let cluster = loop {
+        let cluster = eventually(LIMIT, async || {
             let cluster = admin.get_cluster(GetClusterRequest {}).await?.into_inner();
-            if cluster.shards_with_leader == cluster.shards || Instant::now() > deadline {
-                break cluster;
-            }
-            sleep(POLL_INTERVAL).await;
-        };
+            ensure!(cluster.shards_with_leader == 6, "{cluster:?}");
+            Ok(cluster)
+        });
+        let cluster = cluster.await?;
         assert_eq!((cluster.nodes, cluster.nodes_up), (3, 3));
-        assert_eq!((cluster.shards, cluster.shards_with_leader), (6, 6));
+        assert_eq!(cluster.shards, 6);
         assert_eq!(
             (cluster.replication_factor, cluster.answering_node_id),
             (3, node)

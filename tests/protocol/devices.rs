@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::v1::{self, BlockMode, disconnect, server_frame};
-use carillon_tests::rpc;
-use tokio::time::{Instant, sleep};
+use carillon_tests::{eventually, rpc};
 use tonic::Code;
 
 use crate::fixtures::Cast;
 
 /// Time limit until a node has reported a device to the user's shard.
 const TOLD_LIMIT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 async fn presence(cast: &Cast, reader: &str, user: &str) -> Result<v1::Presence> {
     let request = v1::GetPresenceRequest {
@@ -33,15 +31,12 @@ async fn devices(cast: &Cast, user: &str) -> Result<Vec<v1::Device>> {
 
 /// Polls, because there is no event when a node has reported a device.
 async fn until_online(cast: &Cast, user: &str, online: bool) -> Result<v1::Presence> {
-    let began = Instant::now();
-    loop {
+    eventually(TOLD_LIMIT, async || {
         let seen = presence(cast, "somebody", user).await?;
-        if seen.online == online && seen.last_seen_ms > 0 {
-            return Ok(seen);
-        }
-        ensure!(began.elapsed() < TOLD_LIMIT, "{user} is {seen:?}");
-        sleep(POLL_INTERVAL).await;
-    }
+        ensure!(seen.online == online && seen.last_seen_ms > 0, "{seen:?}");
+        Ok(seen)
+    })
+    .await
 }
 
 #[tokio::test]

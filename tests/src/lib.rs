@@ -23,3 +23,6 @@ pub mod session;
 pub mod timeline;
 pub mod times;
 pub mod verify;
+mod wait;
+
+pub use wait::eventually;

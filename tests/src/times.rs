@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use carillon_proto::v1;
 use futures_util::future::try_join_all;
-use tokio::time::{Instant, sleep};
 
+use crate::eventually;
 use crate::harness::since_epoch;
 use crate::load::{Load, is_transient};
 use crate::rpc::{self, Chat};
@@ -18,7 +18,6 @@ const ERROR_MS_MAX: i64 = 3_000;
 const CONVERSATIONS: u32 = 16;
 /// Time limit for a call with its retries, and for a due timer.
 const DONE_LIMIT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SCHEDULED: &str = "scheduled";
 const EXPIRING: &str = "expiring";
 
@@ -36,15 +35,13 @@ async fn call<Q: Clone, A>(
     (user, request): (&str, Q),
     method: impl AsyncFn(&mut Chat, tonic::Request<Q>) -> tonic::Result<tonic::Response<A>>,
 ) -> Result<A> {
-    let deadline = Instant::now() + DONE_LIMIT;
-    loop {
+    let answer = eventually(DONE_LIMIT, async || {
         match method(&mut chat.clone(), rpc::as_user(user, request.clone())).await {
-            Ok(answer) => return Ok(answer.into_inner()),
-            Err(status) if is_transient(status.code()) && Instant::now() < deadline => {}
-            Err(status) => return Err(status.into()),
+            Err(status) if is_transient(status.code()) => Err(status.into()),
+            answer => Ok(answer),
         }
-        sleep(POLL_INTERVAL).await;
-    }
+    });
+    Ok(answer.await??.into_inner())
 }
 
 async fn newest(chat: &Chat, user: &str, conversation: &str) -> Result<Vec<v1::Message>> {
@@ -153,12 +150,13 @@ impl TimedMessages {
 
     /// Waits until all timers have run, and checks them like [`TimedMessages::check`].
     pub async fn wait_done(&self, chat: &Chat, skipped_ms: i64) -> Result<()> {
-        let deadline = Instant::now() + DONE_LIMIT;
-        while !self.check(chat, skipped_ms).await? {
-            ensure!(Instant::now() < deadline, "due timers have not run");
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
+        eventually(DONE_LIMIT, async || {
+            match self.check(chat, skipped_ms).await {
+                Ok(false) => bail!("due timers have not run"),
+                checked => Ok(checked.map(drop)),
+            }
+        })
+        .await?
     }
 }
 

@@ -8,14 +8,18 @@
 //! `delay(ms)`. With `@n`, only the n-th hit of the point fires, counted from 1. Without it, every
 //! hit fires.
 //!
+//! A test can also arm points while the process runs. `CARILLON_FAILPOINTS_DIR` names a directory.
+//! A point that finds a subdirectory with its name there removes it, and crashes.
+//!
 //! Failpoints of this crate: `log.before_write`, `log.after_partial_write` (half of the batch is
 //! written), `log.after_write`, `log.before_sync`, `log.after_sync`, `log.rotate`,
 //! `log.delete_segment`.
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::OnceLock;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
 /// The environment variable that configures the failpoints.
@@ -26,6 +30,8 @@ const OFF: u8 = 1;
 const ON: u8 = 2;
 
 static STATE: AtomicU8 = AtomicU8::new(UNREAD);
+static ARMED_DIR: LazyLock<Option<PathBuf>> =
+    LazyLock::new(|| std::env::var_os("CARILLON_FAILPOINTS_DIR").map(PathBuf::from));
 static CONFIGURED: OnceLock<Result<HashMap<String, Point>, FailpointError>> = OnceLock::new();
 
 /// `CARILLON_FAILPOINTS` is malformed.
@@ -73,14 +79,16 @@ struct Point {
     hits: AtomicU64,
 }
 
-/// Reads the environment variable now. A binary calls this at its start and logs a warning if it
-/// returns `true`: at least one failpoint is on.
+/// Reads the environment variables now. A binary calls this at its start and logs a warning if it
+/// returns `true`: a failpoint can fire.
 ///
 /// # Errors
 /// If the variable is malformed. All failpoints are then off.
 pub fn init() -> Result<bool, FailpointError> {
     let configured = CONFIGURED.get_or_init(|| parse(&std::env::var(VARIABLE).unwrap_or_default()));
-    let on = configured.as_ref().is_ok_and(|points| !points.is_empty());
+    let on = configured
+        .as_ref()
+        .is_ok_and(|points| !points.is_empty() || ARMED_DIR.is_some());
     STATE.store(if on { ON } else { OFF }, Relaxed);
     configured.as_ref().map(|_| on).map_err(Clone::clone)
 }
@@ -122,6 +130,11 @@ fn due_configured(name: &str) -> Option<Action> {
         tracing::error!(%error, variable = VARIABLE, "failpoints disabled: invalid configuration");
     }
     let points = CONFIGURED.get()?.as_ref().ok()?;
+    if let Some(armed) = &*ARMED_DIR
+        && std::fs::remove_dir(armed.join(name)).is_ok()
+    {
+        return Some(Action::Crash);
+    }
     let point = points.get(name)?;
     let hit = point.hits.fetch_add(1, Relaxed) + 1;
     point

@@ -148,7 +148,7 @@ fn run(config: Config) -> anyhow::Result<ExitCode> {
         carillon_base::exit::die(&format!("panic: {panic}\n{trace}"));
     }));
     if carillon_log::failpoint::init()? {
-        tracing::warn!("CARILLON_FAILPOINTS is set: this node will fail on purpose");
+        tracing::warn!("failpoints are on: this node will fail on purpose");
     }
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if config.worker_threads > 0 {

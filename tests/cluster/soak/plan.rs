@@ -3,10 +3,14 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use carillon_tests::harness::{ClockFault, may_mount};
+use carillon_tests::harness::may_mount;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
+
+use super::name_of;
+use crate::crash_points::{Crash, Trigger};
+use crate::faults::Fault;
 
 /// Number of rounds of a run. The checker's time and memory grow with its length.
 const ROUNDS: usize = 3;
@@ -21,76 +25,12 @@ const DELAY_MS: RangeInclusive<u64> = 0..=800;
 const DURATION_MS: RangeInclusive<u64> = 200..=8_000;
 /// One of this many rounds cuts the power of all nodes.
 const OUTAGE_ONE_OF: u32 = 6;
+/// The probability that a round also has a crash at a failpoint.
+const CRASH_PROBABILITY: f64 = 0.6;
+/// Failpoints that need more data or more time than a round has.
+const RARE_POINTS: [&str; 2] = ["log.rotate", "cold.collect"];
 /// Free space of a full disk: none, less than half of the node's reserve, and less than all of it.
 const FREE_BYTES: [u64; 3] = [0, 16 << 20, 36 << 20];
-/// The delay of a slow link, in milliseconds: up to more than an election timeout.
-const LINK_DELAY_MS: RangeInclusive<u64> = 10..=1_000;
-const DAY_MS: i64 = 24 * 3_600_000;
-
-/// Failpoints that traffic, flushes, splits, merges, moves, offloading and backups reach.
-const CRASH_POINTS: [&str; 26] = [
-    "log.before_write",
-    "log.after_partial_write",
-    "log.before_sync",
-    "log.after_sync",
-    "store.before_commit",
-    "store.before_flush",
-    "store.after_flush",
-    "store.snapshot.file",
-    "store.install.marker",
-    "store.install.ingested",
-    "shard.split_applied",
-    "node.split.adopted",
-    "shard.prepared",
-    "shard.merge_committing",
-    "shard.merge_committed",
-    "node.merge.durable",
-    "node.replica.log_removed",
-    "controller.started",
-    "controller.voters_changed",
-    "controller.transferred",
-    "cold.uploaded",
-    "cold.verified",
-    "cold.offloaded",
-    "cold.rehydrated",
-    "archive.copied",
-    "backup.chunk",
-];
-
-/// A fault of one node.
-#[derive(Debug, Clone, Copy)]
-pub enum Fault {
-    /// SIGKILL.
-    Kill,
-    /// SIGKILL, and the disk loses unsynced changes.
-    PowerCut,
-    /// SIGTERM.
-    Stop,
-    /// SIGSTOP.
-    Pause,
-    /// The node restarts, and loses its power at this failpoint.
-    Crash(&'static str),
-    /// Each sync takes long.
-    SlowDisk,
-    /// No sync returns.
-    HangingDisk,
-    /// Each sync fails. Then the node loses its power.
-    FailingDisk,
-    /// Its packets to the other nodes take this long.
-    SlowLinks(Duration),
-    /// Another program fills the disk, except for this many bytes.
-    FullDisk(u64),
-    /// The node never returns. A new one replaces it.
-    Loss,
-    /// All links to other nodes are cut.
-    Isolation,
-    /// The other nodes receive nothing from the node.
-    OneWayCut,
-    /// The link to the next node is cut.
-    LinkCut,
-    /// The wall clock is wrong.
-    WrongClock(ClockFault),
-}
 
 /// An admin operation. A shard is given by a number, modulo the number of shards at that time.
 #[derive(Debug, Clone, Copy)]
@@ -107,6 +47,7 @@ pub enum Operation {
 /// Operations, and the faults that hit them.
 #[derive(Debug)]
 pub struct Round {
+    pub crash: Option<Crash>,
     pub operations: Vec<Operation>,
     pub delay: Duration,
     /// At most one for each node.
@@ -130,77 +71,92 @@ pub struct Plan {
     /// The devices send ten times as often.
     pub has_heavy_load: bool,
     pub rounds: Vec<Round>,
+    /// The names of all faults and failpoints that the plan could have had.
+    pub possible: Vec<String>,
 }
 
 impl Plan {
     pub fn new(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = rng.random_range(3..=5);
-        let has_small_disks = rng.random_bool(0.5) && may_mount();
-        let mut rounds: Vec<Round> = (0..ROUNDS)
-            .map(|_| round(&mut rng, nodes, has_small_disks))
-            .collect();
-        // Only in the last round, because the others choose among the first nodes.
-        if let Some(last) = rounds.last_mut().filter(|_| rng.random_bool(0.3)) {
-            last.faults[0].1 = Fault::Loss;
-        }
-        Self {
+        let mut plan = Self {
             nodes,
             shards: 1 << rng.random_range(0..=4),
             has_short_logs: rng.random_bool(0.5),
-            has_small_disks,
+            has_small_disks: rng.random_bool(0.5) && may_mount(),
             has_standby: rng.random_bool(0.3),
             has_heavy_load: rng.random_bool(0.1),
-            rounds,
+            rounds: Vec::new(),
+            possible: Vec::new(),
+        };
+        plan.rounds = (0..ROUNDS).map(|_| plan.round(&mut rng)).collect();
+        // Only in the last round, because the others choose among the first nodes.
+        if rng.random_bool(0.3) {
+            plan.rounds[ROUNDS - 1].faults[0].1 = Fault::Loss;
         }
+        let faults = plan.faults(&mut rng).into_iter().map(name_of);
+        let points = plan.crashes(&mut rng).into_iter();
+        plan.possible = faults
+            .chain(points.map(|one| one.point.to_owned()))
+            .collect();
+        plan
     }
-}
 
-fn round(rng: &mut StdRng, nodes: u64, has_small_disks: bool) -> Round {
-    let mut victims: Vec<u64> = (1..=nodes).collect();
-    victims.shuffle(rng);
-    let faults = if rng.random_ratio(1, OUTAGE_ONE_OF) {
-        victims
-            .iter()
-            .map(|node| (*node, Fault::PowerCut))
-            .collect()
-    } else {
-        let victims = victims[..rng.random_range(1..=FAULTS_MAX)].iter();
-        // Nothing protects a cluster from a majority of wrong clocks.
-        let victims = victims.enumerate();
-        victims
-            .map(|(at, node)| (*node, fault(rng, at == 0, has_small_disks)))
-            .collect()
-    };
-    let operations = 0..rng.random_range(0..=OPERATIONS_MAX);
-    Round {
-        operations: operations.map(|_| operation(rng, nodes)).collect(),
-        delay: Duration::from_millis(rng.random_range(DELAY_MS)),
-        faults,
-        store_errors: rng.random_bool(0.25).then(|| rng.random()),
-        duration: Duration::from_millis(rng.random_range(DURATION_MS)),
+    fn faults(&self, rng: &mut StdRng) -> Vec<Fault> {
+        let mut faults = Fault::all(rng);
+        if self.has_small_disks {
+            faults.extend(FREE_BYTES.map(Fault::FullDisk));
+        }
+        faults
     }
-}
 
-fn fault(rng: &mut StdRng, may_be_clock: bool, has_small_disks: bool) -> Fault {
-    if has_small_disks && rng.random_bool(0.2) {
-        return Fault::FullDisk(*FREE_BYTES.choose(rng).expect("there are sizes"));
+    /// Returns the crashes that this cluster can reach within a round.
+    fn crashes(&self, rng: &mut StdRng) -> Vec<Crash> {
+        let mut crashes = Crash::all(&Vec::from_iter(1..=self.nodes), rng);
+        crashes.retain(|crash| match crash.trigger {
+            _ if RARE_POINTS.contains(&crash.point) => false,
+            Trigger::Snapshot => self.has_short_logs,
+            Trigger::Move => self.nodes > 3,
+            Trigger::Merge => self.shards > 1,
+            Trigger::Archive if crash.point.starts_with("archive.") => self.has_standby,
+            _ => true,
+        });
+        crashes
     }
-    match rng.random_range(0..if may_be_clock { 16 } else { 14 }) {
-        0 => Fault::Kill,
-        1 => Fault::Stop,
-        2 => Fault::Pause,
-        3..=5 => Fault::Crash(CRASH_POINTS.choose(rng).expect("there are failpoints")),
-        6 => Fault::SlowDisk,
-        7 => Fault::Isolation,
-        8 => Fault::OneWayCut,
-        9 => Fault::LinkCut,
-        10 => Fault::PowerCut,
-        11 => Fault::HangingDisk,
-        12 => Fault::FailingDisk,
-        13 => Fault::SlowLinks(Duration::from_millis(rng.random_range(LINK_DELAY_MS))),
-        14 => Fault::WrongClock(ClockFault::shifted(rng.random_range(-40..=40) * DAY_MS)),
-        _ => Fault::WrongClock(ClockFault::drifting(rng.random_range(-100..=200))),
+
+    fn round(&self, rng: &mut StdRng) -> Round {
+        let mut victims: Vec<u64> = (1..=self.nodes).collect();
+        victims.shuffle(rng);
+        let mut faults = self.faults(rng);
+        if rng.random_ratio(1, OUTAGE_ONE_OF) {
+            faults = vec![Fault::PowerCut];
+        } else {
+            victims.truncate(rng.random_range(1..=FAULTS_MAX));
+        }
+        let faults = victims.into_iter().map(|node| {
+            let fault = *faults.choose(rng).expect("there are faults");
+            // Nothing protects a cluster from a majority of wrong clocks.
+            faults.retain(|later| !matches!(later, Fault::WrongClock(_)));
+            (node, fault)
+        });
+        let faults = faults.collect();
+        let crash = self.crashes(rng).choose(rng).copied();
+        let crash = crash.filter(|_| rng.random_bool(CRASH_PROBABILITY));
+        let operations = 0..rng.random_range(0..=OPERATIONS_MAX);
+        let mut operations: Vec<_> = operations.map(|_| operation(rng, self.nodes)).collect();
+        operations.extend(
+            crash
+                .filter(|one| one.trigger == Trigger::Archive)
+                .map(|_| Operation::Backup),
+        );
+        Round {
+            crash,
+            operations,
+            delay: Duration::from_millis(rng.random_range(DELAY_MS)),
+            faults,
+            store_errors: rng.random_bool(0.25).then(|| rng.random()),
+            duration: Duration::from_millis(rng.random_range(DURATION_MS)),
+        }
     }
 }
 

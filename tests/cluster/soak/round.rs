@@ -1,32 +1,33 @@
 //! Plays one round of a soak run: starts its operations, injects its faults, ends them, and waits
 //! until the cluster has recovered.
 
-use std::os::unix::process::ExitStatusExt as _;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::ClientError;
 use carillon_proto::admin::{Backup, NodeState};
 use carillon_tests::bucket::Bucket;
-use carillon_tests::harness::{ClockFault, Cluster, RESTART_LIMIT, Syncs, fill_disk_except};
+use carillon_tests::eventually;
+use carillon_tests::harness::{Cluster, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::rpc::{self, Chat};
 use carillon_tests::times::{TimedMessages, check_dates};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
-use super::count;
-use super::plan::{Fault, Operation, Round};
+use super::plan::{Operation, Round};
+use super::{count, name_of};
 use crate::backup::{try_backup, verify};
+use crate::crash_points::activate;
+use crate::faults::Fault;
 use crate::tiers::admin;
 
 /// Time limit from the end of the faults until all operations have ended.
 const SETTLE_LIMIT: Duration = Duration::from_secs(120);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time from the start of a round until its timers are due: mostly during its faults.
 const TIMERS_AFTER_S: u32 = 3;
-const SLOW_SYNC: Duration = Duration::from_millis(200);
+/// Time after the faults in which a node may still reach its failpoint.
+const CRASH_WAIT: Duration = Duration::from_secs(3);
 const BACKUPS: &str = "s3://chat/backups";
 
 /// The parts of a run that can fail on purpose, and the backups that are running.
@@ -45,7 +46,12 @@ impl<'a> Injector<'a> {
 
     pub async fn play(&mut self, cluster: &mut Cluster, load: &Load, round: &Round) -> Result<()> {
         let timers = TimedMessages::create(&chat(cluster)?, TIMERS_AFTER_S).await?;
-        arm_failpoints(cluster, round).await;
+        if let Some(crash) = round.crash {
+            crash.arm(cluster)?;
+            if let Err(error) = crash.provoke(cluster).await {
+                println!("{}: {error:#}", crash.point);
+            }
+        }
         if let Some(seed) = round.store_errors {
             self.bucket.fail(seed);
             count("StoreErrors", 1);
@@ -53,20 +59,19 @@ impl<'a> Injector<'a> {
         for operation in &round.operations {
             // The cluster rejects an operation that is unsafe or impossible now.
             match self.start(cluster, *operation).await {
-                Ok(()) => count(operation, 1),
+                Ok(()) => count(&name_of(operation), 1),
                 Err(error) => println!("{operation:?}: {error:#}"),
             }
         }
         sleep(round.delay).await;
         for (node, fault) in &round.faults {
-            self.inject(cluster, *node, *fault).await?;
+            let injected = fault.inject(cluster, *node).await;
+            unless_crashed(injected, cluster, *node)?;
+            count(&name_of(fault), 1);
         }
         sleep(round.duration).await;
-        cluster.network()?.heal_all()?;
         self.bucket.recover();
-        for (node, fault) in &round.faults {
-            self.heal(cluster, *node, *fault).await?;
-        }
+        heal(cluster, round).await?;
         recover(cluster, round).await?;
         load.wait_progress().await?;
         timers.wait_done(&chat(cluster)?, 0).await?;
@@ -101,58 +106,6 @@ impl<'a> Injector<'a> {
         }
     }
 
-    async fn inject(&mut self, cluster: &mut Cluster, node: u64, fault: Fault) -> Result<()> {
-        let nodes = cluster.node_ids();
-        let mut others = nodes.iter().filter(|other| **other != node);
-        let network = cluster.network()?;
-        match fault {
-            Fault::Kill | Fault::Loss => cluster.kill9(node).await,
-            Fault::Stop => cluster.stop_gracefully(node).await,
-            Fault::Pause => cluster.pause(node),
-            Fault::PowerCut => cluster.cut_power(&[node], &[]).await,
-            Fault::Crash(_) => Ok(()),
-            Fault::SlowDisk => cluster.set_syncs(node, Syncs::Slow(SLOW_SYNC)),
-            Fault::HangingDisk => cluster.set_syncs(node, Syncs::Hanging),
-            Fault::FailingDisk => cluster.set_syncs(node, Syncs::Failing),
-            Fault::SlowLinks(delay) => cluster.delay_packets(node, delay),
-            Fault::FullDisk(free_bytes) => fill_disk_except(&ballast(cluster, node), free_bytes),
-            Fault::Isolation => others.try_for_each(|other| network.cut(node, *other)),
-            Fault::OneWayCut => others.try_for_each(|other| network.cut_one_way(node, *other)),
-            Fault::LinkCut => network.cut(node, node % nodes.len() as u64 + 1),
-            Fault::WrongClock(fault) => cluster.set_clock(node, fault),
-        }
-    }
-
-    async fn heal(&mut self, cluster: &mut Cluster, node: u64, fault: Fault) -> Result<()> {
-        match fault {
-            Fault::Crash(_) if cluster.node(node).is_up() => count(Fault::PowerCut, 1),
-            _ => count(fault, 1),
-        }
-        match fault {
-            Fault::Kill | Fault::PowerCut | Fault::Stop => cluster.spawn(node),
-            Fault::Pause => cluster.resume(node),
-            Fault::SlowDisk | Fault::HangingDisk => cluster.set_syncs(node, Syncs::Normal),
-            Fault::SlowLinks(_) => cluster.delay_packets(node, Duration::ZERO),
-            Fault::FailingDisk => {
-                cluster.cut_power(&[node], &[]).await?;
-                cluster.set_syncs(node, Syncs::Normal)?;
-                cluster.spawn(node)
-            }
-            Fault::Crash(_) => {
-                cluster.cut_power(&[node], &[]).await?;
-                let status = cluster.wait_exit(node, RESTART_LIMIT).await?;
-                ensure!(
-                    status.signal() == Some(libc::SIGKILL),
-                    "node {node} exited with {status}"
-                );
-                cluster.spawn(node)
-            }
-            Fault::FullDisk(_) => Ok(std::fs::remove_file(ballast(cluster, node))?),
-            Fault::Loss | Fault::Isolation | Fault::OneWayCut | Fault::LinkCut => Ok(()),
-            Fault::WrongClock(_) => cluster.set_clock(node, ClockFault::default()),
-        }
-    }
-
     /// A fault may fail a backup. But a backup that reports success must be complete.
     async fn check_backups(&mut self, cluster: &Cluster) -> Result<()> {
         let ended = timeout(SETTLE_LIMIT, std::mem::take(&mut self.backups).join_all()).await;
@@ -174,28 +127,44 @@ fn chat(cluster: &Cluster) -> Result<Chat> {
     rpc::chat(&cluster.client_addresses()[0])
 }
 
-fn ballast(cluster: &Cluster, node: u64) -> PathBuf {
-    cluster.node(node).data_dir().join("ballast")
+/// A fault may fail on a node that has crashed at its failpoint.
+fn unless_crashed(result: Result<()>, cluster: &Cluster, node: u64) -> Result<()> {
+    result.or_else(|error| {
+        cluster
+            .crashed_ids()
+            .contains(&node)
+            .then_some(())
+            .ok_or(error)
+    })
 }
 
-/// Restarts the nodes whose faults are failpoints.
-async fn arm_failpoints(cluster: &mut Cluster, round: &Round) {
+fn lost_node(round: &Round) -> Option<u64> {
+    let mut faults = round.faults.iter();
+    faults.find_map(|(node, fault)| matches!(fault, Fault::Loss).then_some(*node))
+}
+
+/// Ends the faults, and starts the nodes that have crashed at their failpoint, after a power cut.
+async fn heal(cluster: &mut Cluster, round: &Round) -> Result<()> {
     for (node, fault) in &round.faults {
-        let Fault::Crash(point) = fault else { continue };
-        let failpoints = format!("{point}=crash@1");
-        // The node may reach its failpoint before it is ready.
-        if let Err(error) = cluster.kill_and_restart(*node, &failpoints).await {
-            println!("{error:#}");
-        }
+        let healed = fault.heal(cluster, *node).await;
+        unless_crashed(healed, cluster, *node)?;
     }
+    let Some(crash) = round.crash else {
+        return Ok(());
+    };
+    if cluster.wait_crash(CRASH_WAIT).await.is_ok() {
+        count(crash.point, 1);
+    }
+    let mut crashed = cluster.disarm()?;
+    crashed.retain(|node| Some(*node) != lost_node(round));
+    cluster.cut_power(&crashed, &[]).await?;
+    crashed.into_iter().try_for_each(|node| cluster.spawn(node))
 }
 
 /// Does what the operator would do after the faults, and waits until all operations have ended.
 async fn recover(cluster: &mut Cluster, round: &Round) -> Result<()> {
-    let mut faults = round.faults.iter();
-    let lost = faults.find_map(|(node, fault)| matches!(fault, Fault::Loss).then_some(*node));
-    if let Some(lost) = lost {
-        eventually(cluster, round, async |cluster| {
+    if let Some(lost) = lost_node(round) {
+        retry(cluster, round, async |cluster| {
             cluster.mark_lost(lost).await
         })
         .await?;
@@ -205,51 +174,32 @@ async fn recover(cluster: &mut Cluster, round: &Round) -> Result<()> {
             activate(cluster).await?;
             cluster.remove_node(lost).await
         };
-        eventually(cluster, round, remove).await?;
+        retry(cluster, round, remove).await?;
     }
-    eventually(cluster, round, settle).await
+    let settle = async |cluster: &Cluster| {
+        cluster.wait_all_ready(RESTART_LIMIT).await?;
+        activate(cluster).await?;
+        cluster.wait_idle(Duration::ZERO).await?;
+        cluster.wait_all_leaders(RESTART_LIMIT).await
+    };
+    retry(cluster, round, settle).await
 }
 
 /// Repeats a step until it succeeds. Restarts the nodes that a full disk has ended.
-async fn eventually(
+async fn retry(
     cluster: &mut Cluster,
     round: &Round,
     step: impl AsyncFn(&Cluster) -> Result<()>,
 ) -> Result<()> {
-    let deadline = Instant::now() + SETTLE_LIMIT;
-    while let Err(error) = step(cluster).await {
-        ensure!(Instant::now() < deadline, "not settled: {error:#}");
+    eventually(SETTLE_LIMIT, async || {
         for (node, fault) in &round.faults {
             if matches!(fault, Fault::FullDisk(_)) && !cluster.node(*node).is_up() {
-                let log = cluster.node(*node).log_text();
-                ensure!(
-                    log.contains("No space left on device"),
-                    "node {node} has exited"
-                );
+                let reason = "No space left on device";
+                cluster.wait_log(*node, reason, Duration::ZERO).await?;
                 cluster.spawn(*node)?;
             }
         }
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
-}
-
-async fn activate(cluster: &Cluster) -> Result<()> {
-    for node in cluster.node_ids() {
-        ensure!(cluster.node(node).is_up(), "node {node} has exited");
-        if cluster.node_status(node).await?.state() != NodeState::Active {
-            cluster.set_node_state(node, NodeState::Active).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Reactivates all nodes. Fails while an operation runs, or a shard has no leader.
-async fn settle(cluster: &Cluster) -> Result<()> {
-    activate(cluster).await?;
-    cluster.wait_all_ready(RESTART_LIMIT).await?;
-    ensure!(cluster.no_splits().await?, "a split is running");
-    cluster.wait_no_merges(Duration::ZERO).await?;
-    cluster.wait_no_moves(Duration::ZERO).await?;
-    cluster.wait_all_leaders(RESTART_LIMIT).await
+        step(cluster).await
+    })
+    .await
 }

@@ -7,7 +7,7 @@ mod splits_and_merges;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use carillon_proto::ACTOR_METADATA_KEY;
 use carillon_proto::admin::{
     BenchmarkReplicationRequest, ClusterSettings, Event, FinalizeUpgradeRequest, GetClusterRequest,
@@ -21,6 +21,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Endpoint;
 
 use super::Cluster;
+use crate::eventually;
 use crate::rpc::{self, Admin};
 
 /// The actor that admin calls name.
@@ -44,19 +45,14 @@ fn call<T>(message: T) -> Request<T> {
 
 /// Repeats an idempotent call while a leader changes.
 async fn across_elections<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let deadline = tokio::time::Instant::now() + ADMIN_CALL_LIMIT;
     let is_election = |status: &tonic::Status| {
         status.code() == tonic::Code::Unavailable || status.message().contains("wait for a leader")
     };
-    loop {
-        match attempt().await {
-            Err(error)
-                if error.downcast_ref().is_some_and(is_election)
-                    && tokio::time::Instant::now() < deadline => {}
-            result => return result,
-        }
-        tokio::time::sleep(super::POLL_INTERVAL).await;
-    }
+    eventually(ADMIN_CALL_LIMIT, async || match attempt().await {
+        Err(error) if error.downcast_ref().is_some_and(is_election) => Err(error),
+        result => Ok(result),
+    })
+    .await?
 }
 
 impl Cluster {
@@ -77,7 +73,7 @@ impl Cluster {
     /// Returns a running node. It avoids those with failpoints, which may crash before they answer.
     fn admin_node(&self) -> Result<u64> {
         let up = self.up_ids().into_iter();
-        let safest = up.min_by_key(|id| self.node(*id).has_failpoints);
+        let safest = up.min_by_key(|id| self.node(*id).is_armed());
         safest.context("no node is up")
     }
 
@@ -96,6 +92,14 @@ impl Cluster {
     /// Returns all shards, including the meta group.
     pub async fn shards(&self) -> Result<Vec<ShardStatus>> {
         self.shards_seen_by(self.admin_node()?).await
+    }
+
+    /// Returns all shards except the meta group, in the order of their slots.
+    pub async fn data_shards(&self) -> Result<Vec<ShardStatus>> {
+        let mut shards = self.shards().await?;
+        shards.retain(|shard| shard.shard_id != 0);
+        shards.sort_by_key(|shard| shard.slot_first);
+        Ok(shards)
     }
 
     /// Returns all shards as one node sees them.
@@ -170,6 +174,20 @@ impl Cluster {
         let mut admin = self.admin()?;
         let answer = admin.list_moves(call(ListMovesRequest {}));
         Ok(answer.await?.into_inner())
+    }
+
+    /// Waits until no move, split or merge runs, and each shard has a leader. Returns the shards.
+    pub async fn wait_idle(&self, limit: Duration) -> Result<Vec<ShardStatus>> {
+        eventually(limit, async || {
+            let running = self.moves().await?;
+            let count = running.moves.len() + running.splits.len() + running.merges.len();
+            ensure!(count == 0, "operations are running: {running:?}");
+            let shards = self.data_shards().await?;
+            let leaderless = shards.iter().find(|shard| shard.leader_node_id == 0);
+            ensure!(leaderless.is_none(), "no leader: {leaderless:?}");
+            Ok(shards)
+        })
+        .await
     }
 
     /// Returns the cluster settings as one node knows them.

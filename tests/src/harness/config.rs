@@ -52,10 +52,7 @@ pub struct ClusterOptions {
     pub network: Option<Network>,
     /// Certificates and keys. Without them, the nodes run in development mode.
     pub secured: Option<Arc<ClusterCredentials>>,
-    /// Runs no other cluster at the same time: for tests that use the whole machine, or depend on
-    /// its speed.
-    pub alone: bool,
-    /// The second cluster of a test whose first one is `alone`.
+    /// The second cluster of a test. The simulation gives its nodes other machines.
     pub is_second: bool,
 }
 
@@ -72,7 +69,6 @@ impl Default for ClusterOptions {
             has_volumes: false,
             network: None,
             secured: None,
-            alone: false,
             is_second: false,
         }
     }
@@ -154,16 +150,15 @@ fn security(options: &ClusterOptions) -> String {
 
 /// Writes the `node.toml` of a node that joins a cluster.
 pub fn write_joining_toml(
-    path: &Path,
-    data_dir: &Path,
-    own: &Addresses,
+    node: &super::Node,
     peers: &[String],
     token: &str,
     options: &ClusterOptions,
 ) -> Result<()> {
+    let path = &node.config;
     let text = format!(
         "{}\n[join]\npeers = {peers:?}\ntoken = {token:?}\n{}{}",
-        head(data_dir, own),
+        head(&node.data_dir, &node.addresses),
         options.extra_config,
         security(options),
     );

@@ -1,14 +1,13 @@
 //! A cluster of real node processes on loopback addresses, into which a test can inject faults.
 //!
 //! The harness owns the processes, their configuration, data and logs, in one temporary directory
-//! that is deleted with the cluster. At most [`AT_ONCE`] clusters run in a test process, because
-//! they spend half of their time waiting for elections and timeouts. A test that is sensitive to
-//! others sets [`ClusterOptions::alone`].
+//! that is deleted with the cluster.
 
 mod addresses;
 mod admin;
 mod clocks;
 mod config;
+mod crashes;
 mod disk;
 pub mod http;
 mod network;
@@ -20,13 +19,17 @@ mod shared;
 mod simulation;
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use anyhow::{Context as _, Result, bail, ensure};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
+
+use crate::eventually;
 
 pub use addresses::Addresses;
 pub use admin::MergeEnd;
@@ -35,7 +38,7 @@ pub use config::{ClusterOptions, NodeOptions, SmallDisk};
 pub use disk::{fill_disk_except, may_mount, require_small_disks};
 pub use http::{get as http_get, put as http_put};
 pub use network::{HUB, Network};
-pub use os::{Signal, raise_open_files};
+pub use os::Signal;
 pub use power::Volume;
 pub use process::Process;
 pub use secured::{CertificateAuthority, ClusterCredentials, IssuedCertificate, since_epoch};
@@ -52,8 +55,6 @@ pub const GRACEFUL_STOP_LIMIT: Duration = Duration::from_secs(20);
 pub const FAILPOINTS: &str = "CARILLON_FAILPOINTS";
 /// Time limit until a killed node has exited.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
-/// Interval between two checks of a state that has no event.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time limit for a single probe.
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
 /// Time limit for a command that runs beside a node.
@@ -66,11 +67,6 @@ const LOG_LINES_PRINTED: usize = 60;
 /// Size of a Raft log segment, unless a test sets it. A node fills two files at each start. With
 /// the default size, tests that restart nodes would keep the disk busy.
 const LOG_SEGMENT_BYTES: u64 = 2 << 20;
-
-/// Maximum number of clusters that run at the same time.
-const AT_ONCE: u32 = 2;
-
-static TURNS: Semaphore = Semaphore::const_new(AT_ONCE as usize);
 
 /// Makes some devices of each load send a message now.
 pub(crate) static WAVE: Notify = Notify::const_new();
@@ -85,21 +81,10 @@ async fn start_messages() {
     }
 }
 
-/// Waits until a cluster may run, alone or with others. The permit is valid until it is dropped.
-async fn turn(options: &ClusterOptions) -> Result<SemaphorePermit<'static>> {
-    let turns = match options {
-        ClusterOptions {
-            is_second: true, ..
-        } => 0,
-        ClusterOptions { alone: true, .. } => AT_ONCE,
-        _ => 1,
-    };
-    Ok(TURNS.acquire_many(turns).await?)
-}
-
 /// Reports the test as skipped, for the summary of `make test`. The test must then return.
 pub fn skip(reason: impl std::fmt::Display) {
-    eprintln!("SKIPPED: {reason}");
+    // Not `eprintln!`: cargo hides that for a test that does not fail.
+    let _ = std::io::stderr().write_all(format!("\nSKIPPED: {reason}\n").as_bytes());
 }
 
 fn keeps_files() -> bool {
@@ -117,7 +102,6 @@ pub struct Node {
     process: Option<Process>,
     /// Whether the process is paused by SIGSTOP.
     paused: bool,
-    has_failpoints: bool,
 }
 
 impl Node {
@@ -166,14 +150,12 @@ pub struct Cluster {
     volumes: BTreeMap<u64, Volume>,
     // Dropped after the processes have exited.
     dir: tempfile::TempDir,
-    _turn: SemaphorePermit<'static>,
 }
 
 impl Cluster {
     /// Starts a cluster, and waits until every node is ready and every shard has a leader.
     pub async fn start(options: ClusterOptions) -> Result<Self> {
-        let turn = turn(&options).await?;
-        let mut cluster = Self::prepare(options, turn)?;
+        let mut cluster = Self::unstarted(options)?;
         for tried in 1.. {
             match cluster.start_all().await {
                 Ok(()) => break,
@@ -190,12 +172,7 @@ impl Cluster {
     }
 
     /// Prepares a cluster without starting its nodes.
-    pub async fn unstarted(options: ClusterOptions) -> Result<Self> {
-        let turn = turn(&options).await?;
-        Self::prepare(options, turn)
-    }
-
-    fn prepare(options: ClusterOptions, turn: SemaphorePermit<'static>) -> Result<Self> {
+    pub fn unstarted(options: ClusterOptions) -> Result<Self> {
         let dir = tempfile::Builder::new()
             .prefix("carillon-test-")
             .tempdir()?;
@@ -206,7 +183,6 @@ impl Cluster {
             mounts: Vec::new(),
             volumes: BTreeMap::new(),
             dir,
-            _turn: turn,
         };
         cluster.assign_addresses()?;
         for disk in cluster.options.small_disks.clone() {
@@ -225,26 +201,28 @@ impl Cluster {
         Ok(cluster)
     }
 
+    fn new_node(&self, id: u64, addresses: Addresses) -> Result<Node> {
+        let home = self.dir.path().join(format!("node-{id}"));
+        std::fs::create_dir_all(home.join("data"))?;
+        Ok(Node {
+            id,
+            addresses,
+            config: home.join("node.toml"),
+            data_dir: home.join("data"),
+            log: home.join("node.log"),
+            process: None,
+            paused: false,
+        })
+    }
+
     fn assign_addresses(&mut self) -> Result<()> {
         let ids = 1..=self.options.nodes;
         let all = addresses::for_nodes(ids, self.options.network.as_ref())?;
         let mut nodes = Vec::with_capacity(all.len());
         for (id, addresses) in (1..).zip(&all) {
-            let home = self.dir.path().join(format!("node-{id}"));
-            let data_dir = home.join("data");
-            std::fs::create_dir_all(&data_dir)?;
-            let config = home.join("node.toml");
-            config::write_node_toml(&config, id, &data_dir, &all, &self.options)?;
-            nodes.push(Node {
-                id,
-                addresses: addresses.clone(),
-                config,
-                data_dir,
-                log: home.join("node.log"),
-                process: None,
-                paused: false,
-                has_failpoints: false,
-            });
+            let node = self.new_node(id, addresses.clone())?;
+            config::write_node_toml(&node.config, id, &node.data_dir, &all, &self.options)?;
+            nodes.push(node);
         }
         // Dropping the old nodes ends their processes.
         self.nodes = nodes;
@@ -252,9 +230,7 @@ impl Cluster {
     }
 
     async fn start_all(&mut self) -> Result<()> {
-        for id in self.node_ids() {
-            self.spawn(id)?;
-        }
+        self.spawn_all()?;
         let deadline = Instant::now() + START_LIMIT;
         for id in self.node_ids() {
             self.wait_ready(id, deadline - Instant::now()).await?;
@@ -316,12 +292,6 @@ impl Cluster {
 
     /// Starts a node's process, and does not wait for it.
     pub fn spawn(&mut self, id: u64) -> Result<()> {
-        self.spawn_with(id, "")
-    }
-
-    /// Starts a node's process with failpoints, such as `log.rotate=crash@1`, and does not wait for
-    /// it.
-    pub fn spawn_with(&mut self, id: u64, failpoints: &str) -> Result<()> {
         let own = self.options.per_node.get(&id).cloned().unwrap_or_default();
         let binary = config::node_binary()?;
         let mut all: BTreeMap<String, String> = self.options.env.clone();
@@ -336,10 +306,9 @@ impl Cluster {
             "CARILLON_SIMULATION_HOST".to_owned(),
             self.host(id).to_string(),
         );
+        let armed = self.node(id).failpoints_dir().display().to_string();
+        all.insert("CARILLON_FAILPOINTS_DIR".to_owned(), armed);
         all.extend(own.env);
-        if !failpoints.is_empty() {
-            all.insert(FAILPOINTS.to_owned(), failpoints.to_owned());
-        }
         let all: Vec<(String, String)> = all.into_iter().collect();
         let network = self.options.network.as_ref();
         let namespace = network.and_then(|network| network.of(id));
@@ -350,7 +319,6 @@ impl Cluster {
         let args = [Path::new("--config"), node.config.as_path()];
         node.process = Some(Process::start(&binary, &args, &all, &node.log, namespace)?);
         node.paused = false;
-        node.has_failpoints = !failpoints.is_empty();
         Ok(())
     }
 
@@ -376,30 +344,11 @@ impl Cluster {
         let token = self.join_token().await?;
         let mut addresses = addresses::for_nodes(id..=id, self.options.network.as_ref())?;
         let addresses = addresses.pop().context("no addresses")?;
-        let home = self.dir.path().join(format!("node-{id}"));
-        let data_dir = home.join("data");
-        std::fs::create_dir_all(&data_dir)?;
-        let config = home.join("node.toml");
+        let node = self.new_node(id, addresses)?;
         let peers = self.nodes.iter().filter(|node| node.is_up());
         let peers: Vec<String> = peers.map(|node| node.addresses.peer.clone()).collect();
-        config::write_joining_toml(
-            &config,
-            &data_dir,
-            &addresses,
-            &peers,
-            &token,
-            &self.options,
-        )?;
-        self.nodes.push(Node {
-            id,
-            addresses,
-            config,
-            data_dir,
-            log: home.join("node.log"),
-            process: None,
-            paused: false,
-            has_failpoints: false,
-        });
+        config::write_joining_toml(&node, &peers, &token, &self.options)?;
+        self.nodes.push(node);
         self.restart(id).await?;
         Ok(id)
     }
@@ -421,47 +370,51 @@ impl Cluster {
         self.wait_ready(id, RESTART_LIMIT).await
     }
 
-    /// Kills a node, starts it with these failpoints, and waits until it is ready.
-    pub async fn kill_and_restart(&mut self, id: u64, failpoints: &str) -> Result<()> {
-        self.kill_now(id).await?;
-        self.spawn_with(id, failpoints)?;
-        self.wait_ready(id, RESTART_LIMIT).await
+    /// Kills all nodes with SIGKILL, while messages are in flight.
+    pub async fn kill_all(&mut self) -> Result<()> {
+        self.kill(&self.node_ids()).await
     }
 
     /// Kills all nodes, starts them again, and waits until they are ready.
     pub async fn kill_and_restart_all(&mut self) -> Result<()> {
-        start_messages().await;
-        for id in self.node_ids() {
-            self.kill_now(id).await?;
-        }
-        for id in self.node_ids() {
-            self.spawn(id)?;
-        }
+        self.kill_all().await?;
+        self.spawn_all()?;
         self.wait_all_ready(RESTART_LIMIT).await
     }
 
-    /// Kills all nodes that run, and starts all nodes with these failpoints. Does not wait for them.
-    pub async fn respawn_all(&mut self, failpoints: &str) -> Result<()> {
-        for id in self.up_ids() {
-            // The node may already be crashing at its failpoint.
-            let _ = self.signal(id, Signal::Kill);
-            self.wait_exit(id, KILL_LIMIT).await?;
-        }
-        for id in self.node_ids() {
-            self.spawn_with(id, failpoints)?;
-        }
-        Ok(())
+    /// Starts all nodes that are down, and does not wait for them.
+    pub fn spawn_all(&mut self) -> Result<()> {
+        let mut down = self.node_ids();
+        down.retain(|id| !self.node(*id).is_up());
+        down.into_iter().try_for_each(|id| self.spawn(id))
     }
 
     /// Kills a node with SIGKILL, while messages are in flight.
     pub async fn kill9(&mut self, id: u64) -> Result<()> {
-        start_messages().await;
-        self.kill_now(id).await
+        self.kill(&[id]).await
     }
 
-    async fn kill_now(&mut self, id: u64) -> Result<()> {
-        self.signal(id, Signal::Kill)?;
-        self.wait_exit(id, KILL_LIMIT).await.map(drop)
+    /// Fails if a node has exited before, except at a failpoint.
+    async fn kill(&mut self, ids: &[u64]) -> Result<()> {
+        start_messages().await;
+        self.kill_now(ids).await?;
+        for id in ids {
+            let status = self.wait_exit(*id, KILL_LIMIT).await?;
+            let is_killed = status.signal() == Some(libc::SIGKILL);
+            ensure!(is_killed, "node {id} exited with {status}");
+        }
+        Ok(())
+    }
+
+    async fn kill_now(&mut self, ids: &[u64]) -> Result<()> {
+        for id in ids {
+            // The node may have exited already.
+            let _ = self.signal(*id, Signal::Kill);
+        }
+        for id in ids {
+            self.wait_exit(*id, KILL_LIMIT).await?;
+        }
+        Ok(())
     }
 
     /// Pauses a node's process with SIGSTOP.
@@ -502,23 +455,34 @@ impl Cluster {
         status.with_context(|| format!("node {id} has not exited"))
     }
 
-    /// Waits until a node is ready.
+    /// Waits until a node is ready. Fails at once if it exits.
     pub async fn wait_ready(&self, id: u64, limit: Duration) -> Result<()> {
         let node = self.node(id);
-        let deadline = Instant::now() + limit;
-        let mut last = String::from("no probe was sent");
-        while Instant::now() < deadline {
-            if let Some(status) = node.process()?.exit_status() {
-                bail!("node {id} exited with {status} while it was starting");
+        let process = node.process()?;
+        let exit = eventually(limit, async || {
+            if process.exit_status().is_none() {
+                let (code, body) = http_get(&node.addresses.http, "/readyz", PROBE_LIMIT).await?;
+                ensure!(code == 200, "{code} {}", body.trim());
             }
-            match http_get(&node.addresses.http, "/readyz", PROBE_LIMIT).await {
-                Ok((200, _)) => return Ok(()),
-                Ok((code, body)) => last = format!("{code} {}", body.trim()),
-                Err(error) => last = format!("{error:#}"),
-            }
-            sleep(POLL_INTERVAL).await;
+            Ok(process.exit_status())
+        });
+        match exit
+            .await
+            .with_context(|| format!("node {id} is not ready"))?
+        {
+            Some(status) => bail!("node {id} exited with {status} while it was starting"),
+            None => Ok(()),
         }
-        bail!("node {id} is not ready after {limit:?}: {last}")
+    }
+
+    /// Waits until a node's log has a text.
+    pub async fn wait_log(&self, id: u64, text: &str, limit: Duration) -> Result<()> {
+        eventually(limit, async || {
+            let is_logged = self.node(id).log_text().contains(text);
+            ensure!(is_logged, "node {id} has not logged {text:?}");
+            Ok(())
+        })
+        .await
     }
 
     /// Waits until all nodes are ready, each within the limit.

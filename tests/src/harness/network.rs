@@ -116,11 +116,16 @@ impl Network {
         is_simulated() || probe().map_err(skip).is_ok()
     }
 
+    /// Returns the network of the simulation, for a test that runs only there.
+    pub fn simulated() -> Self {
+        Self(Arc::default())
+    }
+
     /// Creates a network for this number of nodes, and runs a function in its hub, on a separate
     /// thread.
     pub fn run<R: Send>(nodes: u64, what: impl FnOnce(Self) -> R + Send) -> Result<R> {
         if is_simulated() {
-            return Ok(what(Self(Arc::default())));
+            return Ok(what(Self::simulated()));
         }
         on_a_thread(|| {
             os::unshare_network().context("could not create a network namespace")?;

@@ -87,35 +87,6 @@ pub fn wait_without_reaping(pid: u32) -> io::Result<()> {
     }
 }
 
-/// Raises this process's limit of open files to the hard limit, or to `wanted` if the system allows
-/// it. Later child processes inherit it. Returns the new limit.
-pub fn raise_open_files(wanted: u64) -> io::Result<u64> {
-    let mut limit = libc::rlimit {
-        rlim_cur: 0,
-        rlim_max: 0,
-    };
-    #[expect(unsafe_code, reason = "getrlimit has no safe wrapper in std")]
-    // SAFETY: `limit` lives through the call.
-    let result = unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) };
-    check(result)?;
-    let raised = libc::rlimit {
-        rlim_cur: limit.rlim_max.max(wanted),
-        rlim_max: limit.rlim_max.max(wanted),
-    };
-    let set = |limit: libc::rlimit| {
-        #[expect(unsafe_code, reason = "setrlimit has no safe wrapper in std")]
-        // SAFETY: `limit` lives through the call.
-        let result = unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) };
-        check(result).map(|()| limit.rlim_cur)
-    };
-    set(raised).or_else(|_| {
-        set(libc::rlimit {
-            rlim_cur: limit.rlim_max,
-            rlim_max: limit.rlim_max,
-        })
-    })
-}
-
 /// Mounts a file system in memory with a size limit in bytes. Needs root.
 pub fn mount_tmpfs(at: &Path, size_bytes: u64) -> io::Result<()> {
     tmpfs(at, size_bytes, 0)

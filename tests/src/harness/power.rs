@@ -11,7 +11,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use tempfile::NamedTempFile;
 
-use super::{Cluster, KILL_LIMIT, Signal, is_simulated, os, simulation};
+use super::{Cluster, is_simulated, os, simulation};
 
 /// The size of a real volume. Its image has only the written blocks.
 const IMAGE_BYTES: u64 = 2 << 30;
@@ -130,13 +130,7 @@ impl Cluster {
     pub async fn cut_power(&mut self, ids: &[u64], others: &[&Volume]) -> Result<()> {
         super::start_messages().await;
         self.for_volumes(ids, others, Volume::power_off)?;
-        for id in ids {
-            // The node may have exited already.
-            let _ = self.signal(*id, Signal::Kill);
-        }
-        for id in ids {
-            self.wait_exit(*id, KILL_LIMIT).await?;
-        }
+        self.kill_now(ids).await?;
         self.for_volumes(ids, others, Volume::power_on)
     }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{GetDrainRequest, GetDrainResponse, NodeState, RemoveNodeRequest};
-use tokio::time::{Instant, sleep};
 
 use super::call;
-use crate::harness::{Cluster, POLL_INTERVAL};
+use crate::eventually;
+use crate::harness::Cluster;
 
 impl Cluster {
     /// Removes a node from the cluster.
@@ -72,18 +72,12 @@ impl Cluster {
         limit: Duration,
         until: impl Fn(&GetDrainResponse) -> bool,
     ) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        loop {
-            let last = match self.drain(node_id).await {
-                Ok(drain) if until(&drain) => return Ok(()),
-                Ok(drain) => format!("{drain:?}"),
-                Err(error) => format!("{error:#}"),
-            };
-            if Instant::now() >= deadline {
-                bail!("the drain of node {node_id} is incomplete after {limit:?}: {last}");
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        eventually(limit, async || {
+            let drain = self.drain(node_id).await?;
+            ensure!(until(&drain), "the drain of node {node_id} is {drain:?}");
+            Ok(())
+        })
+        .await
     }
 
     /// Whether no replica is being moved.
@@ -93,34 +87,13 @@ impl Cluster {
 
     /// Waits until a replica is being moved to a node.
     pub async fn wait_move_to(&self, node_id: u64, limit: Duration) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        loop {
+        eventually(limit, async || {
             let moves = self.moves().await?.moves;
-            if moves
-                .iter()
-                .any(|running| running.target_node_id == node_id)
-            {
-                return Ok(());
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "no replica was moved to node {node_id} within {limit:?}"
-            );
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Waits until no replica is being moved.
-    pub async fn wait_no_moves(&self, limit: Duration) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        while !self.no_moves().await? {
-            ensure!(
-                Instant::now() < deadline,
-                "replicas are still being moved after {limit:?}"
-            );
-            sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
+            let is_target = moves.iter().any(|one| one.target_node_id == node_id);
+            ensure!(is_target, "no replica moves to node {node_id}");
+            Ok(())
+        })
+        .await
     }
 
     /// Waits until no replica is being moved, and a node has this many replicas, both on the shard
@@ -131,23 +104,18 @@ impl Cluster {
         expected: std::ops::RangeInclusive<u32>,
         limit: Duration,
     ) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        loop {
-            let moves = self.moves().await?;
+        eventually(limit, async || {
+            let moves = self.moves().await?.moves;
             let node = self.node_status(node_id).await?;
-            if moves.moves.is_empty()
-                && expected.contains(&node.replicas_placed)
-                && (!node.up || node.replicas == node.replicas_placed)
-            {
-                return Ok(());
-            }
-            if Instant::now() >= deadline {
-                bail!(
-                    "node {node_id} has {} of {expected:?} replicas after {limit:?}: {moves:?}",
-                    node.replicas_placed
-                );
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+            let is_placed = expected.contains(&node.replicas_placed)
+                && (!node.up || node.replicas == node.replicas_placed);
+            ensure!(
+                moves.is_empty() && is_placed,
+                "node {node_id} has {} of {expected:?} replicas: {moves:?}",
+                node.replicas_placed
+            );
+            Ok(())
+        })
+        .await
     }
 }

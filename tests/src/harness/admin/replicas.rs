@@ -3,21 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{
     ChecksumShardRequest, FlushShardRequest, ShardStatus, replica_status::Role,
 };
-use tokio::time::{Instant, sleep};
 
-use crate::harness::{Cluster, POLL_INTERVAL, http_get};
-use crate::rpc;
+use crate::harness::Cluster;
+use crate::{eventually, rpc};
 
 /// Time limit for the purge of a log after a flush.
 const PURGE_LIMIT: Duration = Duration::from_secs(5);
 /// Time limit for the checksum of one shard.
 const CHECKSUM_LIMIT: Duration = Duration::from_secs(20);
-/// Time limit for a page of metrics.
-const METRICS_LIMIT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Flushes a shard's state on a node, and purges its log there.
@@ -33,46 +30,38 @@ impl Cluster {
     }
 
     /// Flushes and purges the shards of all other nodes, so that a node that is down needs
-    /// snapshots. Waits, within a limit, until `expected` of its shards need one. Returns how many
-    /// do.
+    /// snapshots. Waits until `expected` of its shards need one.
     pub async fn purge_beyond(
         &self,
         down: u64,
         last_before: &BTreeMap<u32, u64>,
         expected: usize,
-    ) -> Result<usize> {
-        for shard in self
-            .shards()
-            .await?
-            .iter()
-            .filter(|shard| shard.shard_id != 0)
-        {
-            for replica in shard
-                .replicas
-                .iter()
-                .filter(|replica| replica.node_id != down)
-            {
+    ) -> Result<()> {
+        let others = |shard: &ShardStatus| {
+            let mut replicas = shard.replicas.clone();
+            replicas.retain(|replica| replica.node_id != down);
+            replicas
+        };
+        for shard in self.data_shards().await? {
+            for replica in others(&shard) {
                 self.flush_shard(shard.shard_id, replica.node_id).await?;
             }
         }
-        let needs_snapshot = |shard: &ShardStatus| {
-            let last = last_before.get(&shard.shard_id);
-            let mut others = shard
-                .replicas
-                .iter()
-                .filter(|replica| replica.node_id != down);
-            let purged = |last: &u64| others.all(|replica| replica.purged_index > *last);
-            shard.shard_id != 0 && last.is_some_and(purged)
+        let needs_snapshot = |shard: &&ShardStatus| {
+            let is_purged = |last: &u64| others(shard).iter().all(|one| one.purged_index > *last);
+            last_before.get(&shard.shard_id).is_some_and(is_purged)
         };
-        let deadline = Instant::now() + PURGE_LIMIT;
-        loop {
-            let shards = self.shards().await?;
-            let lagging = shards.iter().filter(|shard| needs_snapshot(shard)).count();
-            if lagging >= expected || Instant::now() >= deadline {
-                return Ok(lagging);
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+        eventually(PURGE_LIMIT, async || {
+            let lagging = self
+                .data_shards()
+                .await?
+                .iter()
+                .filter(needs_snapshot)
+                .count();
+            ensure!(lagging >= expected, "{lagging} shards need a snapshot");
+            Ok(())
+        })
+        .await
     }
 
     /// Returns the last log index of each of a node's shards.
@@ -89,7 +78,6 @@ impl Cluster {
     /// Waits until a node has applied all log entries that any replica of its shards had at the
     /// time of the call.
     pub async fn wait_caught_up(&self, id: u64, limit: Duration) -> Result<()> {
-        let deadline = Instant::now() + limit;
         let last = |shard: &ShardStatus| {
             let replicas = shard.replicas.iter();
             replicas.map(|replica| replica.last_log_index).max()
@@ -99,87 +87,48 @@ impl Cluster {
         let expected: BTreeMap<u32, u64> = shards
             .filter_map(|shard| Some((shard.shard_id, last(shard)?)))
             .collect();
-        loop {
-            let shards = self.shards().await?;
-            let is_lagging = |shard: &&ShardStatus| {
-                let mut replicas = shard.replicas.iter();
-                let replica = replicas.find(|replica| replica.node_id == id);
+        eventually(limit, async || {
+            for shard in self.shards().await? {
+                let replica = shard.replicas.iter().find(|one| one.node_id == id);
                 let expected = expected.get(&shard.shard_id).copied().unwrap_or(0);
-                replica.is_some_and(|replica| replica.applied_index < expected)
-            };
-            let Some(lagging) = shards.iter().find(is_lagging) else {
-                return Ok(());
-            };
-            ensure!(
-                Instant::now() < deadline,
-                "node {id} lacks entries of shard {} after {limit:?}",
-                lagging.shard_id
-            );
-            sleep(POLL_INTERVAL).await;
-        }
+                let is_lagging = replica.is_some_and(|one| one.applied_index < expected);
+                ensure!(!is_lagging, "node {id} lacks entries of {shard:?}");
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Compares the checksums of all replicas of all shards, and retries within `limit` while a
-    /// replica does not answer. Different checksums at the same log index are an error at once.
+    /// replica does not answer.
+    ///
+    /// # Panics
+    /// If replicas have different checksums at the same log index.
     pub async fn check_checksums(&self, limit: Duration) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        let shards = self.shards().await?;
-        let ids = shards.iter().map(|shard| shard.shard_id);
-        for shard_id in ids.filter(|shard| *shard != 0) {
-            loop {
-                // A replica may have moved since the last attempt.
-                let shards = self.shards().await?;
-                let shard = shards.iter().find(|shard| shard.shard_id == shard_id);
-                let Some(shard) = shard else { break };
-                let outcome = self.checksum_once(shard_id, shard.replicas.len()).await?;
-                let Err(reason) = outcome else { break };
-                if Instant::now() >= deadline {
-                    // A node that lags in the meta group, or waits for its disk, may still have a
-                    // replica that was moved away.
-                    let meta = shards.iter().find(|shard| shard.shard_id == 0);
-                    let stores = self.stores().await;
-                    bail!(
-                        "no checksum of {shard:?} within {limit:?}: {reason}; {meta:?}; {stores}"
-                    );
-                }
-                sleep(POLL_INTERVAL).await;
-            }
+        for shard in self.data_shards().await? {
+            eventually(limit, async || self.compare_replicas(shard.shard_id).await).await?;
         }
         Ok(())
     }
 
-    /// Returns the metrics of all nodes' stores, in human-readable form.
-    async fn stores(&self) -> String {
-        let mut all = String::new();
-        for id in self.up_ids() {
-            let http = &self.node(id).addresses().http;
-            let page = http_get(http, "/metrics", METRICS_LIMIT).await;
-            let page = page.map_or_else(|error| error.to_string(), |(_, page)| page);
-            let told = |line: &&str| {
-                let names = ["carillon_state", "carillon_apply", "carillon_memtable"];
-                names.iter().any(|name| line.starts_with(name))
-            };
-            let lines: Vec<&str> = page.lines().filter(told).collect();
-            all.push_str(&format!("node {id}: {}; ", lines.join(", ")));
-        }
-        all
-    }
-
-    async fn checksum_once(&self, shard_id: u32, replicas: usize) -> Result<Result<(), String>> {
-        let mut admin = self.admin()?;
-        let request = rpc::within(ChecksumShardRequest { shard_id }, CHECKSUM_LIMIT);
-        let answer = match admin.checksum_shard(request).await {
-            Ok(answer) => answer.into_inner(),
-            Err(status) => return Ok(Err(status.to_string())),
+    async fn compare_replicas(&self, shard_id: u32) -> Result<()> {
+        // A replica may have moved since the last attempt.
+        let shards = self.shards().await?;
+        let Some(shard) = shards.iter().find(|shard| shard.shard_id == shard_id) else {
+            return Ok(());
         };
+        let request = rpc::within(ChecksumShardRequest { shard_id }, CHECKSUM_LIMIT);
+        let answer = self.admin()?.checksum_shard(request).await?.into_inner();
         let differs = answer.replicas.windows(2).any(|pair| {
             (&pair[0].checksum, pair[0].keys, pair[0].bytes)
                 != (&pair[1].checksum, pair[1].keys, pair[1].bytes)
         });
-        if differs {
-            bail!("the replicas of shard {shard_id} differ: {answer:?}");
-        }
-        let complete = answer.consistent && answer.replicas.len() == replicas;
-        Ok(complete.then_some(()).ok_or_else(|| format!("{answer:?}")))
+        assert!(
+            !differs,
+            "the replicas of shard {shard_id} differ: {answer:?}"
+        );
+        let is_complete = answer.consistent && answer.replicas.len() == shard.replicas.len();
+        ensure!(is_complete, "no checksum of {shard:?}: {answer:?}");
+        Ok(())
     }
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
-use carillon_proto::admin::{CancelMergeRequest, Merge, MergeShardsRequest, SplitShardRequest};
-use tokio::time::{Instant, sleep};
+use anyhow::{Result, ensure};
+use carillon_proto::admin::{CancelMergeRequest, MergeShardsRequest, SplitShardRequest};
 
 use super::{MergeEnd, call};
-use crate::harness::{Cluster, POLL_INTERVAL};
+use crate::eventually;
+use crate::harness::Cluster;
 
 impl Cluster {
     /// Starts to split a shard in the middle. Returns the id of the new shard.
@@ -21,29 +21,14 @@ impl Cluster {
         Ok(answer.await?.into_inner().new_shard_id)
     }
 
-    /// Waits until no shard is being split, and each shard has a leader.
+    /// Waits until the cluster is idle with this number of shards.
     pub async fn wait_split(&self, shards: usize, limit: Duration) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        loop {
-            let known = self.shards().await?;
-            let led = known
-                .iter()
-                .filter(|shard| shard.leader_node_id != 0)
-                .count();
-            // The list also has the meta group.
-            if known.len() == shards + 1 && led == known.len() && self.no_splits().await? {
-                return Ok(());
-            }
-            if Instant::now() >= deadline {
-                bail!("{led} of {shards} shards have a leader after {limit:?}: {known:?}");
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Whether no shard is being split.
-    pub async fn no_splits(&self) -> Result<bool> {
-        Ok(self.moves().await?.splits.is_empty())
+        eventually(limit, async || {
+            let known = self.wait_idle(Duration::ZERO).await?;
+            ensure!(known.len() == shards, "not {shards} shards: {known:?}");
+            Ok(())
+        })
+        .await
     }
 
     /// Starts to merge a shard with its right neighbour. Returns the id of the neighbour.
@@ -62,15 +47,14 @@ impl Cluster {
         Ok(answer.await?.into_inner().changed)
     }
 
-    /// Waits until a merge has ended and each shard has a leader. Returns the outcome of the merge.
+    /// Waits until the cluster is idle after a merge, and returns its outcome.
     pub async fn wait_merge(
         &self,
         shard_id: u32,
         absorbed_shard_id: u32,
         limit: Duration,
     ) -> Result<MergeEnd> {
-        self.wait_no_merges(limit).await?;
-        let shards = self.wait_each_leader(limit).await?;
+        let shards = self.wait_idle(limit).await?;
         let is_there = |id: u32| shards.iter().any(|shard| shard.shard_id == id);
         ensure!(
             is_there(shard_id),
@@ -80,25 +64,5 @@ impl Cluster {
             true => MergeEnd::Cancelled,
             false => MergeEnd::Merged,
         })
-    }
-
-    /// Waits until no shards are being merged.
-    pub async fn wait_no_merges(&self, limit: Duration) -> Result<()> {
-        let deadline = Instant::now() + limit;
-        loop {
-            let last = match self.merges().await {
-                Ok(merges) if merges.is_empty() => return Ok(()),
-                Ok(merges) => format!("{merges:?}"),
-                Err(error) => format!("{error:#}"),
-            };
-            if Instant::now() >= deadline {
-                bail!("merges are still running after {limit:?}: {last}");
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    async fn merges(&self) -> Result<Vec<Merge>> {
-        Ok(self.moves().await?.merges)
     }
 }

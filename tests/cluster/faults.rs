@@ -1,0 +1,190 @@
+//! The faults of one node. Each of them alone leaves the cluster available; `soak` combines them.
+
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use carillon_tests::harness::{
+    ClockFault, Cluster, Network, RESTART_LIMIT, Syncs, fill_disk_except, require_simulation,
+};
+use carillon_tests::scenario::Scenario;
+use carillon_tests::{eventually, rpc};
+use futures_util::future::try_join_all;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::archive::now_ms;
+
+const SLOW_SYNC: Duration = Duration::from_millis(200);
+/// The delay of a slow link, in milliseconds: up to more than an election timeout.
+const LINK_DELAY_MS: RangeInclusive<u64> = 10..=1_000;
+const DAY_MS: i64 = 24 * 3_600_000;
+/// Duration of a single fault: longer than a silent connection between nodes is kept open.
+const FAULT_TIME: Duration = Duration::from_secs(6);
+/// Time limit for a send. It is far longer than one election: it only detects a shard that hangs.
+const SEND_LIMIT: Duration = Duration::from_secs(5);
+/// Enough conversations to reach all shards.
+const CONVERSATIONS: u32 = 12;
+
+#[derive(Debug, Clone, Copy)]
+pub enum Fault {
+    /// SIGKILL.
+    Kill,
+    /// SIGKILL, and the disk loses unsynced changes.
+    PowerCut,
+    /// SIGTERM.
+    Stop,
+    /// SIGSTOP.
+    Pause,
+    /// Each sync takes long.
+    SlowDisk,
+    /// No sync returns.
+    HangingDisk,
+    /// Each sync fails. Then the node loses its power.
+    FailingDisk,
+    /// Its packets to the other nodes take this long.
+    SlowLinks(Duration),
+    /// Another program fills the disk, except for this many bytes.
+    FullDisk(u64),
+    /// The node never returns.
+    Loss,
+    /// All links to other nodes are cut.
+    Isolation,
+    /// The other nodes receive nothing from the node.
+    OutgoingCut,
+    /// The node receives nothing from the other nodes.
+    IncomingCut,
+    /// The link to the next node is cut.
+    LinkCut,
+    /// The wall clock is wrong.
+    WrongClock(ClockFault),
+}
+
+impl Fault {
+    /// Returns each temporary fault that needs no small disk.
+    pub fn all(rng: &mut StdRng) -> Vec<Self> {
+        vec![
+            Self::Kill,
+            Self::PowerCut,
+            Self::Stop,
+            Self::Pause,
+            Self::SlowDisk,
+            Self::HangingDisk,
+            Self::FailingDisk,
+            Self::SlowLinks(Duration::from_millis(rng.random_range(LINK_DELAY_MS))),
+            Self::Isolation,
+            Self::OutgoingCut,
+            Self::IncomingCut,
+            Self::LinkCut,
+            Self::WrongClock(ClockFault::shifted(rng.random_range(-40..=40) * DAY_MS)),
+            Self::WrongClock(ClockFault::drifting(rng.random_range(-100..=200))),
+        ]
+    }
+
+    pub async fn inject(self, cluster: &mut Cluster, node: u64) -> Result<()> {
+        let nodes = cluster.node_ids();
+        let mut others = nodes.iter().copied().filter(|other| *other != node);
+        let network = cluster.network()?;
+        match self {
+            Self::Kill | Self::Loss => cluster.kill9(node).await,
+            Self::Stop => cluster.stop_gracefully(node).await,
+            Self::Pause => cluster.pause(node),
+            Self::PowerCut => cluster.cut_power(&[node], &[]).await,
+            Self::SlowDisk => cluster.set_syncs(node, Syncs::Slow(SLOW_SYNC)),
+            Self::HangingDisk => cluster.set_syncs(node, Syncs::Hanging),
+            Self::FailingDisk => cluster.set_syncs(node, Syncs::Failing),
+            Self::SlowLinks(delay) => cluster.delay_packets(node, delay),
+            Self::FullDisk(free_bytes) => fill_disk_except(&ballast(cluster, node), free_bytes),
+            Self::Isolation => others.try_for_each(|other| network.cut(node, other)),
+            Self::OutgoingCut => others.try_for_each(|other| network.cut_one_way(node, other)),
+            Self::IncomingCut => others.try_for_each(|other| network.cut_one_way(other, node)),
+            Self::LinkCut => network.cut(node, node % nodes.len() as u64 + 1),
+            Self::WrongClock(fault) => cluster.set_clock(node, fault),
+        }
+    }
+
+    /// Ends the fault. Starts the node if the fault has ended it, and does not wait for it.
+    pub async fn heal(self, cluster: &mut Cluster, node: u64) -> Result<()> {
+        match self {
+            Self::Kill | Self::PowerCut | Self::Stop => cluster.spawn(node),
+            Self::Pause => cluster.resume(node),
+            Self::SlowDisk | Self::HangingDisk => cluster.set_syncs(node, Syncs::Normal),
+            Self::FailingDisk => {
+                cluster.cut_power(&[node], &[]).await?;
+                cluster.set_syncs(node, Syncs::Normal)?;
+                cluster.spawn(node)
+            }
+            Self::SlowLinks(_) => cluster.delay_packets(node, Duration::ZERO),
+            Self::FullDisk(_) => Ok(std::fs::remove_file(ballast(cluster, node))?),
+            Self::Loss => Ok(()),
+            Self::Isolation | Self::OutgoingCut | Self::IncomingCut | Self::LinkCut => {
+                cluster.network()?.heal_all()
+            }
+            Self::WrongClock(_) => cluster.set_clock(node, ClockFault::default()),
+        }
+    }
+}
+
+pub fn ballast(cluster: &Cluster, node: u64) -> PathBuf {
+    cluster.node(node).data_dir().join("ballast")
+}
+
+/// Sends through a healthy node while a fault lasts. The load cannot show this: all devices of a group
+/// may be on the faulty node.
+async fn check_available(cluster: &Cluster, node: u64) -> Result<()> {
+    let chat = rpc::chat(&cluster.node(node).addresses().client)?;
+    let began = Instant::now();
+    while began.elapsed() < FAULT_TIME {
+        let id = now_ms().to_string();
+        let send = async |number| {
+            let user = format!("sender{number}");
+            let request = rpc::send_request(&rpc::direct_id(&user, "bob"), &id, rpc::text("hi"));
+            let attempt = async || {
+                let request = rpc::as_user(&user, request.clone());
+                Ok(chat.clone().send_message(request).await?)
+            };
+            eventually(SEND_LIMIT, attempt).await
+        };
+        timeout(SEND_LIMIT, try_join_all((0..CONVERSATIONS).map(send))).await??;
+        sleep(Duration::from_secs(1)).await;
+    }
+    Ok(())
+}
+
+/// Each fault hits the node with the most leaders.
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_stays_available_during_each_fault() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut scenario = Scenario::new("cluster_stays_available_during_each_fault");
+    scenario.limit = Duration::from_secs(600);
+    scenario.cluster.has_volumes = true;
+    scenario.cluster.network = Some(Network::simulated());
+    let mut faults = Fault::all(&mut StdRng::seed_from_u64(scenario.load.seed));
+    // `partitions` and `clocks` check more of these.
+    faults.retain(|one| {
+        !matches!(
+            one,
+            Fault::Isolation | Fault::LinkCut | Fault::WrongClock(_)
+        )
+    });
+    let run = scenario.run(async |cluster, load| {
+        for fault in faults {
+            let node = cluster.leader_heavy_node().await?;
+            fault.inject(cluster, node).await?;
+            let available = check_available(cluster, node % 3 + 1).await;
+            available.with_context(|| format!("during {fault:?}"))?;
+            fault.heal(cluster, node).await?;
+            cluster.wait_ready(node, RESTART_LIMIT).await?;
+            cluster.wait_all_leaders(RESTART_LIMIT).await?;
+            let progress = load.wait_progress().await;
+            progress.with_context(|| format!("after {fault:?}"))?;
+        }
+        Ok(())
+    });
+    run.await;
+    Ok(())
+}
