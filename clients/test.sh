@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests all SDKs: each part's own tests, then the scenarios with all runners. Needs `make build`.
 # Fails if the table of platforms in docs/clients.md claims more than this run has shown.
-# With --write-table it replaces that table instead.
+# With --write-table it replaces that table instead. SUITE=short tests only Rust and Node.js.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
@@ -9,9 +9,13 @@ cd "$(dirname "$0")/.."
 PATH=$CARILLON_CACHE/go/bin:$PATH
 
 PARTS=(core typescript examples python kotlin swift backend conformance)
+runners=()
+if [ "${SUITE:-}" = short ]; then
+    PARTS=(core typescript) runners=(--runner rust --runner node)
+fi
 
-if [ $# != 0 ] && [ "$*" != --write-table ]; then
-    echo "usage: clients/test.sh [--write-table]" >&2
+if [[ $# != 0 && ($* != --write-table || ${SUITE:-} = short) ]]; then
+    echo "usage: clients/test.sh [--write-table], or SUITE=short clients/test.sh" >&2
     exit 2
 fi
 results=$(mktemp -d)
@@ -30,8 +34,8 @@ step() {
 for part in "${PARTS[@]}"; do
     step "$part" "clients/$part/test.sh"
 done
-step scenarios clients/conformance/run.sh --quiet --junit-xml "$results/scenarios.xml" test_scenarios.py
-step platforms clients/conformance/platforms.py "$@" "$results/scenarios.xml" "${passed[@]}"
+step scenarios clients/conformance/run.sh --quiet --junit-xml "$results/scenarios.xml" "${runners[@]}" test_scenarios.py
+[ "${SUITE:-}" = short ] || step platforms clients/conformance/platforms.py "$@" "$results/scenarios.xml" "${passed[@]}"
 
 printf '== clients: %s\n' "${durations[@]}" "all parts: $SECONDS s"
 if [ ${#failed[@]} != 0 ]; then

@@ -3,6 +3,7 @@
 # removes the test bed in any case. With KUBECONFIG, it uses that cluster and starts nothing.
 # Arguments go to the tests, for example a part of a test's name.
 #   CARILLON_NODE_IMAGE   with KUBECONFIG: an image of a node that this cluster can pull
+#   SUITE=short           only the tests of SHORT_SUITE
 #   KEEP=1                keep the test bed running
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -12,6 +13,11 @@ root=$(cd "$here/../.." && pwd)
 # The selection of packages in scripts/build.sh, so that cargo compiles nothing again.
 read -ra select <<<"$CARILLON_TESTED"
 untested=()
+# A cluster is created, scaled, upgraded, healed, backed up, restored and deleted. The last three need
+# only the API server.
+SHORT_SUITE=(create:: scale:: upgrade_can_be_paused member_with_deleted_volume backups:: orphaned_cluster
+    rejects_invalid_specs neighbours:: routes::)
+[ "${SUITE:-}" != short ] || set -- "${SHORT_SUITE[@]}" "$@"
 
 cd "$root"
 if [ -n "${KUBECONFIG:-}" ]; then
@@ -46,7 +52,7 @@ else
         scripts/run-kubernetes.sh install
         [ $# != 0 ] || PYTHONPATH=tests/compatibility:clients/examples/tests \
             "$(tests/compatibility/venv.sh)/bin/python" -B -m pytest -ra --exitfirst -p no:cacheprovider \
-            "$here/test_run_kubernetes.py"
+            "$here/test_run_kubernetes.py" --durations 5 | tee "$work/pytest"
         # The tests kill the leader of two operators often, so its Lease is short. All tests wait for
         # it, so it gets CPU time first.
         helm upgrade carillon charts/carillon --namespace carillon-system --reuse-values --wait --timeout 2m \
@@ -66,21 +72,19 @@ export RUST_LIB_BACKTRACE=0
 # The futures of these tests are large in a debug build.
 export RUST_MIN_STACK=$((16 << 20))
 export CARILLON_COMMAND=$CARILLON_BIN_DIR/carillon
-cargo test "${select[@]}" --locked --test smoke -- \
-    --include-ignored --test-threads 1 "$@" | tee "$work/output"
 # All tests start at once, and src/schedule.rs lets them take turns.
 cargo test "${select[@]}" --locked --test operator -- \
-    --include-ignored --test-threads 64 "$@" | tee "$work/output"
+    --include-ignored --test-threads 64 "$@" 2>&1 | tee "$work/output"
 if [ -n "${CARILLON_MEASUREMENTS:-}" ]; then
     "$here/failure-table.py" "$CARILLON_MEASUREMENTS"
     [ -n "${KEEP:-}" ] || "$here/uninstall.sh"
 fi
 
-if [ ${#untested[@]} = 0 ]; then
-    echo "all tests on Kubernetes passed"
-else
-    printf -v list '; %s' "${untested[@]}"
-    echo "all tests on Kubernetes passed, but NOT tested: ${list:2}"
-    # CI expects none of these skips.
-    [ -z "${CARILLON_EXPECTED_SKIPS:-}" ]
-fi
+# Cargo has counted the skipped tests as passed.
+passed=$(sed -n 's/^test result: ok\. \([0-9]*\) passed.*/\1/p' "$work/output")
+skipped=$(grep -c '^SKIPPED' "$work/output" || true)
+mapfile -t -O ${#untested[@]} untested < <(sed -n 's/^SKIPPED:\? //p' "$work/output" "$work/pytest" 2>/dev/null)
+[ ${#untested[@]} = 0 ] || printf 'skipped: %s\n' "${untested[@]}"
+echo "$((passed - skipped)) passed, 0 failed, ${#untested[@]} skipped"
+# CI expects no skip here.
+[[ ${#untested[@]} = 0 || -z ${CARILLON_EXPECTED_SKIPS:-} ]]

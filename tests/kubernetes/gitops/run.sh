@@ -90,7 +90,9 @@ start_argocd() {
 if [ -z "${KUBECONFIG:-}" ]; then
     reason=$("$bed/lib/why-no-nodes.sh")
     if [ -n "$reason" ]; then
-        echo "NOT tested: the GitOps example needs nodes: $reason"
+        echo "skipped: the GitOps example needs nodes: $reason"
+        # CI expects no skip here.
+        [ -z "${CARILLON_EXPECTED_SKIPS:-}" ]
         exit
     fi
     start_bed

@@ -9,6 +9,7 @@ use carillon_crds::backup::BackupPhase;
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
 use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason};
 use carillon_e2e::{Cluster, Order, turn, until, until_gone};
+use carillon_tests::harness::skip;
 use carillon_tests::rpc;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
@@ -41,7 +42,9 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         env::var("CARILLON_S3"),
         Cluster::with_operators(test).await?,
     ) else {
-        println!("SKIPPED: {test}: this needs CARILLON_S3 and Kubernetes nodes");
+        skip(format!(
+            "{test}: this needs CARILLON_S3 and Kubernetes nodes"
+        ));
         return Ok(());
     };
     let prefix = format!("{:08x}", rand::random::<u32>());

@@ -8,6 +8,7 @@ use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, Test, Trial, is, is_ready};
 use carillon_e2e::{until_gone, while_operators_are_killed};
 use carillon_tests::harness::fill_disk_except;
+use carillon_tests::harness::skip;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::Api;
 use kube::api::{DeleteParams, ListParams};
@@ -92,7 +93,7 @@ async fn full_volumes_grow_automatically() -> anyhow::Result<()> {
         .with_load(|load| load.text_bytes = LARGE_TEXT_BYTES)
         .run(async |trial| {
             let Some(_) = &trial.bed else {
-                println!("SKIPPED: {test}: only the test bed has this storage class");
+                skip(format!("{test}: only the test bed has this storage class"));
                 return Ok(());
             };
             let before = trial.chat.ready().await?;
@@ -131,7 +132,7 @@ async fn volume_grows_when_node_cannot_start_on_it() -> anyhow::Result<()> {
     Test::new(test, spec, Kind::Failure)
         .run(async |trial| {
             let Some(_) = &trial.bed else {
-                println!("SKIPPED: {test}: only the test bed has this storage class");
+                skip(format!("{test}: only the test bed has this storage class"));
                 return Ok(());
             };
             let chat = &trial.chat;

@@ -10,6 +10,7 @@ use carillon_e2e::{
     Cluster, Fault, Order, is_running, turn, until, until_any, until_gone,
     while_operators_are_killed,
 };
+use carillon_tests::harness::skip;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Api;
@@ -46,9 +47,7 @@ async fn cluster_recovers_from_killed_pod_and_kubelet() -> anyhow::Result<()> {
             trial.check_progress().await?;
 
             let Some(bed) = &trial.bed else {
-                println!(
-                    "SKIPPED: a killed kubelet: this needs the Kubernetes nodes of the test bed"
-                );
+                skip("a killed kubelet: this needs the Kubernetes nodes of the test bed");
                 return Ok(());
             };
             let killing = async {
@@ -300,7 +299,9 @@ async fn member_on_lost_node_is_replaced() -> anyhow::Result<()> {
         .disrupts_nodes()
         .run(async |trial| {
             let Some(bed) = &trial.bed else {
-                println!("SKIPPED: {test}: this needs the Kubernetes nodes of the test bed");
+                skip(format!(
+                    "{test}: this needs the Kubernetes nodes of the test bed"
+                ));
                 return Ok(());
             };
             // Only now, so that the faults of other tests have replaced no member.
@@ -339,7 +340,9 @@ async fn clients_can_chat_when_api_server_is_down() -> anyhow::Result<()> {
         .disrupts_api_server()
         .run(async |trial| {
             let Some(bed) = &trial.bed else {
-                println!("SKIPPED: {test}: this needs the Kubernetes nodes of the test bed");
+                skip(format!(
+                    "{test}: this needs the Kubernetes nodes of the test bed"
+                ));
                 return Ok(());
             };
             bed.api_server(false).await?;

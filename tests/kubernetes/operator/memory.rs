@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, NAME, READY_LIMIT, Test, is_ready};
+use carillon_tests::harness::skip;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::LogParams;
 use serde_json::json;
@@ -48,7 +49,7 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
             );
 
             let Some(bed) = &trial.bed else {
-                println!("SKIPPED: a killed container: this needs the test bed");
+                skip("a killed container: this needs the test bed");
                 return Ok(());
             };
             let pod = pods.get("chat-1").await?;

@@ -6,6 +6,7 @@ use anyhow::ensure;
 use carillon_crds::ImCluster;
 use carillon_e2e::chat::{Kind, Test, is, message, reason};
 use carillon_e2e::while_operators_are_killed;
+use carillon_tests::harness::skip;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
 use serde_json::json;
@@ -24,7 +25,7 @@ async fn members_move_to_another_storage_class() -> anyhow::Result<()> {
         .long(6)
         .run(async |trial| {
             let (chat, Some(_)) = (&trial.chat, &trial.bed) else {
-                println!("SKIPPED: a move: this needs the storage classes of the test bed");
+                skip("a move: this needs the storage classes of the test bed");
                 return Ok(());
             };
             let before = pod_uids(chat).await?;

@@ -7,7 +7,7 @@ use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, Kind, NAME, Test, image, is, is_ready, message, reason};
 use carillon_e2e::{Cluster, Order, is_running, turn, until, while_operators_are_killed};
 use carillon_proto::{USER_METADATA_KEY, v1};
-use carillon_tests::harness::http;
+use carillon_tests::harness::{http, skip};
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams};
@@ -162,7 +162,7 @@ async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::R
 async fn failing_image_stops_rollout_at_canary() -> anyhow::Result<()> {
     let test = "an image that fails its clients";
     let Ok(faulty) = std::env::var("CARILLON_FAULTY_NODE_IMAGE") else {
-        println!("SKIPPED: {test}: CARILLON_FAULTY_NODE_IMAGE is not set");
+        skip(format!("{test}: CARILLON_FAULTY_NODE_IMAGE is not set"));
         return Ok(());
     };
     let spec = json!({"updateStrategy": {"canary": {"soak": "60s"}}});

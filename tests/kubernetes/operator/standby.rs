@@ -9,6 +9,7 @@ use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, Kind, NAME, READY_LIMIT, Test, is_ready, message, reason};
 use carillon_proto::v1;
 use carillon_tests::access::Chat;
+use carillon_tests::harness::skip;
 use carillon_tests::rpc;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -76,7 +77,7 @@ pub async fn reads(chat: &ChatCluster, text: &str) -> anyhow::Result<()> {
 async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<()> {
     let test = "a standby";
     let Ok(endpoint) = env::var("CARILLON_S3") else {
-        println!("SKIPPED: {test}: CARILLON_S3 is not set");
+        skip(format!("{test}: CARILLON_S3 is not set"));
         return Ok(());
     };
     let store = format!("s3://chat/{:08x}", rand::random::<u32>());

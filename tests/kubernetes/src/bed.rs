@@ -24,10 +24,6 @@ pub enum Fault {
     PowerOff,
     /// The node starts again.
     PowerOn,
-    /// The node's network link is down.
-    Cut,
-    /// The node's network link is up again.
-    Mend,
     /// The node's kubelet is killed. Its Pods keep running.
     KubeletOff,
     /// The node's kubelet starts again.
@@ -39,20 +35,8 @@ impl Fault {
         match self {
             Self::PowerOff => "off",
             Self::PowerOn => "on",
-            Self::Cut => "cut",
-            Self::Mend => "mend",
             Self::KubeletOff => "kubelet-off",
             Self::KubeletOn => "kubelet-on",
-        }
-    }
-
-    /// Returns the action that ends this fault, for tests that fail in between.
-    pub fn end(self) -> Option<Self> {
-        match self {
-            Self::PowerOff => Some(Self::PowerOn),
-            Self::Cut => Some(Self::Mend),
-            Self::KubeletOff => Some(Self::KubeletOn),
-            Self::PowerOn | Self::Mend | Self::KubeletOn => None,
         }
     }
 }

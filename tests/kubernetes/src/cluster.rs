@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use carillon_tests::harness::skip;
 use carillon_tests::load::seed;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{LimitRange, Namespace as NamespaceObject, Node, ServiceAccount};
@@ -53,7 +54,7 @@ impl Cluster {
     pub async fn with_nodes(test: &str) -> anyhow::Result<Option<Self>> {
         let cluster = Self::connect().await?;
         if cluster.nodes == 0 {
-            println!("SKIPPED: {test}: the cluster is a control plane only");
+            skip(format!("{test}: the cluster is a control plane only"));
             return Ok(None);
         }
         Ok(Some(cluster))
@@ -75,7 +76,9 @@ impl Cluster {
             return Ok(None);
         };
         let Some(bed) = cluster.bed.clone() else {
-            println!("SKIPPED: {test}: this needs the Kubernetes nodes of the test bed");
+            skip(format!(
+                "{test}: this needs the Kubernetes nodes of the test bed"
+            ));
             return Ok(None);
         };
         Ok(Some((cluster, bed)))

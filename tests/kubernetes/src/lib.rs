@@ -1,5 +1,5 @@
 //! Helpers for tests on a real Kubernetes: the cluster, a namespace for each test, waiting for the
-//! state of objects, Pods, and faults.
+//! state of objects, and faults.
 //!
 //! [`chat`] has a chat cluster that the operator manages, with clients that chat on it.
 //!
@@ -12,13 +12,11 @@ mod client;
 mod cluster;
 mod measurement;
 mod operators;
-mod pods;
 mod schedule;
 mod wait;
 
 pub use bed::{Bed, Fault};
 pub use cluster::{Cluster, Namespace};
 pub use operators::while_operators_are_killed;
-pub use pods::{CommandOutput, exec, http_get, is_running, restricted};
 pub use schedule::{Order, Turn, turn};
-pub use wait::{WatchableObject, until, until_any, until_gone};
+pub use wait::{WatchableObject, is_running, until, until_any, until_gone};

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::StreamExt as _;
+use k8s_openapi::api::core::v1::Pod;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::watch_object;
 use kube::{Api, Resource};
@@ -93,4 +94,10 @@ fn state_of<K: Serialize>(object: &K) -> String {
         }
         Err(error) => format!("unprintable: {error}"),
     }
+}
+
+/// Whether all containers of a Pod are ready.
+pub fn is_running(pod: &Pod) -> bool {
+    let conditions = pod.status.as_ref().and_then(|s| s.conditions.as_ref());
+    conditions.is_some_and(|all| all.iter().any(|c| c.type_ == "Ready" && c.status == "True"))
 }
