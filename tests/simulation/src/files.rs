@@ -172,8 +172,14 @@ replace! {
 
     fn rename(turn, old: CPath, new: CPath) -> c_int {
         let deletion = turn.disk.before_deletion(to_path(new));
+        // Without the replaced file, a power cut could not undo this.
+        let is_durable = deletion.is_none() && to_path(new).exists();
         let changes = deletion.into_iter().chain([NameChange::Rename(to_path(old).to_owned())]);
-        Some(turn.record(libc::rename(old, new), new, changes))
+        let result = turn.record(libc::rename(old, new), new, changes);
+        if let Some(directory) = to_path(new).parent().filter(|_| is_durable) {
+            turn.disk.sync_directory(directory, u64::MAX);
+        }
+        Some(result)
     }
 
     fn unlink(turn, path: CPath) -> c_int {
