@@ -1,6 +1,6 @@
 """Certificates and tokens, created with openssl as docs/security.md describes."""
 
-import contextlib
+import asyncio
 import json
 import ssl
 import time
@@ -17,8 +17,8 @@ from certificates import CertificateAuthority
 from client import rejected
 from cluster import Cluster
 from signers import Signers
+from websockets.asyncio import client as websocket
 from websockets.exceptions import ConnectionClosed
-from websockets.sync import client as websocket
 
 LIFETIME_SECONDS = 600
 
@@ -117,18 +117,22 @@ def test_websocket_accepts_token_as_subprotocol(
     context = ssl.create_default_context(cafile=str(ca.certificate))
     hello = json.dumps({"hello": {"user_id": "carla", "device_id": "page"}})
 
-    def open_socket(*protocols: str) -> contextlib.AbstractContextManager:
+    def open_socket(*protocols: str) -> websocket.connect:
         protocols = ["carillon.v1.json", *protocols]
         return websocket.connect(f"wss://{url}/Connect", ssl=context, subprotocols=protocols)
 
-    with open_socket(f"bearer.{token}") as socket:
-        assert socket.subprotocol == "carillon.v1.json"
-        socket.send(hello)
-        assert list(json.loads(socket.recv(timeout=10))) == ["welcome"]
-    with open_socket() as socket, pytest.raises(ConnectionClosed) as closed:
-        error = json.loads(socket.recv(timeout=10))["error"]
-        assert error["reason"] == "CREDENTIAL_MISSING"
-        socket.recv(timeout=10)
+    # The client with threads reads and writes a TLS socket at the same time, and may lose its request.
+    async def open_with_token_and_without() -> None:
+        async with open_socket(f"bearer.{token}") as socket:
+            assert socket.subprotocol == "carillon.v1.json"
+            await socket.send(hello)
+            assert list(json.loads(await socket.recv())) == ["welcome"]
+        async with open_socket() as socket:
+            assert json.loads(await socket.recv())["error"]["reason"] == "CREDENTIAL_MISSING"
+            await socket.recv()
+
+    with pytest.raises(ConnectionClosed) as closed:
+        asyncio.run(asyncio.wait_for(open_with_token_and_without(), 30))
     assert closed.value.rcvd.code == 4_016
     assert closed.value.rcvd.reason.startswith("CREDENTIAL_MISSING")
     # Calls have the token in the `authorization` header.
