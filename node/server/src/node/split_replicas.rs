@@ -6,9 +6,9 @@
 //! Has no state: the store has the state that a split leaves, and
 //! [`LocalReplicas`](crate::node::local::LocalReplicas) the record of replicas.
 //!
-//! Invariants: the new replica, and the reduced slots of the old one, are recorded before either is
-//! used after the split; the replica of a shard that the cluster no longer has is deleted like any
-//! other.
+//! Invariants: a split is durable before it is recorded; the new replica, and the reduced slots of the
+//! old one, are recorded before either is used after the split; the replica of a shard that the cluster
+//! no longer has is deleted like any other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,6 +86,10 @@ impl Node {
         if adopted.is_empty() {
             return Ok(());
         }
+        // The record and the new shard's log must not be ahead of the state. After a crash, the old shard
+        // might replay its log with the reduced slots, or be deleted before it splits again.
+        let flusher = self.flusher.clone();
+        tokio::task::spawn_blocking(move || flusher.flush_now()).await??;
         self.record(adopted).await?;
         carillon_log::failpoint::hit("node.split.adopted");
         Ok(())
