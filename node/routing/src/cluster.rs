@@ -342,8 +342,8 @@ impl Cluster {
     }
 
     /// Records another node's announcement that it leads a shard. Returns true if the caller must
-    /// notify the router: the announcement is new, and no replica here learns of the leader through
-    /// Raft.
+    /// notify the router: the announcement is new, and no replica here knows that leader through Raft.
+    /// A replica learns nothing while its disk hangs.
     pub fn announced(&self, shard: ShardId, route: Route) -> bool {
         {
             let mut announced = self.announced.write();
@@ -358,7 +358,9 @@ impl Cluster {
         if self.meta().split_into(shard).is_some() {
             self.exists(shard);
         }
+        let known = self.local().and_then(|local| local.leader(shard));
         !self.has_replica(shard)
+            || known.is_none_or(|known| known.epoch.term() < route.epoch.term())
     }
 
     /// Records a node's announcement that it no longer leads a shard.

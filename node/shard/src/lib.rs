@@ -167,6 +167,8 @@ pub struct Replica {
     queue: Mutex<Queue>,
     /// Whether the replica is registered with the batcher.
     armed: AtomicBool,
+    /// Held while entries are proposed, so that they keep their order.
+    proposing: tokio::sync::Mutex<()>,
     shared: Shared,
     subscribers: Subscribers,
     /// Notified when the queue is paused and no proposed entry is in flight.
@@ -186,6 +188,7 @@ carillon_base::shareable! {
         config,
         queue,
         armed,
+        proposing,
         shared,
         subscribers,
         idle,
@@ -213,6 +216,7 @@ impl Replica {
             config,
             queue: Mutex::new(Queue::default()),
             armed: AtomicBool::new(false),
+            proposing: tokio::sync::Mutex::new(()),
             shared,
             subscribers: Subscribers::default(),
             idle: Notify::new(),

@@ -25,6 +25,9 @@ use carillon_config::RaftConfig;
 const COMMANDS_WORTH_AN_ENTRY: isize = 48;
 /// Weight of a new value in the average round trip: one part in this many.
 const ROUND_TRIP_WEIGHT: u64 = 16;
+/// Maximum time that a round waits for the decisions of its groups. A group decides nothing while it
+/// waits for the disk to store its vote, and that must not stop the other shards.
+const ROUND_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The replicas that have something to propose, and the time of the next round.
 pub struct ProposalBatcher {
@@ -131,9 +134,15 @@ impl ProposalBatcher {
             let started = Instant::now();
             let round = std::mem::take(&mut *self.armed.lock());
             // All replicas propose concurrently, since each waits for the decision of its group.
-            let replicas: Vec<_> = round.iter().filter_map(Weak::upgrade).collect();
-            let proposed = join_all(replicas.iter().map(|replica| replica.propose())).await;
-            let entries = proposed.into_iter().sum();
+            let replicas = round.iter().filter_map(Weak::upgrade);
+            let mut proposed = join_all(replicas.map(Replica::propose));
+            let entries = match tokio::time::timeout(ROUND_TIMEOUT, &mut proposed).await {
+                Ok(entries) => entries.into_iter().sum(),
+                Err(_) => {
+                    tokio::spawn(proposed);
+                    0
+                }
+            };
             next = started + self.pause(entries);
         }
     }

@@ -208,7 +208,9 @@ impl Replica {
 
     /// Proposes waiting commands within the limit of entries in flight. Returns the number of new
     /// entries. The batcher calls this.
-    pub async fn propose(self: &Arc<Self>) -> u32 {
+    pub async fn propose(self: Arc<Self>) -> u32 {
+        // The replica stays armed meanwhile, so at most one call waits here.
+        let _in_order = self.proposing.lock().await;
         self.armed.store(false, Ordering::Release);
         let mut entries = 0;
         loop {

@@ -8,11 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use crate::node::Node;
 
 /// Interval between checks. A voter change normally takes its second step at once, so a
 /// configuration that is joint in two checks was abandoned.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout of one attempt. A group without a quorum must not keep the others waiting.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Checks the Raft groups led here, until the node stops.
@@ -28,7 +32,12 @@ impl Node {
                     continue;
                 };
                 if previous.get(&shard) == Some(&joint) {
-                    match group.finish_voter_change(joint).await {
+                    let finished = timeout(FINISH_TIMEOUT, group.finish_voter_change(joint));
+                    match finished
+                        .await
+                        .map_err(anyhow::Error::from)
+                        .and_then(|done| Ok(done?))
+                    {
                         Ok(()) => tracing::info!(shard = shard.0, "finished voter change"),
                         Err(error) => {
                             tracing::info!(shard = shard.0, %error, "cannot finish voter change; will retry");
