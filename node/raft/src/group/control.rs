@@ -268,9 +268,9 @@ impl Group {
     /// merely to be unreachable). The voters ignore the lease of the leader on that node. Returns
     /// false and does nothing if the leader is not on that node or this replica is not a voter.
     ///
-    /// Calling this for a healthy node is safe, because no linearizable read relies on a lease. It
-    /// would only depose a healthy leader. If several replicas survive, one of them should call
-    /// this first.
+    /// Do not call this for a node that may still run: its leader may count a confirmation for up to
+    /// one heartbeat too long, see the module `append`. If several replicas survive, one of them
+    /// should call this first.
     ///
     /// # Errors
     /// If the group has stopped.

@@ -1,8 +1,9 @@
 //! Makes a leader step down when a majority hears it, but answers too late.
 //!
-//! Without an answer within its lease, a leader rejects all proposals. Its followers still get its
-//! heartbeats, so they elect no other one. openraft's `quorum_loss_probe_interval` would end this, too,
-//! but it turns each pause of a little more than the lease into an election.
+//! Without an answer within its lease, a leader rejects all proposals. openraft also ignores the
+//! answer to a heartbeat after one heartbeat interval. The followers still get the heartbeats, so
+//! they elect no other leader. openraft's `quorum_loss_probe_interval` would end this, too, but it
+//! turns each pause of a little more than the lease into an election.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,12 +30,12 @@ pub(super) fn spawn(
     lease: Duration,
 ) -> AbortHandle {
     let task = tokio::spawn(async move {
-        let mut checks = 0_u32;
-        while leadership
-            .wait_for(|now| now.leader == Some(me))
-            .await
-            .is_ok()
-        {
+        let (mut term, mut checks) = (0, 0_u32);
+        let leads = |now: &Leadership| now.leader == Some(me);
+        while let Ok(now) = leadership.wait_for(leads).await.map(|now| *now) {
+            if now.term != term {
+                (term, checks) = (now.term, 0);
+            }
             tokio::time::sleep(lease).await;
             let Some(successor) = successor_without_lease(me, &raft, &links, lease) else {
                 checks = checks.saturating_sub(1);
@@ -68,11 +69,15 @@ fn successor_without_lease(
     if has_lease || metrics.state != ServerState::Leader {
         return None;
     }
-    let mut others = voters(metrics.membership_config.membership());
-    let majority = others.len() / 2 + 1;
+    let membership = metrics.membership_config.membership();
+    let mut others = voters(membership);
     others.retain(|voter| *voter != me && links.link(voter.node).is_up());
+    let can_elect = membership.get_joint_config().iter().all(|set| {
+        let connected = others.iter().filter(|voter| set.contains(&voter.replica.0));
+        connected.count() > set.len() / 2
+    });
     let replication = metrics.replication.as_ref()?;
     let matched = |voter: &RaftReplica| replication.get(&voter.replica.0).copied().flatten();
     let successor = others.iter().copied().max_by_key(matched);
-    successor.filter(|_| others.len() >= majority)
+    successor.filter(|_| can_elect)
 }
