@@ -18,6 +18,7 @@ mod large;
 pub(crate) mod offloaded;
 mod pages;
 mod sent;
+mod slots;
 mod support;
 mod timers;
 mod user_rows;
@@ -51,6 +52,7 @@ pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
 };
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
+pub use self::slots::used_slots;
 pub use self::support::{SupportPage, support, support_page};
 pub use self::timers::{DueTimers, due_timers, join_requests, scheduled};
 pub use self::user_rows::UserRows;
@@ -444,7 +446,7 @@ pub fn outbox_markers(
 ) -> Vec<(ConversationId, Seq)> {
     let mut markers = Vec::new();
     let first = after.map_or(slots.first, ConversationId::slot);
-    for slot in slots.slots().filter(|slot| *slot >= first) {
+    for slot in used_slots(view, slots, first) {
         if markers.len() >= limit {
             break;
         }

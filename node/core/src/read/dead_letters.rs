@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use super::used_slots;
 use crate::ids::{SlotRange, TimestampMs};
 use crate::keys::{dead_letters_of_slot, parse_dead_letter};
 use crate::records::{DeadLetterRecord, Record as _};
@@ -19,7 +20,7 @@ pub fn dead_letters(
 ) -> Vec<DeadLetter> {
     let from = after.map_or(TimestampMs(0), |(at, _)| *at);
     let mut first = BTreeSet::new();
-    for slot in slots.slots() {
+    for slot in used_slots(view, slots, slots.first) {
         let range = dead_letters_of_slot(slot, from);
         view.scan(&range.from, &range.to, false, &mut |key, value| {
             let position = intact(key, parse_dead_letter(key));

@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use super::used_slots;
 use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs};
 use crate::keys::{
     ConversationKeys, EDIT_RECORD, MESSAGE, heads_of_slot, kind_of, offloaded_of_slot, parse_head,
@@ -45,7 +46,7 @@ pub fn conversations(
 ) -> Vec<ConversationId> {
     let mut found = Vec::new();
     let first = after.map_or(slots.first, ConversationId::slot);
-    for slot in slots.slots().filter(|slot| *slot >= first) {
+    for slot in used_slots(view, slots, first) {
         if found.len() >= limit {
             break;
         }
@@ -67,7 +68,7 @@ pub fn each_offloaded(
     slots: SlotRange,
     visit: &mut dyn FnMut(OffloadedRange, u32),
 ) {
-    for slot in slots.slots() {
+    for slot in used_slots(view, slots, slots.first) {
         let range = offloaded_of_slot(slot);
         view.scan(&range.from, &range.to, false, &mut |key, value| {
             let record = intact(key, OffloadedRangeRecord::decode_slice(value));

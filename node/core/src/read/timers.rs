@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use super::used_slots;
 use crate::ids::{ClientMessageId, ConversationId, SlotRange, TimestampMs, UserId};
 use crate::keys::{
     ConversationKeys, UserKeys, parse_join_request, parse_scheduled, parse_timer, timers_of_slot,
@@ -30,7 +31,7 @@ pub fn due_timers(
 ) -> DueTimers {
     let mut due = DueTimers::default();
     let first = last.map_or(slots.first, |(_, timer)| timer.slot());
-    for slot in slots.slots().filter(|slot| *slot >= first) {
+    for slot in used_slots(view, slots, first) {
         if due.timers.len() >= limit {
             due.next = Some(now);
             break;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::ops::ControlFlow;
 
-use super::{devices_have, inbox_page, messages_page, user_settings};
+use super::{devices_have, inbox_page, messages_page, used_slots, user_settings};
 use crate::ids::{ConversationId, InboxSeq, Seq, SlotRange, TimestampMs, UserId};
 use crate::keys::{self, BlockKind, ConversationKeys, UserKeys};
 use crate::read::{Direction, MessagesPage, MessagesQuery};
@@ -22,7 +22,7 @@ pub fn pending_webhook_timelines(
 ) -> Vec<TimelineId> {
     let mut found = Vec::new();
     let first = after.map_or(slots.first, TimelineId::slot);
-    for slot in slots.slots().filter(|slot| *slot >= first) {
+    for slot in used_slots(view, slots, first) {
         let after = after.filter(|_| slot == first);
         for range in keys::webhooks_of_slot(slot, after) {
             view.scan(&range.from, &range.to, false, &mut |key, _| {

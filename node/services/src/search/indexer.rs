@@ -450,7 +450,7 @@ impl Indexer {
         slots: SlotRange,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
-        for slot in slots.slots() {
+        for slot in read::used_slots(reader, slots, slots.first) {
             let only = SlotRange {
                 first: slot,
                 last: slot,
