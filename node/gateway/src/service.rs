@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -74,17 +74,21 @@ where
     }
 }
 
-/// A service that is open to every authenticated caller.
+/// A service that is open to every authenticated caller. The first call creates it, so it must always
+/// be ready.
 #[derive(Clone)]
 pub struct AuthenticatedService<S> {
-    inner: S,
+    inner: Arc<LazyLock<S, Box<dyn FnOnce() -> S + Send>>>,
     security: Arc<Security>,
 }
 
 impl<S> AuthenticatedService<S> {
-    /// Wraps a service.
-    pub fn new(inner: S, security: Arc<Security>) -> Self {
-        Self { inner, security }
+    /// Wraps the service that `create` returns.
+    pub fn new(create: impl FnOnce() -> S + Send + 'static, security: Arc<Security>) -> Self {
+        Self {
+            inner: Arc::new(LazyLock::new(Box::new(create))),
+            security,
+        }
     }
 }
 
@@ -94,20 +98,20 @@ impl<S: NamedService> NamedService for AuthenticatedService<S> {
 
 impl<S> Service<Request<Body>> for AuthenticatedService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
     S::Future: Send + 'static,
 {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match guard::caller(&self.security, &request) {
-            Ok(_) => Box::pin(self.inner.call(request)),
+            Ok(_) => Box::pin(S::clone(&self.inner).call(request)),
             Err(failure) => Box::pin(ready(Ok(failure.into_status().into_http()))),
         }
     }

@@ -146,7 +146,7 @@ pub(super) async fn serve_clients(
         services.push(ADMIN);
         routes.add_service(admin(&node, AdminTransport::Connection));
     }
-    add_common(&node, &mut routes, &services)?;
+    add_common(&node, &mut routes, &services);
     client_server()
         .serve_with_incoming(guarded(&node, routes), incoming)
         .await?;
@@ -190,9 +190,7 @@ pub(super) async fn serve_operators(node: Arc<Node>, listener: TcpListener) {
     .incoming();
     let mut routes = routes();
     routes.add_service(admin(&node, AdminTransport::Connection));
-    if let Err(error) = add_common(&node, &mut routes, &[ADMIN]) {
-        die(&format!("the server for operators cannot start: {error}"));
-    }
+    add_common(&node, &mut routes, &[ADMIN]);
     let served = client_server()
         .serve_with_incoming(guarded(&node, routes), incoming)
         .await;
@@ -247,11 +245,8 @@ fn routes() -> RoutesBuilder {
 }
 
 /// Adds the health service for all callers, and server reflection for authenticated ones.
-fn add_common(
-    node: &Arc<Node>,
-    routes: &mut RoutesBuilder,
-    services: &[&'static str],
-) -> anyhow::Result<()> {
+fn add_common(node: &Arc<Node>, routes: &mut RoutesBuilder, services: &[&'static str]) {
+    const COMPILED: &str = "the descriptors are compiled in";
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(node.clone(), reporter, services.to_vec()));
     let reflection = || {
@@ -265,20 +260,19 @@ fn add_common(
             .iter()
             .fold(reflection, |all, name| all.with_service_name(*name))
     };
+    // Most nodes never get such a call, so they need not decode the descriptors.
+    let (v1, v1alpha) = (reflection(), reflection());
+    let v1 = move || {
+        let service = v1.build_v1().expect(COMPILED);
+        service.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX)
+    };
+    let v1alpha = move || {
+        let service = v1alpha.build_v1alpha().expect(COMPILED);
+        service.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX)
+    };
     routes.add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX));
-    routes.add_service(AuthenticatedService::new(
-        reflection()
-            .build_v1()?
-            .max_decoding_message_size(SMALL_REQUEST_BYTES_MAX),
-        node.security.clone(),
-    ));
-    routes.add_service(AuthenticatedService::new(
-        reflection()
-            .build_v1alpha()?
-            .max_decoding_message_size(SMALL_REQUEST_BYTES_MAX),
-        node.security.clone(),
-    ));
-    Ok(())
+    routes.add_service(AuthenticatedService::new(v1, node.security.clone()));
+    routes.add_service(AuthenticatedService::new(v1alpha, node.security.clone()));
 }
 
 /// Reports the health of a port's services. A drained node sends load balancers away from the
