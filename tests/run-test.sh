@@ -7,6 +7,8 @@ layer=$1
 shift
 # Free memory in /dev/shm from which the simulation keeps its files there.
 SHARED_MEMORY_KIB_MIN=$((4 << 20))
+# Fewer page faults save an eighth of the simulation's time.
+printf -v MALLOC_OPTIONS 'glibc.malloc.%s:' arena_max=1 hugetlb=1 tcache_count=1024 {top_pad,mmap_threshold}=$((16 << 20))
 prefix=()
 
 simulate() {
@@ -34,7 +36,7 @@ simulate() {
     fi
     prefix+=(env --ignore-environment "${library[@]}" "TMPDIR=$directory" "CARILLON_TEST_SEED=$seed"
         "TOKIO_WORKER_THREADS=$((1 + (seed + ${#3}) % 2))" "CARILLON_TEST_KEEP=${CARILLON_TEST_KEEP:-0}"
-        MALLOC_ARENA_MAX=1 MALLOC_TOP_PAD_=$((16 << 20)) ${CARILLON_NODE_BIN:+"CARILLON_NODE_BIN=$CARILLON_NODE_BIN"})
+        "GLIBC_TUNABLES=$MALLOC_OPTIONS" ${CARILLON_NODE_BIN:+"CARILLON_NODE_BIN=$CARILLON_NODE_BIN"})
 }
 
 ulimit -Sn hard

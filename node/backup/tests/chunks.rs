@@ -18,9 +18,10 @@ fn random() -> StdRng {
 fn put(state: &mut State, random: &mut StdRng, slot: u16) {
     let mut key = slot.to_be_bytes().to_vec();
     key.extend((0..random.random_range(4..40)).map(|_| random.random::<u8>()));
-    let mut value = vec![0_u8; random.random_range(0..2_000)];
-    random.fill(&mut value[..]);
-    value.iter_mut().for_each(|byte| *byte = b'a' + *byte % 5);
+    let size = random.random_range(0..2_000);
+    let mut value = vec![b'a'; size];
+    // The rest can be compressed.
+    random.fill(&mut value[..size / 4]);
     state.insert(key, value);
 }
 
