@@ -52,7 +52,7 @@ until wait; do echo "waiting for the running seeds"; done
 
 shopt -s nullglob
 passed=("$logs"/*.passed) failed=("$logs"/*.failed)
-awk '/^count: / {count[$2] += $3} / finished in .* acknowledged/ {count["(acknowledged messages)"] += $5}
+awk '/^count: / {count[$2] += $3} /^finished in .* acknowledged/ {count["(acknowledged messages)"] += $4}
     /^simulated / {count["(simulated seconds)"] += $2}
     END {for (name in count) printf "%10d  %s\n", count[name], name}' "${passed[@]}" /dev/null |
     sort -k 2 | tee "$logs/counts"

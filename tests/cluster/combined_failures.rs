@@ -29,8 +29,8 @@ const SMALL_BYTES: u64 = 1 << 30;
 /// Free space when replicas arrive: the node accepts none.
 const LEFT_BYTES: u64 = 32 << 20;
 
-fn scenario(name: &'static str) -> Scenario {
-    let mut scenario = Scenario::new(name);
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario.cluster.nodes = 4;
@@ -43,7 +43,7 @@ fn scenario(name: &'static str) -> Scenario {
 /// and the others complete after the pause.
 #[tokio::test(flavor = "multi_thread")]
 async fn decommission_resumes_after_node_pause() {
-    scenario("decommission_resumes_after_node_pause")
+    scenario()
         .run(async |cluster, load| {
             // One move at a time, so that the test can pause the node halfway.
             cluster
@@ -75,7 +75,7 @@ async fn decommission_resumes_after_node_pause() {
 /// node lost and repairs nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_repair_starts_when_two_of_three_zones_are_down() {
-    let mut scenario = scenario("no_repair_starts_when_two_of_three_zones_are_down");
+    let mut scenario = scenario();
     scenario.cluster.nodes = 6;
     for node in 1..=scenario.cluster.nodes {
         let zone = format!("zone-{}", (node - 1) / 2);
@@ -134,7 +134,7 @@ async fn replica_moves_wait_when_target_disk_is_full() {
     if !require_small_disks() {
         return;
     }
-    let mut scenario = scenario("replica_moves_wait_when_target_disk_is_full");
+    let mut scenario = scenario();
     scenario.cluster.small_disks = vec![SmallDisk {
         node: SMALL,
         size_bytes: SMALL_BYTES,

@@ -221,8 +221,8 @@ pub async fn crash_at_each(cluster: &mut Cluster, load: &Load, triggers: &[Trigg
     cluster.wait_idle(OPERATION_LIMIT).await.map(drop)
 }
 
-async fn survive(name: &'static str, nodes: u64, triggers: &[Trigger]) {
-    let mut scenario = Scenario::new(name);
+async fn survive(nodes: u64, triggers: &[Trigger]) {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(600);
     scenario.cluster = ClusterOptions {
         nodes,
@@ -241,21 +241,21 @@ async fn survive(name: &'static str, nodes: u64, triggers: &[Trigger]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_survive_crashes() {
     let triggers = [Trigger::Traffic, Trigger::Flush];
-    survive("writes_survive_crashes", 3, &triggers).await;
+    survive(3, &triggers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_and_splits_survive_crashes() {
     let triggers = [Trigger::Snapshot, Trigger::Split];
-    survive("snapshots_and_splits_survive_crashes", 3, &triggers).await;
+    survive(3, &triggers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moves_survive_crashes() {
-    survive("moves_survive_crashes", 4, &[Trigger::Move]).await;
+    survive(4, &[Trigger::Move]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn merges_survive_crashes() {
-    survive("merges_survive_crashes", 3, &[Trigger::Merge]).await;
+    survive(3, &[Trigger::Merge]).await;
 }

@@ -44,11 +44,11 @@ const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
 const IDLE: Duration = Duration::from_secs(3);
 
 /// A scenario in which these nodes have small disks; `None` if this process may not mount them.
-fn scenario(name: &'static str, nodes: &[u64]) -> Option<Scenario> {
+fn scenario(nodes: &[u64]) -> Option<Scenario> {
     if !require_small_disks() {
         return None;
     }
-    let mut scenario = Scenario::new(name);
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(150);
     scenario.cluster.extra_config = CONFIG.to_owned();
     let small = |node: &u64| SmallDisk {
@@ -93,7 +93,7 @@ async fn until_within(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_stays_available_when_one_disk_is_full() {
-    let Some(scenario) = scenario("cluster_stays_available_when_one_disk_is_full", &[NODE]) else {
+    let Some(scenario) = scenario(&[NODE]) else {
         return;
     };
     scenario
@@ -142,8 +142,7 @@ async fn cluster_stays_available_when_one_disk_is_full() {
 /// Another program has filled the disk, and the node must write.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_exits_on_full_disk_and_recovers() {
-    let name = "node_exits_on_full_disk_and_recovers";
-    let Some(scenario) = scenario(name, &[NODE]) else {
+    let Some(scenario) = scenario(&[NODE]) else {
         return;
     };
     scenario
@@ -167,7 +166,7 @@ async fn node_exits_on_full_disk_and_recovers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_work_when_all_disks_are_full() {
-    let Some(mut scenario) = scenario("reads_work_when_all_disks_are_full", &[1, 2, 3]) else {
+    let Some(mut scenario) = scenario(&[1, 2, 3]) else {
         return;
     };
     // No message is acknowledged for a while.
@@ -200,10 +199,7 @@ async fn reads_work_when_all_disks_are_full() {
 /// Background writes of the log and the store, above all flushes, must fit into the reserve.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_keep_running_when_messages_fill_all_disks() {
-    let Some(mut scenario) = scenario(
-        "nodes_keep_running_when_messages_fill_all_disks",
-        &[1, 2, 3],
-    ) else {
+    let Some(mut scenario) = scenario(&[1, 2, 3]) else {
         return;
     };
     scenario.cluster.extra_config.clear();

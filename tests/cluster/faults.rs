@@ -25,6 +25,8 @@ const DAY_MS: i64 = 24 * 3_600_000;
 const FAULT_TIME: Duration = Duration::from_secs(6);
 /// Time limit for a send. It is far longer than one election: it only detects a shard that hangs.
 const SEND_LIMIT: Duration = Duration::from_secs(5);
+/// Time in which a leadership is transferred.
+const TRANSFER_TIME: Duration = Duration::from_secs(1);
 /// Enough conversations to reach all shards.
 const CONVERSATIONS: u32 = 12;
 
@@ -131,8 +133,8 @@ pub fn ballast(cluster: &Cluster, node: u64) -> PathBuf {
     cluster.node(node).data_dir().join("ballast")
 }
 
-/// Sends through a healthy node while a fault lasts. The load cannot show this: all devices of a group
-/// may be on the faulty node.
+/// Sends through a node while a fault lasts. The load cannot show this: all devices of a group may be on
+/// the faulty node.
 async fn check_available(cluster: &Cluster, node: u64) -> Result<()> {
     let chat = rpc::chat(&cluster.node(node).addresses().client)?;
     let began = Instant::now();
@@ -159,7 +161,7 @@ async fn cluster_stays_available_during_each_fault() -> Result<()> {
     if !require_simulation() {
         return Ok(());
     }
-    let mut scenario = Scenario::new("cluster_stays_available_during_each_fault");
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(600);
     scenario.cluster.has_volumes = true;
     scenario.cluster.network = Some(Network::simulated());
@@ -174,8 +176,16 @@ async fn cluster_stays_available_during_each_fault() -> Result<()> {
     let run = scenario.run(async |cluster, load| {
         for fault in faults {
             let node = cluster.leader_heavy_node().await?;
+            let mut shards = cluster.data_shards().await?.into_iter();
+            let led = shards.find(|shard| shard.leader_node_id == node);
+            let (led, healthy) = (led.context("no shard")?.shard_id, node % 3 + 1);
             fault.inject(cluster, node).await?;
-            let available = check_available(cluster, node % 3 + 1).await;
+            let mut available = check_available(cluster, healthy).await;
+            if matches!(fault, Fault::HangingDisk) && available.is_ok() {
+                // The node cannot store the next term of this shard, so the call never ends.
+                let _ = timeout(TRANSFER_TIME, cluster.transfer(led, healthy)).await;
+                available = check_available(cluster, node).await;
+            }
             available.with_context(|| format!("during {fault:?}"))?;
             fault.heal(cluster, node).await?;
             cluster.wait_ready(node, RESTART_LIMIT).await?;

@@ -12,8 +12,8 @@ const MERGE_LIMIT: Duration = Duration::from_secs(60);
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 4;
 
-fn scenario(name: &'static str) -> Scenario {
-    let mut scenario = Scenario::new(name);
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(300);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario
@@ -39,7 +39,7 @@ async fn merge_first(cluster: &Cluster) -> Result<()> {
 /// again.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_shards_merge_into_one() {
-    scenario("all_shards_merge_into_one")
+    scenario()
         .run(async |cluster, load| {
             for left in (1..SHARDS as usize).rev() {
                 merge_first(cluster).await?;
@@ -64,7 +64,7 @@ async fn all_shards_merge_into_one() {
 /// purged. It gets the merged shard as a snapshot, and keeps no other replica of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn returning_node_gets_merged_shard_as_snapshot() {
-    scenario("returning_node_gets_merged_shard_as_snapshot")
+    scenario()
         .run(async |cluster, load| {
             let away = 3;
             cluster.transfer_all_leaders(away).await?;
@@ -88,7 +88,7 @@ async fn returning_node_gets_merged_shard_as_snapshot() {
 /// Shards on different nodes are colocated and merged, and the result can move like any shard.
 #[tokio::test(flavor = "multi_thread")]
 async fn merge_colocates_shards_on_different_nodes() {
-    let mut scenario = scenario("merge_colocates_shards_on_different_nodes");
+    let mut scenario = scenario();
     scenario.cluster.nodes = 4;
     scenario
         .run(async |cluster, load| {
@@ -108,7 +108,7 @@ async fn merge_colocates_shards_on_different_nodes() {
 /// even if the node that rolls back crashes, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn merge_rolls_back_when_node_crashes() {
-    scenario("merge_rolls_back_when_node_crashes")
+    scenario()
         .run(async |cluster, load| {
             let (dying, undoing) = (3, 2);
             for point in [None, Some("shard.rollback"), Some("shard.rolled_back")] {
@@ -141,7 +141,7 @@ async fn merge_rolls_back_when_node_crashes() {
 /// An operator can cancel a merge while the shards are being colocated, and not later.
 #[tokio::test(flavor = "multi_thread")]
 async fn merge_can_be_cancelled_while_colocating() {
-    let mut scenario = scenario("merge_can_be_cancelled_while_colocating");
+    let mut scenario = scenario();
     scenario.cluster.nodes = 4;
     scenario
         .run(async |cluster, load| {

@@ -34,10 +34,7 @@ const FLAPPING: Duration = Duration::from_secs(20);
 const FLAP_MS: std::ops::RangeInclusive<u64> = 300..=700;
 
 /// Runs a scenario in its own network namespaces, if this machine supports them.
-fn partitioned(
-    name: &'static str,
-    body: impl AsyncFnOnce(&mut Cluster, &Load, StdRng) -> Result<()> + Send,
-) {
+fn partitioned(body: impl AsyncFnOnce(&mut Cluster, &Load, StdRng) -> Result<()> + Send) {
     if !Network::require() {
         return;
     }
@@ -45,7 +42,7 @@ fn partitioned(
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()?;
-        let mut scenario = Scenario::new(name);
+        let mut scenario = Scenario::default();
         scenario.cluster.nodes = NODES;
         scenario.cluster.network = Some(network);
         let rng = StdRng::seed_from_u64(scenario.load.seed);
@@ -53,7 +50,7 @@ fn partitioned(
         anyhow::Ok(())
     });
     if let Err(error) = outcome.flatten() {
-        panic!("{name}: {error:?}");
+        panic!("{error:?}");
     }
 }
 
@@ -88,8 +85,8 @@ async fn heal(cluster: &Cluster, load: &Load) -> Result<()> {
 
 /// Cuts the links of the node with the most leaders. Other nodes become leaders of its shards. Its
 /// clients connect to them or wait.
-fn cut_off_leader(name: &'static str) {
-    partitioned(name, async |cluster, load, _| {
+fn cut_off_leader() {
+    partitioned(async |cluster, load, _| {
         let leader = cluster.leader_heavy_node().await?;
         for other in others(leader) {
             cluster.network()?.cut(leader, other)?;
@@ -109,12 +106,12 @@ fn cut_off_leader(name: &'static str) {
 /// The leader and the other nodes cannot reach each other.
 #[test]
 fn cluster_survives_isolated_leader() {
-    cut_off_leader("cluster_survives_isolated_leader");
+    cut_off_leader();
 }
 
 #[test]
 fn cluster_survives_isolated_leader_in_real_time() {
-    cut_off_leader("cluster_survives_isolated_leader_in_real_time");
+    cut_off_leader();
 }
 
 /// Waits until one node leads all shards.
@@ -135,31 +132,27 @@ async fn wait_for_leader_of_all(cluster: &Cluster, node: u64) -> Result<()> {
 /// The third one leads all shards then, so that the clients of every node can use them.
 #[test]
 fn cluster_survives_partition_bridged_by_one_node() {
-    partitioned(
-        "cluster_survives_partition_bridged_by_one_node",
-        async |cluster, load, _| {
-            let one = cluster.leader_heavy_node().await?;
-            let other = one % NODES + 1;
-            cluster.network()?.cut(one, other)?;
-            wait_for_leader_of_all(cluster, 6 - one - other).await?;
-            load.reset_longest_pause();
-            check_progress(load, BRIDGED).await?;
-            for id in 1..=NODES {
-                let seen = cluster.overview(id).await?.nodes_up;
-                let expected = if [one, other].contains(&id) { 2 } else { 3 };
-                ensure!(seen == expected, "node {id} sees {seen}, not {expected}");
-            }
-            heal(cluster, load).await
-        },
-    );
+    partitioned(async |cluster, load, _| {
+        let one = cluster.leader_heavy_node().await?;
+        let other = one % NODES + 1;
+        cluster.network()?.cut(one, other)?;
+        wait_for_leader_of_all(cluster, 6 - one - other).await?;
+        load.reset_longest_pause();
+        check_progress(load, BRIDGED).await?;
+        for id in 1..=NODES {
+            let seen = cluster.overview(id).await?.nodes_up;
+            let expected = if [one, other].contains(&id) { 2 } else { 3 };
+            ensure!(seen == expected, "node {id} sees {seen}, not {expected}");
+        }
+        heal(cluster, load).await
+    });
 }
 
 /// Cuts and restores one or both links of the node with the most leaders again and again, in one or
 /// both directions.
 #[test]
 fn cluster_survives_flapping_links() {
-    let name = "cluster_survives_flapping_links";
-    partitioned(name, async |cluster, load, mut rng| {
+    partitioned(async |cluster, load, mut rng| {
         let network = cluster.network()?;
         let one = cluster.leader_heavy_node().await?;
         let began = Instant::now();

@@ -22,8 +22,8 @@ const FAILPOINT_WAIT: Duration = Duration::from_secs(10);
 /// Time until the answers have arrived that were in flight.
 const SETTLE: Duration = Duration::from_millis(200);
 
-fn scenario(name: &'static str) -> Scenario {
-    let mut scenario = Scenario::new(name);
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario.cluster.has_volumes = true;
@@ -49,11 +49,11 @@ async fn cut_at_failpoint(cluster: &mut Cluster) -> Result<()> {
     cut_all(cluster, &[]).await
 }
 
-async fn cut_during_operations(name: &'static str) {
+async fn cut_during_operations() {
     if !Volume::require() {
         return;
     }
-    scenario(name)
+    scenario()
         .run(async |cluster, load| {
             cut_all(cluster, &[]).await?;
             load.wait_progress().await?;
@@ -88,12 +88,12 @@ async fn cut_during_operations(name: &'static str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_survive_power_cuts() {
-    cut_during_operations("writes_survive_power_cuts").await;
+    cut_during_operations().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_survive_power_cuts_in_real_time() {
-    cut_during_operations("writes_survive_power_cuts_in_real_time").await;
+    cut_during_operations().await;
 }
 
 /// The cold tier, a backup and an uploaded file are in directories that lose their power, too.
@@ -144,7 +144,7 @@ async fn writes_wait_for_the_syncs_of_a_majority() {
     if !require_simulation() {
         return;
     }
-    scenario("writes_wait_for_the_syncs_of_a_majority")
+    scenario()
         .run(async |cluster, load| {
             let leader = cluster.leader_heavy_node().await?;
             let mut followers = cluster.node_ids();
@@ -171,7 +171,7 @@ async fn node_exits_when_a_sync_fails() {
     if !require_simulation() {
         return;
     }
-    scenario("node_exits_when_a_sync_fails")
+    scenario()
         .run(async |cluster, load| {
             cluster.set_syncs(NODE, Syncs::Failing)?;
             let status = cluster.wait_exit(NODE, Duration::from_secs(1)).await?;

@@ -28,8 +28,8 @@ const STEPS: [&str; 4] = [
 ];
 
 /// Five nodes, so that the meta group keeps its quorum without two of them.
-fn scenario(name: &'static str) -> Scenario {
-    let mut scenario = Scenario::new(name);
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions {
         nodes: 5,
@@ -138,7 +138,7 @@ async fn wait_recovered(cluster: &Cluster, on: &[u64]) -> Result<()> {
 /// Two nodes are lost permanently, with their disks.
 #[tokio::test(flavor = "multi_thread")]
 async fn recovers_shards_after_quorum_loss() {
-    scenario("recovers_shards_after_quorum_loss")
+    scenario()
         .run(async |cluster, load| {
             let (lost, hit) = worst_pair(cluster).await?;
             lose(cluster, load, lost).await?;
@@ -174,7 +174,7 @@ async fn recovers_shards_after_quorum_loss() {
 /// old replicas, and must not act as one.
 #[tokio::test(flavor = "multi_thread")]
 async fn returning_lost_nodes_cannot_form_old_quorum() {
-    scenario("returning_lost_nodes_cannot_form_old_quorum")
+    scenario()
         .run(async |cluster, load| {
             let (lost, hit) = worst_pair(cluster).await?;
             lose(cluster, load, lost).await?;
@@ -195,7 +195,7 @@ async fn returning_lost_nodes_cannot_form_old_quorum() {
 /// The node that recovers a shard crashes at each step, and continues after each restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn shard_recovery_survives_crash_at_each_step() {
-    scenario("shard_recovery_survives_crash_at_each_step")
+    scenario()
         .run(async |cluster, load| {
             let (lost, hit) = worst_pair(cluster).await?;
             let left: Vec<u64> = cluster.node_ids();

@@ -14,8 +14,8 @@ const SHARDS: u32 = 8;
 /// Exit code of a node that asks to be started again.
 const EXIT_RESTART: i32 = 75;
 
-fn scenario(name: &'static str) -> Scenario {
-    let mut scenario = Scenario::new(name);
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario
@@ -24,7 +24,7 @@ fn scenario(name: &'static str) -> Scenario {
 /// A fourth node gets its share of replicas, and one of the first three nodes is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_rebalances_when_nodes_join_and_leave() {
-    scenario("cluster_rebalances_when_nodes_join_and_leave")
+    scenario()
         .run(async |cluster, load| {
             let new = cluster.join().await?;
             ensure!(new == 4, "the new node is {new}");
@@ -41,7 +41,7 @@ async fn cluster_rebalances_when_nodes_join_and_leave() {
 /// The replicas of a lost node are rebuilt on other nodes, and the node can be removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_of_lost_node_are_rebuilt() {
-    let mut scenario = scenario("replicas_of_lost_node_are_rebuilt");
+    let mut scenario = scenario();
     scenario.cluster.nodes = 4;
     scenario
         .run(async |cluster, load| {
@@ -64,7 +64,7 @@ async fn replicas_of_lost_node_are_rebuilt() {
 /// automatically.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_node_is_replaced_automatically() {
-    let mut scenario = scenario("unreachable_node_is_replaced_automatically");
+    let mut scenario = scenario();
     scenario.cluster.nodes = 4;
     scenario
         .run(async |cluster, load| {
@@ -89,7 +89,7 @@ async fn unreachable_node_is_replaced_automatically() {
 /// effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_restart_drains_each_node() {
-    let mut scenario = scenario("rolling_restart_drains_each_node");
+    let mut scenario = scenario();
     scenario
         .cluster
         .extra_config
@@ -122,7 +122,7 @@ async fn rolling_restart_drains_each_node() {
 /// back. The node is active again.
 #[tokio::test(flavor = "multi_thread")]
 async fn decommission_can_be_cancelled_halfway() {
-    let mut scenario = scenario("decommission_can_be_cancelled_halfway");
+    let mut scenario = scenario();
     scenario.cluster.nodes = 4;
     scenario
         .run(async |cluster, load| {

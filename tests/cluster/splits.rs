@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_tests::harness::ClusterOptions;
+use carillon_tests::harness::{Cluster, ClusterOptions};
 use carillon_tests::scenario::Scenario;
 
 /// Time limit for a split under load, with nodes that restart.
@@ -10,8 +10,8 @@ const SPLIT_LIMIT: Duration = Duration::from_secs(30);
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 4;
 
-fn scenario(name: &'static str) -> Scenario {
-    let mut scenario = Scenario::new(name);
+fn scenario() -> Scenario {
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario
@@ -21,7 +21,7 @@ fn scenario(name: &'static str) -> Scenario {
 /// the shards.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_shards_can_be_split_twice() {
-    scenario("all_shards_can_be_split_twice")
+    scenario()
         .run(async |cluster, load| {
             let mut shards = SHARDS as usize;
             for _ in 0..2 {
@@ -47,7 +47,7 @@ async fn all_shards_can_be_split_twice() {
 /// purged. It gets both halves as snapshots, and keeps no old replica.
 #[tokio::test(flavor = "multi_thread")]
 async fn returning_node_gets_both_split_shards_as_snapshots() {
-    scenario("returning_node_gets_both_split_shards_as_snapshots")
+    scenario()
         .run(async |cluster, load| {
             let away = 3;
             cluster.transfer_all_leaders(away).await?;
@@ -72,7 +72,7 @@ async fn returning_node_gets_both_split_shards_as_snapshots() {
 /// new shard has a leader. The two remaining nodes are a majority, so they must serve both shards.
 #[tokio::test(flavor = "multi_thread")]
 async fn split_ends_with_a_majority_that_includes_a_lagging_node() {
-    scenario("split_ends_with_a_majority_that_includes_a_lagging_node")
+    scenario()
         .run(async |cluster, load| {
             let (leader, failing, lagging) = (1, 2, 3);
             cluster.arm(&[failing], "shard.split_applied")?;
@@ -94,4 +94,17 @@ async fn split_ends_with_a_majority_that_includes_a_lagging_node() {
             load.wait_progress().await
         })
         .await;
+}
+
+/// A shard is flushed for the first time after a second. Until then, a restart replays its whole log.
+#[tokio::test(flavor = "multi_thread")]
+async fn split_of_a_new_shard_survives_a_crash() -> anyhow::Result<()> {
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.shards, options.replication_factor) = (1, 1, 1);
+    let mut cluster = Cluster::start(options).await?;
+    cluster.arm(&[1], "node.split.adopted")?;
+    cluster.split(1).await?;
+    cluster.wait_crash(SPLIT_LIMIT).await?;
+    cluster.restart_crashed().await?;
+    cluster.wait_split(2, SPLIT_LIMIT).await.map(drop)
 }

@@ -22,9 +22,9 @@ const DELETED: u64 = 700;
 
 /// Runs a cluster until it is lost. Returns what its clients saw, and an archived time after all of
 /// it.
-async fn run_until_lost(name: &'static str, store: &TempDir) -> Result<(History, i64)> {
+async fn run_until_lost(store: &TempDir) -> Result<(History, i64)> {
     let cold = tempfile::tempdir()?;
-    let mut scenario = Scenario::new(name);
+    let mut scenario = Scenario::default();
     scenario.limit = Duration::from_secs(600);
     scenario.cluster = archived(store, &cold);
     (scenario.cluster.shards, scenario.cluster.has_volumes) = (3, is_simulated());
@@ -72,9 +72,8 @@ async fn has_all(cluster: &Cluster, history: &History) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_survives_crashes_during_offload_backup_and_restore() -> Result<()> {
-    let name = "data_survives_crashes_during_offload_backup_and_restore";
     let store = tempfile::tempdir()?;
-    let (history, archived_ms) = run_until_lost(name, &store).await?;
+    let (history, archived_ms) = run_until_lost(&store).await?;
 
     // Log replay writes a backup of the target time, and the shards start from it.
     let cold = tempfile::tempdir()?;

@@ -17,11 +17,9 @@ const WARM_UP_LIMIT: Duration = Duration::from_secs(15);
 /// Time limit after the test's body until every node is up and every shard has a leader.
 const HEAL_LIMIT: Duration = Duration::from_secs(30);
 
-/// The name, the limit, the cluster and the load of a test.
+/// The limit, the cluster and the load of a test.
 #[derive(Debug, Clone)]
 pub struct Scenario {
-    /// The name of the test, for the output.
-    pub name: &'static str,
     /// Time limit for the whole test.
     pub limit: Duration,
     /// Options of the cluster.
@@ -30,19 +28,20 @@ pub struct Scenario {
     pub load: LoadOptions,
 }
 
-impl Scenario {
+impl Default for Scenario {
     /// Returns a scenario with the standard cluster and load, and a new seed, which it prints.
-    pub fn new(name: &'static str) -> Self {
+    fn default() -> Self {
         let seed = crate::load::seed();
-        println!("{name}: run again with CARILLON_TEST_SEED={seed}");
+        println!("run again with CARILLON_TEST_SEED={seed}");
         Self {
-            name,
             limit: Duration::from_secs(90),
             cluster: ClusterOptions::default(),
             load: LoadOptions::new(seed),
         }
     }
+}
 
+impl Scenario {
     /// Starts the cluster and the load, runs the body, and verifies the result. All nodes must run
     /// when the body returns.
     ///
@@ -58,22 +57,15 @@ impl Scenario {
         body: impl AsyncFnOnce(&mut Cluster, &Load) -> Result<()>,
     ) -> (Cluster, History) {
         let started = Instant::now();
-        let mut cluster = match Cluster::start(self.cluster).await {
-            Ok(cluster) => cluster,
-            Err(error) => panic!("{}: {error:?}", self.name),
-        };
+        let mut cluster = Cluster::start(self.cluster).await.expect("no cluster");
         let whole = async {
             let load = Load::start(&cluster.client_addresses(), self.load).await?;
             load.wait_acknowledged(WARM_UP_MESSAGES, WARM_UP_LIMIT)
                 .await?;
             load.reset_longest_pause();
-            println!("{}: warm-up took {:?}", self.name, started.elapsed());
+            println!("warm-up took {:?}", started.elapsed());
             body(&mut cluster, &load).await?;
-            println!(
-                "{}: the body ended after {:?}",
-                self.name,
-                started.elapsed()
-            );
+            println!("the body ended after {:?}", started.elapsed());
             cluster.wait_all_leaders(HEAL_LIMIT).await?;
             verify_and_keep(&cluster, load)
                 .await
@@ -82,17 +74,9 @@ impl Scenario {
         let outcome = timeout(self.limit, whole).await;
         let outcome =
             outcome.unwrap_or_else(|_| Err(anyhow!("not finished after {:?}", self.limit)));
-        match outcome {
-            Ok((report, history)) => {
-                println!(
-                    "{}: finished in {:?}, {report}",
-                    self.name,
-                    started.elapsed()
-                );
-                (cluster, history)
-            }
-            // The cluster prints its logs when it is dropped by a panic.
-            Err(error) => panic!("{}: {error:?}", self.name),
-        }
+        // The cluster prints its logs when it is dropped by a panic.
+        let (report, history) = outcome.unwrap_or_else(|error| panic!("{error:?}"));
+        println!("finished in {:?}, {report}", started.elapsed());
+        (cluster, history)
     }
 }

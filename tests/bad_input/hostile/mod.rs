@@ -187,7 +187,8 @@ async fn suffer(
         let reactions = client.reactions();
         // On a busy machine, searches wait too long for their turn to exceed another limit.
         let has_reacted = attack.reaction.is_none_or(|one| reactions.contains(one))
-            || reactions.contains("searches_concurrent_max");
+            || (attack.name.starts_with("`Search")
+                && reactions.contains("searches_concurrent_max"));
         visits_after += usize::from(has_reacted);
         let may_wait = duration.is_some() || began.elapsed() < LIMIT;
         ensure!(
