@@ -26,7 +26,7 @@ const READER: &str = "reader";
 const SMALL_GROUP: &str = "features";
 const LARGE_GROUP: &str = "crowd";
 /// Offline members, who make the group large.
-const OFFLINE_MEMBERS: u32 = 1_200;
+const OFFLINE_MEMBERS: u32 = 100;
 const REACTIONS: [&str; 3] = ["👍", "🎉", "❤️"];
 /// Number of pins of one run: less than a page, and than the limit of a conversation.
 const PINS_MAX: usize = 10;
@@ -110,6 +110,11 @@ impl FeatureLoad {
                 .create_group(Some(group.into()), group, &[READER])
                 .await?;
         }
+        let update = v1::ConversationUpdate {
+            large_group_threshold: Some(OFFLINE_MEMBERS),
+            ..Default::default()
+        };
+        author.update_group(LARGE_GROUP, update).await?;
         let offline = (0..OFFLINE_MEMBERS).map(|number| format!("offline{number}"));
         author
             .add_many_members(LARGE_GROUP, offline, |_| {})
