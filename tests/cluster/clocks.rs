@@ -144,7 +144,7 @@ async fn wrong_clocks_change_no_timer_and_no_date() -> Result<()> {
     if !require_simulation() {
         return Ok(());
     }
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(180);
     scenario.run(inject_faults).await;
     Ok(())

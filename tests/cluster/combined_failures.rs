@@ -30,7 +30,7 @@ const SMALL_BYTES: u64 = 1 << 30;
 const LEFT_BYTES: u64 = 32 << 20;
 
 fn scenario() -> Scenario {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario.cluster.nodes = 4;

@@ -222,7 +222,7 @@ pub async fn crash_at_each(cluster: &mut Cluster, load: &Load, triggers: &[Trigg
 }
 
 async fn survive(nodes: u64, triggers: &[Trigger]) {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(600);
     scenario.cluster = ClusterOptions {
         nodes,

@@ -48,7 +48,7 @@ fn scenario(nodes: &[u64]) -> Option<Scenario> {
     if !require_small_disks() {
         return None;
     }
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(150);
     scenario.cluster.extra_config = CONFIG.to_owned();
     let small = |node: &u64| SmallDisk {

@@ -161,7 +161,7 @@ async fn cluster_stays_available_during_each_fault() -> Result<()> {
     if !require_simulation() {
         return Ok(());
     }
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(600);
     scenario.cluster.has_volumes = true;
     scenario.cluster.network = Some(Network::simulated());

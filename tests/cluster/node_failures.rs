@@ -53,7 +53,7 @@ fn short_pause(load: &Load) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_survive_leader_kill_in_real_time() {
-    Scenario::default()
+    Scenario::standard()
         .run(async |cluster, load| {
             let victim = cluster.leader_heavy_node().await?;
             cluster.kill9(victim).await?;
@@ -67,7 +67,7 @@ async fn writes_survive_leader_kill_in_real_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_stop_without_quorum_and_resume() {
-    Scenario::default()
+    Scenario::standard()
         .run(async |cluster, load| {
             let first = cluster.leader_heavy_node().await?;
             let second = first % 3 + 1;
@@ -93,7 +93,7 @@ async fn writes_stop_without_quorum_and_resume() {
 /// A restarted node becomes leader of its preferred shards again, one shard at a time, under load.
 #[tokio::test(flavor = "multi_thread")]
 async fn preferred_leaders_return_after_restart() {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.cluster.extra_config = "\n[raft]\npreferred_leader_delay = \"1s\"\n".to_owned();
     scenario
         .run(async |cluster, load| {
@@ -124,7 +124,7 @@ async fn five_node_cluster_recovers_from_repeated_majority_pauses() {
 }
 
 async fn pause_majorities(nodes: u64) {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.cluster.nodes = nodes;
     // One shard, so that many messages could overtake each other.
     scenario.cluster.shards = 1;
@@ -258,7 +258,7 @@ async fn resumed_node_returns_current_settings() -> Result<()> {
 /// A node with a wiped disk has lost its Raft votes, so it must not return under its old id.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_with_wiped_disk_is_rejected() {
-    Scenario::default()
+    Scenario::standard()
         .run(async |cluster, load| {
             let victim = 2;
             cluster.kill9(victim).await?;

@@ -42,7 +42,7 @@ fn partitioned(body: impl AsyncFnOnce(&mut Cluster, &Load, StdRng) -> Result<()>
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()?;
-        let mut scenario = Scenario::default();
+        let mut scenario = Scenario::standard();
         scenario.cluster.nodes = NODES;
         scenario.cluster.network = Some(network);
         let rng = StdRng::seed_from_u64(scenario.load.seed);

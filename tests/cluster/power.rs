@@ -23,7 +23,7 @@ const FAILPOINT_WAIT: Duration = Duration::from_secs(10);
 const SETTLE: Duration = Duration::from_millis(200);
 
 fn scenario() -> Scenario {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario.cluster.has_volumes = true;

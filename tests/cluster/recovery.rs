@@ -29,7 +29,7 @@ const STEPS: [&str; 4] = [
 
 /// Five nodes, so that the meta group keeps its quorum without two of them.
 fn scenario() -> Scenario {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions {
         nodes: 5,

@@ -15,7 +15,7 @@ const SHARDS: u32 = 8;
 const EXIT_RESTART: i32 = 75;
 
 fn scenario() -> Scenario {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario

@@ -55,7 +55,7 @@ async fn leave_behind(cluster: &mut Cluster, load: &Load, victim: u64) -> anyhow
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lagging_follower_gets_snapshot_when_log_is_purged() {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.cluster = options();
     let victim = 2;
     if may_mount() {
@@ -78,7 +78,7 @@ async fn lagging_follower_gets_snapshot_when_log_is_purged() {
 /// The node is not ready while it catches up, however long that takes.
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_requires_caught_up_replicas() {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.cluster = options();
     scenario.load.text_bytes = LONG_TEXT_BYTES;
     scenario

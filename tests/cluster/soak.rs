@@ -38,7 +38,7 @@ async fn cluster_survives_random_combinations_of_faults() -> Result<()> {
     if !require_simulation() {
         return Ok(());
     }
-    let scenario = Scenario::default();
+    let scenario = Scenario::standard();
     let plan = Plan::new(scenario.load.seed);
     println!("{} nodes, {} shards", plan.nodes, plan.shards);
     plan.possible.iter().for_each(|name| count(name, 0));

@@ -11,7 +11,7 @@ const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 4;
 
 fn scenario() -> Scenario {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(240);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario

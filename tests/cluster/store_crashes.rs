@@ -24,7 +24,7 @@ const DELETED: u64 = 700;
 /// it.
 async fn run_until_lost(store: &TempDir) -> Result<(History, i64)> {
     let cold = tempfile::tempdir()?;
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(600);
     scenario.cluster = archived(store, &cold);
     (scenario.cluster.shards, scenario.cluster.has_volumes) = (3, is_simulated());

@@ -57,7 +57,7 @@ async fn read(reader: &Api) -> Result<(u32, u32)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_tolerates_object_store_errors() {
     let bucket = Bucket::start().await.expect("there is a free port");
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     bucket.fail(scenario.load.seed);
     let backups = format!("s3://{BUCKET}/backups");
     scenario.limit = Duration::from_secs(240);

@@ -125,7 +125,7 @@ async fn check_old_release_is_rejected(cluster: &mut Cluster, node: u64) -> Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_upgraded_node_by_node_and_finalized() {
-    let mut scenario = Scenario::default();
+    let mut scenario = Scenario::standard();
     scenario.limit = Duration::from_secs(300);
     scenario.cluster = ClusterOptions::with_short_logs(SHARDS);
     scenario

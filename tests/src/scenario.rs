@@ -28,9 +28,9 @@ pub struct Scenario {
     pub load: LoadOptions,
 }
 
-impl Default for Scenario {
+impl Scenario {
     /// Returns a scenario with the standard cluster and load, and a new seed, which it prints.
-    fn default() -> Self {
+    pub fn standard() -> Self {
         let seed = crate::load::seed();
         println!("run again with CARILLON_TEST_SEED={seed}");
         Self {
@@ -39,9 +39,7 @@ impl Default for Scenario {
             load: LoadOptions::new(seed),
         }
     }
-}
 
-impl Scenario {
     /// Starts the cluster and the load, runs the body, and verifies the result. All nodes must run
     /// when the body returns.
     ///
