@@ -33,7 +33,8 @@ run_seeds() {
     local seed result
     while [[ $SECONDS -lt $((minutes * 60)) && ! -e $logs/stop ]]; do
         seed=$SRANDOM result=passed
-        CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 ./run-test.sh simulation "$executable" \
+        # In a session of their own, the nodes do not get Ctrl-C.
+        CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 setsid --wait ./run-test.sh simulation "$executable" \
             --exact "$test" --nocapture >"$logs/$seed" 2>&1 || result=failed
         if grep -E 'SKIPPED: |^running 0 tests|^NOTE: ran in real time' "$logs/$seed"; then
             result=failed
@@ -51,6 +52,7 @@ done
 until wait; do echo "waiting for the running seeds"; done
 
 shopt -s nullglob
+echo "== the sums of the seeds that passed"
 passed=("$logs"/*.passed) failed=("$logs"/*.failed)
 awk '/^count: / {count[$2] += $3} /^finished in .* acknowledged/ {count["(acknowledged messages)"] += $4}
     /^simulated / {count["(simulated seconds)"] += $2}

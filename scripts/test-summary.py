@@ -4,7 +4,7 @@
     scripts/test-summary.py DIRECTORY SECONDS
 
 For each suite, DIRECTORY has NAME.status with its exit code, and NAME.xml (JUnit) or NAME.log. Tests and
-tests/run-test.sh report in lines that begin with SKIPPED, NOTE, REPEAT or CPU.
+tests/run-test.sh report in lines that begin with SKIPPED, NOTE, REPEAT, CPU or kept.
 
 If CARILLON_EXPECTED_SKIPS is set, a skip or a note fails the run unless it matches this regular expression.
 """
@@ -67,6 +67,8 @@ def main(directory, seconds):
     notes = collections.Counter(note for _, _, output in tests for note in lines("NOTE", output))
     omissions = [f"note on {count} tests: {note}" for note, count in notes.items()]
     for name, result, output in tests:
+        for directory in re.findall(r"\bkept: (/.*)", output):
+            print(f"logs and data of {name}, until you delete them: {directory}")
         if result == "skipped":
             omissions.append(f"skipped: {name}: {lines('SKIPPED', output)[0]}")
         elif result == "failed":

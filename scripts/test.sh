@@ -5,6 +5,12 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
+# The exit code of nextest if it selects no test.
+NO_TESTS_STATUS=4
+if [[ ! ${CARILLON_TEST_SEED:-1} =~ ^[0-9]{1,18}$ ]]; then
+    echo "error: CARILLON_TEST_SEED is '$CARILLON_TEST_SEED'; set it to a number of up to 18 digits" >&2
+    exit 2
+fi
 results=$(mktemp -d)
 # The reports of the last run stay, with the output of each test.
 trap 'rm -rf "$CARILLON_CACHE/test-results"; mv "$results" "$CARILLON_CACHE/test-results"' EXIT
@@ -27,5 +33,9 @@ other_suites() {
 
 status=0
 { [ $# != 0 ] || other_suites; } | run_nextest "$results/rust.xml" "$@" || status=$?
+if [ $status = $NO_TESTS_STATUS ]; then
+    echo "error: no test in Rust has '$*' in its name; tests/README.md lists the modules" >&2
+    exit 2
+fi
 echo $status >"$results/rust.status"
 scripts/test-summary.py "$results" $SECONDS

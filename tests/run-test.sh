@@ -19,7 +19,7 @@ simulate() {
         echo "NOTE: ran in real time: the simulation needs Linux 5.3 with glibc, and make build: ${probe//$'\n'/ }" >&2
         return
     fi
-    echo "REPEAT: CARILLON_TEST_SEED=$seed make test TESTS=$3" >&2
+    echo "REPEAT: ${CARILLON_NODE_BIN:+CARILLON_NODE_BIN=$CARILLON_NODE_BIN }CARILLON_TEST_SEED=$seed make test TESTS=$3" >&2
     [ "$(df --output=avail /dev/shm 2>/dev/null | tail -n 1)" -ge $SHARED_MEMORY_KIB_MIN ] 2>/dev/null && base=/dev/shm
     directory=$(mktemp -d "$(realpath "$base")/carillon-XXXXXXXX")
     trap '[ -n "${CARILLON_TEST_KEEP:-}" ] || rm -rf "$directory"' EXIT
@@ -46,8 +46,8 @@ if [ "$layer" != unit ] && unshare --mount true 2>/dev/null; then
 fi
 if [[ ($layer = contract || $layer = simulation) && -z ${CARILLON_REAL_TIME:-} ]]; then
     simulate "$@"
-elif [ "$layer" = real-time ]; then
-    export CARILLON_TEST_SEED=${CARILLON_TEST_SEED:-1}
+elif [ "$layer" != unit ]; then
+    export CARILLON_TEST_SEED=${CARILLON_TEST_SEED:-1} layer=real-time
 fi
 TIMEFORMAT="CPU: $layer %U %S"
 time "${prefix[@]}" "$@" || status=$?
