@@ -103,7 +103,8 @@ async fn split_of_a_new_shard_survives_a_crash() -> anyhow::Result<()> {
     (options.nodes, options.shards, options.replication_factor) = (1, 1, 1);
     let mut cluster = Cluster::start(options).await?;
     cluster.arm(&[1], "node.split.adopted")?;
-    cluster.split(1).await?;
+    // The node may crash before it answers.
+    let _ = cluster.split(1).await;
     cluster.wait_crash(SPLIT_LIMIT).await?;
     cluster.restart_crashed().await?;
     cluster.wait_split(2, SPLIT_LIMIT).await.map(drop)
