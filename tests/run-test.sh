@@ -46,7 +46,7 @@ if [ "$layer" != unit ] && unshare --mount true 2>/dev/null; then
 fi
 if [[ ($layer = contract || $layer = simulation) && -z ${CARILLON_REAL_TIME:-} ]]; then
     simulate "$@"
-elif [ "$layer" != unit ]; then
+elif [[ $layer =~ ^(contract|simulation|real-time)$ ]]; then
     export CARILLON_TEST_SEED=${CARILLON_TEST_SEED:-1} layer=real-time
 fi
 TIMEFORMAT="CPU: $layer %U %S"
