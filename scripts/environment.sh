@@ -48,9 +48,8 @@ parallel_tests() {
 
 # run_nextest REPORT ARGUMENT...: runs tests with nextest, which writes a report in the format of JUnit.
 run_nextest() {
-    # One more test uses the time in which others wait.
     printf '[store]\ndir = "%s"\n[profile.default.junit]\npath = "%s"\n' "$CARGO_TARGET_DIR/nextest" "$1" >"$1.toml"
-    # Backtraces of errors would only hide their messages.
+    # Backtraces of errors would only hide their messages. One more test uses the time in which others wait.
     RUST_LIB_BACKTRACE=0 "$CARILLON_CACHE/bin/cargo-nextest" nextest run $CARILLON_TESTED --locked --cargo-quiet \
         --test-threads "$(($(parallel_tests) + 1))" --tool-config-file "carillon:$1.toml" "${@:2}"
 }

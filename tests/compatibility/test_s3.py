@@ -40,7 +40,7 @@ def endpoint() -> Iterator[str]:
         while True:
             try:
                 bucket = urllib.request.Request(f"{url}/chat", method="PUT")
-                urllib.request.urlopen(bucket, timeout=5).close()
+                urllib.request.urlopen(bucket, timeout=START_SECONDS_MAX).close()
                 break
             except urllib.error.URLError:
                 assert started.poll() is None and time.monotonic() < deadline, "no S3"
