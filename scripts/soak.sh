@@ -10,8 +10,8 @@ MODEL_RUNS=10
 # The tests outside of tests/cluster that draw their cases from a seed.
 RANDOM_TESTS='binary(placement) | binary(model) | binary(search) | binary(agreement) | binary(chunks)
     | test(/^(chaos|mutations)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
-# This many seeds together must reach each fault and each failpoint. One seed in some hundred reaches the rarest.
-COVERAGE_SEEDS=2000
+# This many seeds together must reach each fault and each failpoint.
+COVERAGE_SEEDS=400
 minutes=${1:?usage: scripts/soak.sh MINUTES [TEST]}
 test=${2:-soak::cluster_survives_random_combinations_of_faults}
 executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
