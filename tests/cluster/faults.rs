@@ -16,6 +16,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::archive::now_ms;
+use super::damage::Damage;
 
 const SLOW_SYNC: Duration = Duration::from_millis(200);
 /// The delay of a slow link, in milliseconds: up to more than an election timeout.
@@ -52,6 +53,8 @@ pub enum Fault {
     FullDisk(u64),
     /// The node never returns.
     Loss,
+    /// SIGKILL, and a file of the Raft log is damaged. The node returns under a new id.
+    DamagedLog(Damage),
     /// All links to other nodes are cut.
     Isolation,
     /// The other nodes receive nothing from the node.
@@ -91,6 +94,11 @@ impl Fault {
         let network = cluster.network()?;
         match self {
             Self::Kill | Self::Loss => cluster.kill9(node).await,
+            Self::DamagedLog(damage) => {
+                cluster.kill9(node).await?;
+                let data = cluster.node(node).data_dir();
+                damage.inflict(data, "log/*.segment", data)
+            }
             Self::Stop => cluster.stop_gracefully(node).await,
             Self::Pause => cluster.pause(node),
             Self::PowerCut => cluster.cut_power(&[node], &[]).await,
@@ -120,7 +128,7 @@ impl Fault {
             }
             Self::SlowLinks(_) => cluster.delay_packets(node, Duration::ZERO),
             Self::FullDisk(_) => Ok(std::fs::remove_file(ballast(cluster, node))?),
-            Self::Loss => Ok(()),
+            Self::Loss | Self::DamagedLog(_) => Ok(()),
             Self::Isolation | Self::OutgoingCut | Self::IncomingCut | Self::LinkCut => {
                 cluster.network()?.heal_all()
             }

@@ -8,6 +8,7 @@ mod combined_failures;
 mod consent;
 mod containers;
 mod crash_points;
+mod damage;
 mod disk_full;
 mod erasure;
 mod faults;

@@ -9,9 +9,7 @@ use carillon_core::UserId;
 use carillon_proto::admin::UpdateClusterSettingsRequest;
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, disconnect};
-use carillon_tests::harness::{
-    Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT, RESTART_LIMIT, Signal, http_get,
-};
+use carillon_tests::harness::{Cluster, ClusterOptions, GRACEFUL_STOP_LIMIT, Signal, http_get};
 use carillon_tests::load::{Load, LoadOptions};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::{End, Session};
@@ -253,35 +251,6 @@ async fn resumed_node_returns_current_settings() -> Result<()> {
         );
     }
     Ok(())
-}
-
-/// A node with a wiped disk has lost its Raft votes, so it must not return under its old id.
-#[tokio::test(flavor = "multi_thread")]
-async fn node_with_wiped_disk_is_rejected() {
-    Scenario::standard()
-        .run(async |cluster, load| {
-            let victim = 2;
-            cluster.kill9(victim).await?;
-            let data = cluster.node(victim).data_dir().to_owned();
-            let aside = data.with_extension("aside");
-            std::fs::rename(&data, &aside)?;
-            std::fs::create_dir(&data)?;
-            cluster.spawn(victim)?;
-            let status = cluster.wait_exit(victim, RESTART_LIMIT).await?;
-            ensure!(!status.success(), "the node exited with {status}");
-            let log = cluster.node(victim).log_text();
-            ensure!(
-                log.contains("identity") || log.contains("data directory"),
-                "the log does not name the reason"
-            );
-            load.wait_progress_within(PROGRESS_LIMIT).await?;
-
-            std::fs::remove_dir_all(&data)?;
-            std::fs::rename(&aside, &data)?;
-            cluster.restart(victim).await?;
-            load.wait_progress_within(PROGRESS_LIMIT).await
-        })
-        .await;
 }
 
 /// A stopping node sends `Disconnect` to its clients and answers the messages that it accepted. The

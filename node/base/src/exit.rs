@@ -5,12 +5,14 @@ use std::sync::OnceLock;
 
 use carillon_config::Config;
 
+use crate::damage::Damage;
 use crate::disk::Disk;
+use crate::stderr;
 
-/// The name and the directory of each disk of the node.
+/// The name and the directory of each disk of the node. The data directory is the first.
 static DISKS: OnceLock<Vec<(&str, PathBuf)>> = OnceLock::new();
 
-/// Sets the disks for [`report_disks`].
+/// Sets the disks for [`report_disks`] and [`die_damaged`].
 pub fn set_disks(config: &Config) {
     let mut disks = vec![("data", config.data_dir.clone())];
     disks.extend(config.store.warm_dir.clone().map(|dir| ("warm", dir)));
@@ -22,9 +24,21 @@ pub fn set_disks(config: &Config) {
 pub fn report_disks() {
     for (name, directory) in DISKS.get().into_iter().flatten() {
         if let Ok(Disk { bytes, free_bytes }) = Disk::of(directory) {
-            eprintln!("{name} disk: {free_bytes} of {bytes} bytes free");
+            stderr::print(format!("{name} disk: {free_bytes} of {bytes} bytes free"));
         }
     }
+}
+
+/// Ends the process because its data is damaged. After a restart the node replaces the data.
+pub fn die_damaged(damage: &Damage) -> ! {
+    if let Some((_, data_dir)) = DISKS.get().and_then(|disks| disks.first())
+        && let Err(error) = damage.write(data_dir)
+    {
+        tracing::error!(%error, "cannot record the damage in the data directory");
+    }
+    die(&format!(
+        "{damage}; start the node again, and it rebuilds its data from the other nodes"
+    ))
 }
 
 /// Ends the process because its state in memory may be wrong. After a restart the node recovers
@@ -36,7 +50,8 @@ pub fn die(reason: &dyn std::fmt::Display) -> ! {
         "fatal error: stopping the node, which recovers from durable state when it restarts"
     );
     report_disks();
-    eprintln!("carillon-node: {reason}");
+    stderr::print(format!("carillon-node: {reason}"));
+    stderr::flush();
     // SAFETY: _exit has no preconditions.
     unsafe { libc::_exit(70) }
 }

@@ -12,14 +12,15 @@
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
 //! - [`disk`]: disk space. [`files`]: the limit of open files. [`memory`]: the memory limit.
-//!   [`objects`]: access to object stores.
-//! - [`metrics`], [`trace`], [`exit`], [`shareable!`].
+//!   [`objects`]: access to object stores. [`damage`]: data that a node must not use.
+//! - [`metrics`], [`trace`], [`stderr`], [`exit`], [`shareable!`].
 
 pub mod clock;
 pub mod connections;
 pub mod convert;
 pub mod cork;
 mod credit;
+pub mod damage;
 pub mod disk;
 pub mod error;
 pub mod exit;
@@ -34,6 +35,7 @@ pub mod objects;
 pub mod overload;
 pub mod security;
 mod shareable;
+pub mod stderr;
 pub mod time_zones;
 pub mod trace;
 pub mod uploads;

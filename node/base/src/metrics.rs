@@ -53,6 +53,42 @@ impl NodeMetrics {
     }
 }
 
+/// The results of the scrub.
+#[derive(Clone, Default)]
+pub struct ScrubMetrics {
+    finished: Gauge,
+    damaged: Gauge,
+}
+
+impl ScrubMetrics {
+    /// Registers the metrics.
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register_with_unit(
+            "scrub_finished_timestamp",
+            "End of the last scrub of this process that found no damage; 0 before the first",
+            Unit::Seconds,
+            metrics.finished.clone(),
+        );
+        registry.register(
+            "data_damaged",
+            "1 while the node has damaged data, and waits until other nodes can rebuild it, else 0",
+            metrics.damaged.clone(),
+        );
+        metrics
+    }
+
+    /// Records a scrub without damage that ended at this time, in seconds since 1970.
+    pub fn finished(&self, at_s: i64) {
+        self.finished.set(at_s);
+    }
+
+    /// Records that a scrub has found damage.
+    pub fn found_damage(&self) {
+        self.damaged.set(1);
+    }
+}
+
 /// A port of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Port {

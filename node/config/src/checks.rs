@@ -22,6 +22,8 @@ const BUDGET_BYTES_MIN: u64 = 8 << 20;
 const INBOX_TTL_MIN: Duration = Duration::from_secs(1);
 const INBOX_TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
+const SCRUB_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 impl Config {
     /// Checks the fields of a node that creates the cluster.
     fn validate_founder(&self) -> Result<(), ConfigError> {
@@ -297,6 +299,11 @@ impl Config {
                 "clients.call_timeout",
                 self.clients.call_timeout,
                 HEARTBEAT_MIN,
+            ),
+            (
+                "store.scrub_interval",
+                self.store.scrub_interval,
+                SCRUB_INTERVAL_MIN,
             ),
         ] {
             if value < min {

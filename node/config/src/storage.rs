@@ -1,5 +1,6 @@
 //! `[log]`, `[store]` and `[disk]`: sizes of the data on a node.
 
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -81,6 +82,11 @@ pub struct StoreConfig {
     /// With `warm_dir`: approximate size of the state that stays in `data_dir`, in bytes, at most
     /// half of its disk. Default: 68719476736.
     pub hot_bytes: u64,
+    /// Pause between two scrubs, which read the log and the state to find damage. Default: 24h.
+    #[serde(with = "humantime_serde")]
+    pub scrub_interval: Duration,
+    /// Rate at which a scrub reads, in bytes per second before compression. Default: 8388608.
+    pub scrub_bytes_per_s: NonZeroU64,
 }
 
 impl StoreConfig {
@@ -100,6 +106,8 @@ impl Default for StoreConfig {
             compaction_rate_bytes_per_s: 320_000_000,
             warm_dir: None,
             hot_bytes: 64 << 30,
+            scrub_interval: Duration::from_secs(24 * 60 * 60),
+            scrub_bytes_per_s: NonZeroU64::new(8 << 20).expect("not zero"),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
@@ -15,6 +16,7 @@ use crate::index::WrittenState;
 use crate::options::LogOptions;
 use crate::poison::Poison;
 use crate::queue::{Operation, Queue, Request};
+use crate::scrub::LogScrub;
 use crate::segment::SegmentSet;
 use crate::shared::Shared;
 use crate::stats::{Counters, LogStats};
@@ -53,7 +55,7 @@ impl<E: LogEntry> LogEngine<E> {
     ///
     /// # Errors
     /// `Locked` if another process has the log open. `Corrupt` if durable data is damaged; the
-    /// error names the file, the offset and what to do.
+    /// error names the file and the offset.
     pub fn open(options: LogOptions) -> Result<Self, LogError> {
         options.validate()?;
         let recovered = recovery::recover(&options)?;
@@ -134,6 +136,26 @@ impl<E: LogEntry> LogEngine<E> {
         receiver
             .recv()
             .unwrap_or_else(|_| Err(shared.closed_error()))
+    }
+
+    /// The number of the last durable batch, counted from 1 over the life of the log. It includes
+    /// each request whose completion has run.
+    pub fn durable_sequence(&self) -> u64 {
+        let counters = &self.owner.shared.counters;
+        counters.durable_sequence.load(Ordering::Acquire)
+    }
+
+    /// Starts a pass over all batches that are durable now. `None` if there are none.
+    pub fn start_scrub(&self) -> Option<LogScrub> {
+        LogScrub::new(self.durable_sequence())
+    }
+
+    /// Reads about `bytes_max` bytes of a pass, and checks them. Returns the rest of the pass.
+    ///
+    /// # Errors
+    /// `Corrupt` or `Io`. The log stays usable.
+    pub fn scrub(&self, scrub: LogScrub, bytes_max: u64) -> Result<Option<LogScrub>, LogError> {
+        scrub.step(&self.owner.shared.segments, bytes_max)
     }
 
     /// Returns the current counters.

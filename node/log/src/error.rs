@@ -22,11 +22,7 @@ pub enum LogError {
     },
     /// Durable data differs from what was written. The log stays closed, because continuing could
     /// lose acknowledged entries or a vote.
-    #[error(
-        "{path} is corrupt at byte {offset}: {detail}; check the disk, keep the file for analysis, \
-         and replace this node by a new one with an empty data directory",
-        path = path.display()
-    )]
+    #[error("{path} is corrupt at byte {offset}: {detail}", path = path.display())]
     Corrupt {
         /// The segment file.
         path: PathBuf,

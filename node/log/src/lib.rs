@@ -7,8 +7,9 @@
 //!
 //! Code map: `queue` (requests, back-pressure) → `writer` (batches, durability, completions) →
 //! `segment` and `allocator` (files), with the layout of `format`. `rewrite` moves the live entries
-//! of the oldest segment forward. `recovery` rebuilds the state from the files. `group_log` is
-//! the interface for a Raft group, `group` its state, and `index` the part of that state on disk.
+//! of the oldest segment forward. `recovery` rebuilds the state from the files, and checks their
+//! end against `watermark`. `group_log` is the interface for a Raft group, `group` its state, and
+//! `index` the part of that state on disk. `scrub` checks the files of an open log.
 //!
 //! Invariants:
 //! - For each group, `purged < first ≤ tail_first ≤ next`.
@@ -32,9 +33,11 @@ mod queue;
 mod read;
 mod recovery;
 mod rewrite;
+mod scrub;
 mod segment;
 mod shared;
 mod stats;
+mod watermark;
 mod writer;
 
 use bytes::{Bytes, BytesMut};
@@ -43,6 +46,7 @@ pub use engine::LogEngine;
 pub use error::{EntryDecodeError, LogError};
 pub use group_log::GroupLog;
 pub use options::{FatalHook, LogOptions};
+pub use scrub::LogScrub;
 pub use stats::LogStats;
 
 /// The id of a Raft group, unique on its node.

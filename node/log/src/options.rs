@@ -43,6 +43,8 @@ pub struct LogOptions {
     pub garbage_bytes_max: u64,
     /// Number of freed segment files that are kept for reuse. Default 2.
     pub recycled_segments_max: usize,
+    /// Opens the log even if it has lost durable batches at its end. Default false.
+    pub accepts_lost_end: bool,
     /// Called when a write or sync fails. The default only logs the error.
     pub on_fatal: FatalHook,
 }
@@ -59,6 +61,7 @@ impl LogOptions {
             rewrite_batch_bytes_max: MIB / 4,
             garbage_bytes_max: 256 * MIB,
             recycled_segments_max: 2,
+            accepts_lost_end: false,
             on_fatal: Arc::new(|error| tracing::error!(%error, "Raft log failed")),
         }
     }

@@ -3,7 +3,8 @@
 //! Recovery replays the batches, starting with the oldest segment. If no batch follows the first
 //! damaged one, a crash interrupted that write. Recovery then drops and zeroes the rest, because
 //! the log never reported it as durable. If a later batch exists, the damaged position was durable
-//! before that batch was written. Recovery then rejects the log as corrupt.
+//! before that batch was written. Recovery then rejects the log as corrupt. So it does if the log
+//! ends before its watermark.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{File, TryLockError};
@@ -17,6 +18,7 @@ use crate::format::{
 use crate::index::{LiveBytes, WrittenState};
 use crate::options::LogOptions;
 use crate::segment::{self, SegmentFile};
+use crate::watermark::{self, WatermarkFile};
 use crate::{GroupId, LogError};
 
 const LOCK_FILE: &str = "lock";
@@ -35,6 +37,7 @@ pub(crate) struct RecoveredFiles {
     pub(crate) segments: Vec<(Arc<SegmentFile>, u64)>,
     pub(crate) live: LiveBytes,
     pub(crate) next_sequence: u64,
+    pub(crate) watermark: WatermarkFile,
 }
 
 /// Opens the log's directory and replays the segments.
@@ -77,6 +80,17 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
         }
         segments.push((Arc::clone(file), end));
     }
+    let (found, durable) = (replay.sequence, watermark::read(dir)?);
+    if found < durable && !options.accepts_lost_end {
+        let last = segments.last();
+        return Err(LogError::Corrupt {
+            path: last
+                .map_or(dir.as_path(), |(file, _)| file.path())
+                .to_owned(),
+            offset: last.map_or(0, |(_, end)| *end),
+            detail: format!("the log ends with batch {found}, but batch {durable} was durable"),
+        });
+    }
     for file in &files[segments.len()..] {
         remove_unused(
             file,
@@ -90,6 +104,7 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
         replay.check_complete(file, *end)?;
         settle_tail(file, replay.last_batch, *end)?;
     }
+    let watermark = WatermarkFile::create(dir, replay.sequence)?;
     segment::sync_dir(dir)?;
     let next_sequence = replay.sequence + 1;
     let files = RecoveredFiles {
@@ -97,6 +112,7 @@ pub(crate) fn recover(options: &LogOptions) -> Result<RecoveredLog, LogError> {
         segments,
         live: replay.live,
         next_sequence,
+        watermark,
     };
     Ok(RecoveredLog {
         groups: replay.groups,

@@ -262,6 +262,12 @@ impl SegmentSet {
         )
     }
 
+    /// The first segment with this number or a later one.
+    pub(crate) fn first_from(&self, number: SegmentNumber) -> Option<Arc<SegmentFile>> {
+        let files = self.files.read();
+        files.range(number..).next().map(|(_, file)| file.clone())
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.files.read().len()
     }

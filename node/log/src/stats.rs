@@ -50,6 +50,7 @@ pub(crate) struct Counters {
     pub(crate) segments: AtomicU64,
     pub(crate) live_bytes: AtomicU64,
     pub(crate) memory_tail_bytes: AtomicU64,
+    pub(crate) durable_sequence: AtomicU64,
 }
 
 impl Counters {

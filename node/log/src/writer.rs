@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Instant;
 
 use crate::allocator::Allocator;
@@ -21,6 +21,7 @@ use crate::recovery::{DirLock, RecoveredFiles};
 use crate::rewrite::{MovedEntry, Rewrite};
 use crate::segment::SegmentFile;
 use crate::shared::Shared;
+use crate::watermark::WatermarkFile;
 use crate::{GroupId, LogEntry, LogError, failpoint};
 
 /// A segment is full if less than this fraction (1/16) of it is free. The last batch may exceed the
@@ -50,6 +51,7 @@ pub(crate) struct Writer<E: LogEntry> {
     /// End of the last durable batch.
     durable: Position,
     next_sequence: u64,
+    watermark: WatermarkFile,
     live: LiveBytes,
     batch: BatchBuffer,
     rewrite: Option<Rewrite<E>>,
@@ -95,6 +97,7 @@ impl<E: LogEntry> Writer<E> {
             },
             active,
             next_sequence: files.next_sequence,
+            watermark: files.watermark,
             live: files.live,
             batch: BatchBuffer::new(),
             rewrite: None,
@@ -102,6 +105,8 @@ impl<E: LogEntry> Writer<E> {
             _lock: files.lock,
         };
         writer.count_segments();
+        let durable_sequence = &writer.shared.counters.durable_sequence;
+        durable_sequence.store(writer.next_sequence - 1, Release);
         Ok(writer)
     }
 
@@ -337,6 +342,9 @@ impl<E: LogEntry> Writer<E> {
             .counters
             .bytes
             .fetch_add(data.len() as u64, Relaxed);
+        self.watermark.set(self.next_sequence)?;
+        let durable_sequence = &self.shared.counters.durable_sequence;
+        durable_sequence.store(self.next_sequence, Release);
         self.next_sequence += 1;
         self.offset += data.len() as u64;
         self.durable = Position {

@@ -9,8 +9,10 @@
 //! connections: one for Raft, and one for everything else. The node with the smaller id connects.
 
 mod clocks;
+mod handshakes;
 mod node_control;
 mod receive;
+mod replacement;
 mod service;
 
 use std::sync::Arc;
@@ -20,7 +22,6 @@ use bytes::Bytes;
 use carillon_base::clock;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::ids::NodeId;
-use carillon_proto::internal::Packet;
 use carillon_raft::{GroupRegistry, Link, LinkEpoch, Links, OutStream, next_frame, run_link};
 use carillon_routing::calls::peer_client;
 use carillon_routing::cluster::{Cluster, STANDBY_SHARD};
@@ -31,6 +32,7 @@ use carillon_routing::operation::{Payload, Route};
 use carillon_routing::pushes::ReceivedPush;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
+use carillon_routing::watermarks::{Handshake, Watermarks};
 use carillon_shard::Replica;
 use carillon_shard::replicas::Replicas;
 use futures_util::{Stream, StreamExt};
@@ -39,10 +41,13 @@ use tonic::{Request, Status};
 
 pub use crate::node_control::{NodeControl, is_clock_skewed, supported_by};
 pub use crate::receive::{SnapshotInbox, read_header};
+pub use crate::replacement::shard_that_needs;
 pub use crate::service::PeerService;
 
 const DIAL_BACKOFF_MIN: Duration = Duration::from_millis(50);
 const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Interval at which a node looks for the peers to which it has no link.
+const FIND_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of connection attempts to the port of a lost peer. After them only an election
 /// timeout detects its failure.
 const CONNECT_ATTEMPTS_MAX: u32 = 20;
@@ -77,6 +82,8 @@ pub struct Peers {
     pub groups: Arc<dyn GroupRegistry>,
     /// The identity of this node.
     pub identity: Arc<Identity>,
+    /// The watermarks of this node and its peers.
+    pub watermarks: Arc<Watermarks>,
     /// Held while a relay link is replaced or closed.
     pub relay_changes: Mutex<()>,
 }
@@ -107,10 +114,24 @@ impl Peers {
                 peers
                     .filter(|peer| !is_current(*peer))
                     .for_each(|peer| self.remove(peer));
+                let is_removed = |peer| peer < meta.next_node_id && meta.map.node(peer).is_none();
+                self.watermarks.forget(is_removed);
             }
             if changes.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Looks for peers without a link at their other addresses, until the process ends.
+    pub async fn find_moved_nodes(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(FIND_INTERVAL).await;
+            let peers = self.cluster.linked_peers().into_iter();
+            let missing = peers.filter(|peer| !self.is_connected(*peer)).collect();
+            self.identity
+                .find_peers(&missing, &self.cluster.meta())
+                .await;
         }
     }
 
@@ -142,15 +163,21 @@ impl Peers {
     /// Keeps a link to a peer connected, at its current address, until the peer leaves the cluster.
     async fn dial(self: Arc<Self>, kind: LinkKind, link: Arc<Link>) {
         let peer = link.peer();
-        let mut backoff = DIAL_BACKOFF_MIN;
+        let (mut backoff, mut reported) = (DIAL_BACKOFF_MIN, String::new());
         while let Some(address) = self.identity.peer_address(peer, &self.cluster.meta()) {
             match self.connect(kind, &link, &address).await {
                 Ok((epoch, inbound)) => {
-                    backoff = DIAL_BACKOFF_MIN;
+                    (backoff, reported) = (DIAL_BACKOFF_MIN, String::new());
                     self.clone().serve(kind, link.clone(), epoch, inbound).await;
                 }
                 Err(error) => {
-                    tracing::debug!(peer = peer.0, ?kind, %error, "cannot connect to peer; will retry");
+                    // The first attempts fail at each restart of the peer.
+                    let error = error.root_cause().to_string();
+                    if backoff == DIAL_BACKOFF_MAX && error != reported {
+                        let peer = peer.0;
+                        tracing::warn!(peer, ?kind, address, error, "cannot connect to peer");
+                        reported = error;
+                    }
                 }
             }
             tokio::time::sleep(backoff).await;
@@ -170,20 +197,23 @@ impl Peers {
         let mut client = peer_client(channel, &self.identity);
         let out = link.open();
         let epoch = out.epoch();
-        let request = Request::new(out.map(|frames| Packet { frames }));
+        let (peer, mut request) = (link.peer(), Request::new(self.outbound(kind, out)));
+        self.add_handshake(peer, request.metadata_mut());
         let response = match kind {
             LinkKind::Raft => client.raft(request).await,
             LinkKind::Relay => client.relay(request).await,
         };
-        match response {
-            Ok(response) => {
-                let inbound = response
-                    .into_inner()
-                    .map(|packet| packet.map(|packet| packet.frames));
-                Ok((epoch, Box::pin(inbound)))
-            }
+        let inbound = response.and_then(|response| {
+            let boot_id = self.admit(peer, response.metadata())?;
+            Ok(self.inbound(peer, boot_id, response.into_inner()))
+        });
+        match inbound {
+            Ok(inbound) => Ok((epoch, inbound)),
             Err(status) => {
                 link.close(epoch);
+                if let Some(handshake) = Handshake::of(status.metadata()) {
+                    self.check_own(peer, &handshake)?;
+                }
                 Err(status.into())
             }
         }

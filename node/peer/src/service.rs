@@ -31,6 +31,7 @@ use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::convert::{
     log_position_from_proto, log_position_to_proto, replica_from_proto,
 };
+use carillon_routing::join::REPLACEMENT_KEY;
 use carillon_shard::Replica;
 use carillon_shard::merge::MergeStepError;
 use futures_util::{Stream, StreamExt};
@@ -40,7 +41,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::node_control::NodeControl;
 use crate::receive::{self, SnapshotInbox};
-use crate::{LinkKind, Peers};
+use crate::{LinkKind, Peers, replacement};
 
 /// Timeout of a leadership transfer. After it the leader keeps leading.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,8 +89,14 @@ impl PeerService {
         kind: LinkKind,
         request: Request<Streaming<Packet>>,
     ) -> Result<Response<PacketStream>, Status> {
-        let (node, packets) = self.admitted(request)?;
-        let cluster = &self.peers.cluster;
+        let (peers, cluster) = (&self.peers, &self.peers.cluster);
+        let node = peers.identity.caller(request.metadata(), &cluster.meta())?;
+        let boot_id = peers
+            .admit(node, request.metadata())
+            .map_err(|mut status| {
+                peers.add_handshake(node, status.metadata_mut());
+                status
+            })?;
         let link = match kind {
             LinkKind::Raft => Some(self.peers.links.link(node)),
             LinkKind::Relay => cluster.relay(node),
@@ -101,11 +108,12 @@ impl PeerService {
             LinkKind::Raft => link.open(),
             LinkKind::Relay => self.peers.accept_relay(&link),
         };
-        let inbound = packets.map(|packet| packet.map(|packet| packet.frames));
-        tokio::spawn(self.peers.clone().serve(kind, link, out.epoch(), inbound));
-        Ok(Response::new(Box::pin(
-            out.map(|frames| Ok(Packet { frames })),
-        )))
+        let inbound = peers.inbound(node, boot_id, request.into_inner());
+        tokio::spawn(peers.clone().serve(kind, link, out.epoch(), inbound));
+        let outbound: PacketStream = Box::pin(peers.outbound(kind, out).map(Ok));
+        let mut response = Response::new(outbound);
+        peers.add_handshake(node, response.metadata_mut());
+        Ok(response)
     }
 
     /// The requested merge, if this node knows it and it is at one of these steps. `target` selects
@@ -201,10 +209,11 @@ impl Peer for PeerService {
         &self,
         request: Request<IdentifyRequest>,
     ) -> Result<Response<IdentifyResponse>, Status> {
-        let meta = self.peers.cluster.meta();
-        Ok(Response::new(
-            self.peers.identity.identify(request.get_ref(), &meta),
-        ))
+        let (peers, caller) = (&self.peers, NodeId(request.get_ref().node_id));
+        let (is_connected, meta) = (peers.is_connected(caller), peers.cluster.meta());
+        let mut response = peers.identity.answer(&request, is_connected, &meta);
+        peers.add_handshake(caller, response.metadata_mut());
+        Ok(response)
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
@@ -349,6 +358,7 @@ impl Peer for PeerService {
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let is_replacement = request.metadata().contains_key(REPLACEMENT_KEY);
         let request = request.into_inner();
         let meta = self.peers.cluster.meta();
         if !meta.exists() {
@@ -366,6 +376,14 @@ impl Peer for PeerService {
         {
             return Err(Status::failed_precondition(why));
         }
+        let token = if is_replacement {
+            let mut statuses = self.jobs.calls.statuses().await;
+            statuses.insert(self.peers.cluster.me(), Some(self.node.status()));
+            replacement::check(&request, &meta, &statuses)?;
+            meta.join_token.clone()
+        } else {
+            JoinToken(request.join_token)
+        };
         let command = JoinNode {
             node: NodeInfo {
                 node_id: NodeId(0),
@@ -376,7 +394,7 @@ impl Peer for PeerService {
                 weight: request.weight,
                 capacity_bytes: request.capacity_bytes,
             },
-            token: JoinToken(request.join_token),
+            token,
             at: clock::now(),
         };
         let deadline = tokio::time::Instant::now() + JOIN_TIMEOUT;

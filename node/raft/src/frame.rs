@@ -76,7 +76,7 @@ pub enum FrameError {
 
 /// Appends a frame whose body `write` appends, and returns its size in bytes. If the frame is
 /// larger than [`FRAME_BYTES_MAX`], removes it again and returns `None`.
-pub(crate) fn put_frame(
+pub fn put_frame(
     buffer: &mut BytesMut,
     kind: FrameKind,
     shard: ShardId,

@@ -4,7 +4,8 @@
 //! This file starts a group and proposes entries. `read` has linearizable reads, `leadership` the
 //! current leader, `control` changes of leader and members. `maintenance` flushes, purges and
 //! installs snapshots, `entries` reads the log, `status` reports the state. `step_down` ends a
-//! leadership whose followers answer too late.
+//! leadership whose followers answer too late. `divergence` stops a replica whose leader has lost
+//! committed entries.
 //!
 //! Invariants:
 //! - purged ≤ flushed ≤ applied ≤ committed ≤ stored.
@@ -13,6 +14,7 @@
 //!   a restart.
 
 mod control;
+mod divergence;
 mod entries;
 mod leadership;
 mod maintenance;
@@ -79,7 +81,7 @@ pub enum GroupError {
     /// The log was purged beyond the machine's state, so the state was lost or is an old copy.
     #[error(
         "the log of shard {shard} starts after entry {purged}, but its state ends at {applied:?}: \
-         the state was lost or replaced by an older copy; replace this replica",
+         the state was lost or replaced by an older copy",
         shard = shard.0
     )]
     StateBehindLog {
@@ -151,6 +153,8 @@ struct Inner {
     leadership: watch::Receiver<Leadership>,
     /// The replica accepts the log only after a snapshot, not from the first entry.
     requires_snapshot: AtomicBool,
+    /// How a leader has contradicted this replica's committed entries, if one has.
+    divergence: watch::Sender<Option<String>>,
     /// Held during a flush, so that only one runs at a time.
     flushing: Mutex<()>,
     /// Held during a leadership transfer, so that only one runs at a time.
@@ -274,6 +278,7 @@ impl Group {
             reads,
             leadership,
             requires_snapshot: AtomicBool::new(false),
+            divergence: watch::Sender::new(None),
             flushing: Mutex::new(()),
             transferring: Mutex::new(()),
             tasks: vec![watching, reading, stepping_down],
@@ -407,18 +412,26 @@ impl Group {
         }
     }
 
-    /// Waits until the group stops, and returns the reason. A group stops when it is shut down or
-    /// when its storage fails. In the latter case the process must end.
+    /// Waits until the group stops, and returns the reason. A group stops when it is shut down, when
+    /// its storage fails, or when its leader lacks committed entries. In the latter cases the
+    /// process must end.
     pub async fn stopped(&self) -> String {
         use openraft::async_runtime::WatchReceiver;
         let mut metrics = self.inner.raft.metrics();
-        loop {
-            if let Err(fatal) = &metrics.borrow_watched().running_state {
-                return fatal.to_string();
+        let core_stopped = async {
+            loop {
+                if let Err(fatal) = &metrics.borrow_watched().running_state {
+                    return fatal.to_string();
+                }
+                if metrics.changed().await.is_err() {
+                    return "the Raft core has stopped".to_owned();
+                }
             }
-            if metrics.changed().await.is_err() {
-                return "the Raft core has stopped".to_owned();
-            }
+        };
+        let mut divergence = self.inner.divergence.subscribe();
+        tokio::select! {
+            reason = core_stopped => reason,
+            Ok(reason) = divergence.wait_for(Option::is_some) => reason.clone().unwrap_or_default(),
         }
     }
 

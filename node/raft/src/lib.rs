@@ -23,6 +23,7 @@
 //! - A leadership transfer needs a target that can become leader (`group::control`).
 //! - A leader without a majority returns `NotReady`, and a discarded entry returns `Unknown`
 //!   (`group`).
+//! - A replica stops if its leader contradicts a committed entry (`group::divergence`).
 //! - Received payloads are copied out of their packets (`codec`).
 //! - Reads ask a majority. Reads by lease document what they may miss (`group::read`).
 
@@ -49,7 +50,7 @@ pub use applied::AppliedRecord;
 pub use codec::CodecError;
 pub use frame::{
     FRAME_BYTES_MAX, Frame, FrameError, FrameKind, PACKET_BYTES_MAX, PACKET_BYTES_TARGET,
-    next_frame,
+    next_frame, put_frame,
 };
 pub use group::{
     ENTRY_BYTES_MAX, Entries, FollowerStatus, Group, GroupError, GroupStatus, InstallError,

@@ -229,6 +229,13 @@ async fn append(group: Group, answer: Answer, mut body: Bytes, accepts_commands:
     if is_beginning && group.needs_snapshot() {
         return answer.code(SNAPSHOT_REQUIRED);
     }
+    let entries = request.entries.iter().map(|entry| entry.log_id);
+    if group.diverges(
+        &request.vote,
+        request.prev_log_id.into_iter().chain(entries),
+    ) {
+        return answer.code(GROUP_STOPPED);
+    }
     if !accepts_commands {
         // Accepts entries that this log already has. A new leader does not know what the log has,
         // and resends some entries before the first entry of its term. That entry may need this

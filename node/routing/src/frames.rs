@@ -45,6 +45,8 @@ pub const EPHEMERAL_STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 8);
 pub const CLOCK_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 16);
 /// The clocks of the sending node.
 pub const CLOCK_ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 17);
+/// On a Raft link, in a packet of its own: the correlation is the sending node's watermark.
+pub const WATERMARK: FrameKind = FrameKind(FrameKind::USER_FIRST + 18);
 
 /// Followed by an encoded core reply.
 const STATUS_REPLY: u8 = 0;

@@ -5,12 +5,12 @@
 //!
 //! The initial peer with the smallest id creates the cluster, once all initial peers answer and
 //! belong to no cluster. The other peers adopt the cluster if it knows their identity. So a node
-//! that returns with an empty disk under its old id is rejected: it has lost its vote and its log,
-//! so its answers are unsafe.
+//! that returns with an empty disk cannot use its old id: it has lost its vote and its log, so its
+//! answers are unsafe.
 //!
 //! Owner of the state: the node's meta records in the state store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carillon_control::map::{ClusterVersion, MetaState, NodeInfo, ShardMap, SupportedVersions};
@@ -24,10 +24,12 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use tokio::time::{Instant, timeout_at};
-use tonic::Status;
 use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Request, Response, Status};
 
 use crate::dial::Dialer;
+use crate::moved::{self, MovedNodes};
+use crate::watermarks::{Conflict, Handshake, Watermarks};
 use carillon_config::Config;
 
 /// The metadata key of a calling node: its id.
@@ -40,6 +42,8 @@ const CLUSTER_KEY: &str = "carillon-cluster";
 const IDENTITY_RECORD: &[u8] = b"identity";
 const CLUSTER_RECORD: &[u8] = b"cluster";
 const NODE_RECORD: &[u8] = b"node";
+/// The id in the configuration, after the node has rebuilt its data under a new one.
+const CONFIGURED_NODE_RECORD: &[u8] = b"configured_node";
 const BOOTSTRAP_NODES_RECORD: &[u8] = b"bootstrap_nodes";
 /// The newest version that all bootstrap nodes support, as a number.
 const INITIAL_VERSION_RECORD: &[u8] = b"initial_version";
@@ -54,6 +58,9 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a node that starts waits for further answers after the first one. A peer that hangs must
 /// not delay the start of the others.
 const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a node that starts waits for the links of its previous process to end. After a power cut
+/// the peers need their keep-alive timeout to notice that.
+const DUPLICATE_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Interval between log lines about missing peers.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -73,14 +80,30 @@ pub enum IdentityError {
         configured: u64,
     },
     /// The cluster knows this node id with another data directory.
-    #[error(
-        "node {node} is known to cluster {cluster} with another data directory; a node that lost its disk must come back under a new node_id, because its old votes are gone"
-    )]
+    #[error("cluster {cluster} knows node {node} with another data directory, which is lost")]
     LostDisk {
         /// The node id.
         node: u64,
         /// The cluster id.
         cluster: String,
+    },
+    /// The node's data is older than what a peer has seen of it.
+    #[error("node {peer} rejects this node: {conflict}")]
+    Rollback {
+        /// The peer's node id.
+        peer: u64,
+        /// What is missing.
+        conflict: Conflict,
+    },
+    /// A copy of this node is running.
+    #[error(
+        "another process runs as node {node}, and is connected to node {peer}; stop one of the two, and never start a copy of a data directory"
+    )]
+    Duplicate {
+        /// The node id.
+        node: u64,
+        /// The peer's node id.
+        peer: u64,
     },
     /// The cluster has removed this node.
     #[error(
@@ -124,6 +147,17 @@ pub enum IdentityError {
     Damaged(&'static str),
 }
 
+impl IdentityError {
+    /// Whether the node has lost data that the cluster relies on.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::LostDisk { .. } | Self::Rollback { .. } => true,
+            Self::Store(error) => error.is_damage(),
+            _ => false,
+        }
+    }
+}
+
 /// The identity of this node and of its cluster.
 pub struct Identity {
     /// The registry entry of this node, from its configuration.
@@ -131,6 +165,9 @@ pub struct Identity {
     supported: SupportedVersions,
     cluster_name: String,
     peers: BTreeMap<NodeId, String>,
+    /// The addresses in `[join]`.
+    join_peers: Vec<String>,
+    moved: MovedNodes,
     dialer: Dialer,
     store: Store,
     cluster_id: RwLock<Option<String>>,
@@ -173,6 +210,12 @@ impl Identity {
             cluster_name: config.cluster_name.clone(),
             // Configured addresses override stored ones.
             peers: contacts.chain(configured).collect(),
+            join_peers: config
+                .join
+                .iter()
+                .flat_map(|join| join.peers.clone())
+                .collect(),
+            moved: MovedNodes::default(),
             dialer,
             store,
             cluster_id: RwLock::new(cluster_id),
@@ -224,24 +267,67 @@ impl Identity {
         &self.peers
     }
 
-    /// The address of a peer: the registered one, or the configured one before there is a map.
+    /// The address of a peer: the one that it has announced or registered, or the configured one
+    /// before there is a map.
     /// `None` if the peer is not in the cluster, or another node has replaced it.
     pub fn peer_address(&self, peer: NodeId, meta: &MetaState) -> Option<String> {
         match meta.map.nodes.as_slice() {
             [] => self.peers.get(&peer).cloned(),
             _ if meta.is_superseded(peer) => None,
-            _ => Some(meta.map.node(peer)?.peer_address.clone()),
+            _ => Some(self.moved.address(meta.map.node(peer)?)),
         }
     }
 
-    /// Answers an `Identify` call of another node.
-    pub fn identify(&self, request: &IdentifyRequest, meta: &MetaState) -> IdentifyResponse {
+    /// Exchanges addresses with these peers, to which this node has no link. Any of them, or this
+    /// node, may have restarted on another address.
+    pub async fn find_peers(&self, missing: &BTreeSet<NodeId>, meta: &MetaState) {
+        let known = missing.iter().map(|peer| {
+            [
+                self.peer_address(*peer, meta),
+                self.peers.get(peer).cloned(),
+            ]
+        });
+        let mut addresses: BTreeSet<String> = known.flatten().flatten().collect();
+        if 2 * missing.len() >= meta.map.nodes.len() {
+            addresses.extend(self.join_peers.iter().cloned());
+        }
+        let calls = addresses.iter().map(|address| self.call_identify(address));
+        let mut calls: FuturesUnordered<_> = calls.collect();
+        while let Some(response) = calls.next().await {
+            let Some(response) = response else { continue };
+            let (answer, metadata) = (response.get_ref(), response.metadata());
+            let peer = NodeId(answer.node_id);
+            if missing.contains(&peer) {
+                self.moved.learn(peer, &answer.identity, metadata, meta);
+            }
+        }
+    }
+
+    /// Answers an `Identify` call of another node. Records the caller's address, unless its node
+    /// `is_connected`.
+    pub fn answer(
+        &self,
+        request: &Request<IdentifyRequest>,
+        is_connected: bool,
+        meta: &MetaState,
+    ) -> Response<IdentifyResponse> {
+        let (caller, metadata) = (request.get_ref(), request.metadata());
+        if !is_connected {
+            self.moved
+                .learn(NodeId(caller.node_id), &caller.identity, metadata, meta);
+        }
+        let mut response = Response::new(self.identify(caller, meta));
+        moved::announce(&self.own, response.metadata_mut());
+        response
+    }
+
+    fn identify(&self, request: &IdentifyRequest, meta: &MetaState) -> IdentifyResponse {
         let bootstrap_nodes = self.bootstrap_nodes.read();
         let caller = NodeId(request.node_id);
         let known = known(caller, meta, &bootstrap_nodes);
         // The cluster has given away all ids below the next one, and never reuses them.
-        let was_registered =
-            meta.exists() && request.cluster_id == meta.cluster_id && caller < meta.next_node_id;
+        let may_belong = request.cluster_id.is_empty() || request.cluster_id == meta.cluster_id;
+        let was_registered = meta.exists() && may_belong && caller < meta.next_node_id;
         IdentifyResponse {
             node_id: self.own.node_id.0,
             identity: self.own.identity.clone(),
@@ -323,10 +409,10 @@ impl Identity {
     /// the initial peers create together.
     ///
     /// # Errors
-    /// When this node cannot be in the cluster, for example because it was removed.
+    /// When this node cannot be in the cluster, for example because it has lost its disk.
     pub async fn wait_for_cluster(&self, config: &Config) -> Result<(), IdentityError> {
         if self.cluster_id().is_some() {
-            return self.check_not_removed(config).await;
+            return Ok(());
         }
         let mut reported = Instant::now();
         loop {
@@ -388,25 +474,73 @@ impl Identity {
         }
     }
 
-    /// Asks the known peers whether the cluster has removed this node. Without an answer the node
-    /// starts, because the whole cluster may be starting.
-    async fn check_not_removed(&self, config: &Config) -> Result<(), IdentityError> {
+    /// Asks the known peers whether this process may take part as its node. Without an answer it
+    /// may, because the whole cluster may be starting. Each link checks again.
+    ///
+    /// # Errors
+    /// When the node was removed, runs already, or has lost data.
+    pub async fn check_with_peers(
+        &self,
+        config: &Config,
+        watermarks: &Watermarks,
+    ) -> Result<(), IdentityError> {
+        let deadline = Instant::now() + DUPLICATE_WAIT_MAX;
+        loop {
+            match self.ask_peers(config, watermarks).await {
+                Err(IdentityError::Duplicate { .. }) if Instant::now() < deadline => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                checked => return checked,
+            }
+        }
+    }
+
+    async fn ask_peers(&self, config: &Config, marks: &Watermarks) -> Result<(), IdentityError> {
         let others = self.peers.iter();
         let others = others.filter(|(peer, _)| **peer != self.own.node_id);
-        let calls = others.map(|(_, address)| self.identify_peer(address));
+        let calls = others.map(|(_, address)| self.call_identify(address));
         let mut calls: FuturesUnordered<_> = calls.collect();
         let mut deadline = Instant::now() + IDENTIFY_TIMEOUT;
+        let mut checked = Ok(());
         while let Ok(Some(answer)) = timeout_at(deadline, calls.next()).await {
             let Some(answer) = answer else { continue };
-            if answer.removed {
-                return Err(IdentityError::Removed {
-                    node: self.own.node_id.0,
-                    directory: config.data_dir.display().to_string(),
-                });
+            match self.check_answer(config, marks, &answer) {
+                // The copy of a running node is old, too, but must not replace it.
+                Err(error) if error.is_damage() => checked = Err(error),
+                other => other?,
             }
             deadline = deadline.min(Instant::now() + LATE_ANSWER_TIMEOUT);
         }
-        Ok(())
+        checked
+    }
+
+    fn check_answer(
+        &self,
+        config: &Config,
+        watermarks: &Watermarks,
+        response: &Response<IdentifyResponse>,
+    ) -> Result<(), IdentityError> {
+        let answer = response.get_ref();
+        let (node, peer) = (self.own.node_id.0, answer.node_id);
+        let Some(cluster) = self.cluster_id() else {
+            let known = &answer.known_identity;
+            let was_used = answer.removed || !known.is_empty() && *known != self.own.identity;
+            if was_used && answer.cluster_name == self.cluster_name {
+                let cluster = answer.cluster_id.clone();
+                return Err(IdentityError::LostDisk { node, cluster });
+            }
+            return Ok(());
+        };
+        if answer.removed {
+            let directory = config.data_dir.display().to_string();
+            return Err(IdentityError::Removed { node, directory });
+        }
+        let handshake = Handshake::of(response.metadata()).filter(|_| answer.cluster_id == cluster);
+        match handshake.map_or(Ok(()), |one| watermarks.check_own(self.own.node_id, &one)) {
+            Ok(()) | Err(Conflict::OtherNode(_)) => Ok(()),
+            Err(Conflict::Duplicate) => Err(IdentityError::Duplicate { node, peer }),
+            Err(conflict) => Err(IdentityError::Rollback { peer, conflict }),
+        }
     }
 
     /// The registry entry of this node, if the registry has an outdated one.
@@ -476,12 +610,17 @@ impl Identity {
     }
 
     async fn identify_peer(&self, address: &str) -> Option<IdentifyResponse> {
-        let request = IdentifyRequest {
+        self.call_identify(address).await.map(Response::into_inner)
+    }
+
+    async fn call_identify(&self, address: &str) -> Option<Response<IdentifyResponse>> {
+        let mut request = Request::new(IdentifyRequest {
             node_id: self.own.node_id.0,
             identity: self.own.identity.clone(),
             cluster_id: self.cluster_id().unwrap_or_default(),
             cluster_name: self.cluster_name.clone(),
-        };
+        });
+        moved::announce(&self.own, request.metadata_mut());
         let response = async {
             let channel = self.dialer.connect(address).await.ok()?;
             PeerClient::new(channel).identify(request).await.ok()
@@ -490,7 +629,6 @@ impl Identity {
             .await
             .ok()
             .flatten()
-            .map(tonic::Response::into_inner)
     }
 }
 
@@ -514,6 +652,23 @@ pub fn data_node(store: &Store) -> Result<Option<NodeId>, IdentityError> {
     };
     let id = id.parse().map_err(|_| IdentityError::Damaged("node"))?;
     Ok(Some(NodeId(id)))
+}
+
+/// The id under which the node with this configured id runs: a new one if it has rebuilt its data.
+pub fn successor(store: &Store, configured: NodeId) -> Result<NodeId, IdentityError> {
+    let replaced = text(store, CONFIGURED_NODE_RECORD, "configured_node")?;
+    let node = data_node(store)?.filter(|_| replaced == Some(configured.to_string()));
+    Ok(node.unwrap_or(configured))
+}
+
+/// Stores the identity of a data directory that replaces one of the node with this configured id.
+pub(crate) fn store_replacement(
+    store: &Store,
+    identity: &str,
+    configured: NodeId,
+) -> Result<(), IdentityError> {
+    store.meta_put(IDENTITY_RECORD, identity.as_bytes())?;
+    Ok(store.meta_put(CONFIGURED_NODE_RECORD, configured.to_string().as_bytes())?)
 }
 
 /// The registry entry of a node of which only the addresses are known. The rest comes with the map

@@ -2,19 +2,29 @@
 //!
 //! The cluster gives the same answer each time for the same data directory. The answer is durable
 //! before the node takes part. Has no state of its own: the records belong to `identity`.
+//!
+//! A node with damaged data joins as the replacement of the node at its address. It needs no token
+//! for that, because it may have created the cluster and never had one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{JoinRequest, JoinResponse};
 use carillon_store::Store;
-use tonic::{Code, Status};
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request, Status};
 
 use crate::dial::Dialer;
-use crate::identity::{IdentityError, contact, data_identity, data_node, store_join_result};
+use crate::identity::{
+    IdentityError, contact, data_identity, data_node, random_id, store_join_result,
+    store_replacement,
+};
 use carillon_config::{Config, Join};
 
+/// The metadata key of a request to replace the node at the caller's address.
+pub const REPLACEMENT_KEY: &str = "carillon-replacement";
 /// Interval between rounds of asking the configured peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of each call, in which the meta group commits the new node.
@@ -31,6 +41,9 @@ pub enum JoinError {
         /// The reason in its answer.
         reason: String,
     },
+    /// The node is the only one of its cluster.
+    #[error("the configuration names no other node")]
+    NoPeers,
     /// The data directory cannot store the answer.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -50,46 +63,96 @@ pub async fn join(
     if let Some(node) = data_node(store)? {
         return Ok(node);
     }
-    let own = config.node_info(&data_identity(store)?);
-    let supported = config.supported();
     let request = JoinRequest {
+        join_token: join.token.clone(),
+        ..join_request(config, &data_identity(store)?)
+    };
+    let answer = ask_all(dialer, &join.peers, &request).await?;
+    Ok(store_answer(store, answer)?)
+}
+
+/// The cluster's consent that a new node replaces one with damaged data.
+pub struct Admission {
+    identity: String,
+    answer: JoinResponse,
+}
+
+impl Admission {
+    /// Makes an empty store that of the new node. `configured` is the id in the configuration.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn store(self, store: &Store, configured: NodeId) -> Result<(), IdentityError> {
+        store_replacement(store, &self.identity, configured)?;
+        store_answer(store, self.answer).map(drop)
+    }
+}
+
+/// Registers a new node in place of the one at this node's address. Waits until all shards of the
+/// old one have a majority without it.
+///
+/// # Errors
+/// When the cluster rejects this node, or has no other.
+pub async fn join_as_replacement(config: &Config, dialer: &Dialer) -> Result<Admission, JoinError> {
+    let initial = config.initial_peers.iter();
+    let initial = initial.filter(|peer| peer.node_id != config.node_id);
+    let mut peers: Vec<_> = initial.map(|peer| peer.peer_address.clone()).collect();
+    peers.extend(config.join.iter().flat_map(|join| join.peers.clone()));
+    if peers.is_empty() {
+        return Err(JoinError::NoPeers);
+    }
+    let identity = random_id();
+    let answer = ask_all(dialer, &peers, &join_request(config, &identity)).await?;
+    Ok(Admission { identity, answer })
+}
+
+/// A request without a token, as a replacement sends it.
+fn join_request(config: &Config, identity: &str) -> JoinRequest {
+    let (own, supported) = (config.node_info(identity), config.supported());
+    JoinRequest {
         cluster_version_min: supported.min.0,
         cluster_version_max: supported.max.0,
         cluster_name: config.cluster_name.clone(),
-        join_token: join.token.clone(),
+        join_token: String::new(),
         identity: own.identity,
         client_address: own.client_address,
         peer_address: own.peer_address,
         zone: own.zone.0,
         weight: own.weight,
         capacity_bytes: own.capacity_bytes,
-    };
+    }
+}
+
+fn store_answer(store: &Store, answer: JoinResponse) -> Result<NodeId, IdentityError> {
+    let node = NodeId(answer.node_id);
+    let contacts = answer.nodes.into_iter();
+    let contacts =
+        contacts.map(|node| contact(NodeId(node.node_id), node.client_address, node.peer_address));
+    store_join_result(store, node, &answer.cluster_id, contacts.collect())?;
+    tracing::info!(node = node.0, cluster = answer.cluster_id, "joined cluster");
+    Ok(node)
+}
+
+/// Asks the peers until one decides.
+async fn ask_all(
+    dialer: &Dialer,
+    peers: &[String],
+    request: &JoinRequest,
+) -> Result<JoinResponse, JoinError> {
+    let mut reported = BTreeMap::new();
     loop {
-        for peer in &join.peers {
-            match ask(dialer, peer, &request).await {
-                Ok(answer) => {
-                    let node = NodeId(answer.node_id);
-                    let contacts = answer.nodes.into_iter().map(|node| {
-                        contact(NodeId(node.node_id), node.client_address, node.peer_address)
-                    });
-                    let contacts = contacts.collect();
-                    store_join_result(store, node, &answer.cluster_id, contacts)?;
-                    tracing::info!(node = node.0, cluster = answer.cluster_id, "joined cluster");
-                    return Ok(node);
-                }
-                Err(status) if is_final(status.code()) => {
-                    return Err(JoinError::Rejected {
-                        peer: peer.clone(),
-                        reason: status.message().to_owned(),
-                    });
-                }
-                Err(status) => {
-                    tracing::info!(
-                        peer,
-                        error = status.message(),
-                        "cannot join cluster yet; will retry"
-                    );
-                }
+        for peer in peers {
+            let status = match ask(dialer, peer, request).await {
+                Ok(answer) => return Ok(answer),
+                Err(status) => status,
+            };
+            let reason = status.message().to_owned();
+            if is_final(status.code()) {
+                let peer = peer.clone();
+                return Err(JoinError::Rejected { peer, reason });
+            }
+            if reported.insert(peer, reason.clone()).as_ref() != Some(&reason) {
+                tracing::warn!(peer, error = reason, "cannot join cluster yet; will retry");
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -110,7 +173,12 @@ async fn ask(dialer: &Dialer, peer: &str, request: &JoinRequest) -> Result<JoinR
     };
     let response = async {
         let channel = dialer.connect(peer).await.map_err(unreachable)?;
-        let answer = PeerClient::new(channel).join(request.clone()).await?;
+        let mut call = Request::new(request.clone());
+        if request.join_token.is_empty() {
+            let value = MetadataValue::from_static("true");
+            call.metadata_mut().insert(REPLACEMENT_KEY, value);
+        }
+        let answer = PeerClient::new(channel).join(call).await?;
         Ok(answer.into_inner())
     };
     let answered = tokio::time::timeout(IDENTIFY_TIMEOUT, response).await;

@@ -11,7 +11,8 @@
 //! - [`frames`]: the frames of the links between nodes. [`pushes`]: those for subscribed nodes.
 //!   [`convert`]: conversions for the internal protocol.
 //! - [`identity`]: who this node is. [`join`]: joining a cluster. [`dial`]: connections to other
-//!   nodes. [`calls`]: calls to them.
+//!   nodes. [`calls`]: calls to them. [`watermarks`]: detects old copies of a node's data.
+//!   `moved`: finds nodes at new addresses.
 //!
 //! Services, shards, the gateway and all layers above them use this crate. It uses only the
 //! configuration, `carillon-base`, and the libraries below.
@@ -26,8 +27,10 @@ pub mod frames;
 pub mod identity;
 pub mod join;
 pub mod local;
+mod moved;
 pub mod operation;
 pub mod pushes;
 pub mod query;
 pub mod router;
 pub mod sessions;
+pub mod watermarks;

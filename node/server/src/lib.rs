@@ -4,11 +4,13 @@
 //!   clients, operators, metrics and probes.
 //! - [`drain`] and [`probe`] are commands for the node that runs on the same machine.
 //! - [`permissions`] keeps the data from other accounts. `socket` has the local sockets.
+//! - [`os_limits`] raises and checks the limits of the operating system.
 //!
 //! Only the program `carillon-node` uses this crate. No other crate of the node may depend on it.
 
 pub mod drain;
 pub mod node;
+pub mod os_limits;
 pub mod permissions;
 pub mod probe;
 mod socket;

@@ -6,8 +6,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use carillon_base::stderr::{self, Stderr};
 use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
-use carillon_node::node::ExitReason;
+use carillon_node::node::{DamagePolicy, ExitReason};
 use carillon_node::probe::ProbeKind;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
@@ -48,6 +49,12 @@ struct Arguments {
     /// The node accepts connections from this machine only.
     #[arg(long, global = true, env = "CARILLON_DEV")]
     dev: bool,
+    /// Start although the data is older than what this node has confirmed
+    ///
+    /// Acknowledged messages may be lost. Use it for one start, and only if the other nodes cannot
+    /// rebuild the data: see "Damaged data" in docs/reliability.md.
+    #[arg(long, env = "CARILLON_ACCEPT_DATA_LOSS")]
+    accept_data_loss: bool,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -91,7 +98,17 @@ fn main() -> anyhow::Result<ExitCode> {
     match arguments.command {
         None => {
             carillon_base::exit::set_disks(&config);
-            run(config).inspect_err(|_| carillon_base::exit::report_disks())
+            let policy = match arguments.accept_data_loss {
+                true => DamagePolicy::AcceptDataLoss,
+                false => DamagePolicy::Rebuild,
+            };
+            let code = run(config, policy).unwrap_or_else(|error| {
+                carillon_base::exit::report_disks();
+                stderr::print(format!("Error: {error:?}"));
+                ExitCode::FAILURE
+            });
+            stderr::flush();
+            Ok(code)
         }
         Some(Command::Probe { kind }) => {
             println!("{}", carillon_node::probe::ask(&config, kind)?);
@@ -122,7 +139,7 @@ fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
         match Config::load(path, mode) {
             Err(error @ ConfigError::ZonesMissing(_)) => {
                 let deadline = deadline.get_or_insert_with(|| {
-                    eprintln!("{error}; waiting for it");
+                    stderr::print(format!("{error}; waiting for it"));
                     Instant::now() + ZONES_WAIT_MAX
                 });
                 if Instant::now() >= *deadline {
@@ -136,11 +153,10 @@ fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
 }
 
 /// Runs the node until it receives SIGTERM or SIGINT, or must restart.
-fn run(config: Config) -> anyhow::Result<ExitCode> {
+fn run(config: Config, policy: DamagePolicy) -> anyhow::Result<ExitCode> {
     start_logging(&config.logging)?;
     carillon_node::permissions::set_umask();
-    // Raise the limit before any file is opened. The client port warns when the limit is too low.
-    carillon_base::files::raise_limit();
+    carillon_node::os_limits::raise()?;
     // A task that panics would leave the other tasks running with inconsistent state: end the
     // process.
     std::panic::set_hook(Box::new(|panic| {
@@ -174,7 +190,7 @@ fn run(config: Config) -> anyhow::Result<ExitCode> {
                 _ = interrupt.recv() => {}
             }
         };
-        carillon_node::node::run(config, Box::pin(stop)).await
+        carillon_node::node::run(config, policy, Box::pin(stop)).await
     })?;
     // All acknowledged writes are durable, so remaining tasks can be dropped.
     runtime.shutdown_background();
@@ -189,7 +205,7 @@ fn start_logging(logging: &Logging) -> anyhow::Result<()> {
         .with_context(|| format!("configuration field logging.filter: {:?}", logging.filter))?;
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr);
+        .with_writer(|| Stderr);
     match logging.format {
         LogFormat::Text => subscriber.with_ansi(false).init(),
         LogFormat::Json => subscriber.json().init(),

@@ -16,13 +16,11 @@ use crate::socket::Socket;
 
 /// The permission bits of the group and of all others.
 const OTHERS: u32 = 0o077;
-/// The entries that a node creates in its directories.
-const OWN_ENTRIES: [&str; 7] = [
-    "cold-cache",
-    "log",
-    "search",
-    "snapshots",
-    "state",
+/// The directories that a node creates in its data directory.
+pub(crate) const OWN_DIRECTORIES: [&str; 5] = ["cold-cache", "log", "search", "snapshots", "state"];
+/// The files that it creates there.
+const OWN_FILES: [&str; 3] = [
+    carillon_base::damage::FILE_NAME,
     Socket::Admin.file_name(),
     Socket::Probe.file_name(),
 ];
@@ -41,7 +39,11 @@ pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
     let (mut pending, mut is_shared) = (Vec::new(), false);
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();
-        if OWN_ENTRIES.iter().any(|own| name == *own) {
+        if OWN_DIRECTORIES
+            .iter()
+            .chain(&OWN_FILES)
+            .any(|own| name == *own)
+        {
             pending.push(directory.join(name));
         } else {
             is_shared |= name != LOST_AND_FOUND;

@@ -84,6 +84,19 @@ impl Engine {
             path: options.path.clone(),
             reason: error.into_string(),
         };
+        // RocksDB would create a new database, and delete the tables as garbage.
+        let files = std::fs::read_dir(&options.path)
+            .into_iter()
+            .flatten()
+            .flatten();
+        let mut files = files.map(|file| file.path());
+        let has_tables = files.any(|path| path.extension().is_some_and(|suffix| suffix == "sst"));
+        if has_tables && !options.path.join("CURRENT").exists() {
+            return Err(StoreError::Open {
+                path: options.path.clone(),
+                reason: "Corruption: the file CURRENT is missing".to_owned(),
+            });
+        }
         let families = [
             ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, options.state()),
             ColumnFamilyDescriptor::new(META, StoreOptions::meta()),
@@ -176,6 +189,25 @@ impl Engine {
             options.set_snapshot(snapshot.get());
         }
         self.db.raw_iterator_opt(options)
+    }
+
+    /// See [`crate::Store::scrub`].
+    pub(crate) fn scrub(&self, from: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, StoreError> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        let (mut iterator, mut bytes) = (self.db.raw_iterator_opt(options), 0);
+        iterator.seek(from);
+        while let Some((key, value)) = iterator.item() {
+            if bytes >= bytes_max {
+                return Ok(Some(key.to_vec()));
+            }
+            bytes += (key.len() + value.len()) as u64;
+            iterator.next();
+        }
+        let failed = |error: rocksdb::Error| StoreError::Scrub {
+            reason: error.into_string(),
+        };
+        iterator.status().map(|()| None).map_err(failed)
     }
 
     /// Writes state. The changes are durable after the next flush.

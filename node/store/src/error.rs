@@ -38,6 +38,12 @@ pub enum StoreError {
         /// The engine's error.
         reason: String,
     },
+    /// A scrub cannot read the state. The store stays usable.
+    #[error("cannot read the state store: {reason}")]
+    Scrub {
+        /// The engine's error.
+        reason: String,
+    },
     /// One of the store's own records does not decode.
     #[error("{what} is corrupt: {reason}; restore this node from its peers")]
     Corrupt {
@@ -126,6 +132,15 @@ impl StoreError {
         )
     }
 
+    /// Whether a file of the database is missing or has wrong bytes, so that no restart helps.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        // RocksDB's bindings derive the kind of an error from its text in the same way.
+        matches!(self, Self::Open { reason, .. } | Self::Poisoned { reason, .. }
+            | Self::Scrub { reason }
+            if reason.starts_with("Corruption") || is_missing_file(reason))
+    }
+
     pub(crate) fn file(operation: &'static str, path: &Path, reason: impl ToString) -> Self {
         Self::File {
             operation,
@@ -140,4 +155,9 @@ impl StoreError {
             reason: reason.to_string(),
         }
     }
+}
+
+/// RocksDB reports a missing manifest as an I/O error.
+fn is_missing_file(reason: &str) -> bool {
+    reason.contains("No such file or directory") && reason.contains("MANIFEST")
 }

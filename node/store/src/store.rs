@@ -245,6 +245,16 @@ impl Store {
         self.engine.meta_put(key, value)
     }
 
+    /// Reads about `bytes_max` bytes of keys and values from the key `from` on, which verifies the
+    /// checksums of their blocks. Returns the next key, or `None` at the end. Blocks in the block
+    /// cache are not read again.
+    ///
+    /// # Errors
+    /// [`StoreError::Scrub`].
+    pub fn scrub(&self, from: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, StoreError> {
+        self.engine.scrub(from, bytes_max)
+    }
+
     /// Approximate size on disk of a slot range in bytes, without the data that is not flushed yet.
     #[must_use]
     pub fn approximate_bytes(&self, slots: SlotRange) -> u64 {

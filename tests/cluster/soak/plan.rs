@@ -10,6 +10,7 @@ use rand::{Rng as _, SeedableRng as _};
 
 use super::name_of;
 use crate::crash_points::{Crash, Trigger};
+use crate::damage::Damage;
 use crate::faults::Fault;
 
 /// Number of rounds of a run. The checker's time and memory grow with its length.
@@ -91,9 +92,13 @@ impl Plan {
         };
         plan.rounds = (0..ROUNDS).map(|_| plan.round(&mut rng)).collect();
         // Only in the last round, because the others choose among the first nodes.
-        if rng.random_bool(0.3) {
-            plan.rounds[ROUNDS - 1].faults[0].1 = Fault::Loss;
-        }
+        let last = &mut plan.rounds[ROUNDS - 1].faults[0].1;
+        *last = match rng.random_range(0..10) {
+            0..3 => Fault::Loss,
+            3 => Fault::DamagedLog(Damage::Missing),
+            4 => Fault::DamagedLog(Damage::Shorter),
+            _ => *last,
+        };
         let faults = plan.faults(&mut rng).into_iter().map(name_of);
         let points = plan.crashes(&mut rng).into_iter();
         plan.possible = faults

@@ -138,9 +138,10 @@ fn unless_crashed(result: Result<()>, cluster: &Cluster, node: u64) -> Result<()
     })
 }
 
-fn lost_node(round: &Round) -> Option<u64> {
-    let mut faults = round.faults.iter();
-    faults.find_map(|(node, fault)| matches!(fault, Fault::Loss).then_some(*node))
+/// The node whose id ends in this round, and why.
+fn lost_node(round: &Round) -> Option<(u64, Fault)> {
+    let mut faults = round.faults.iter().copied();
+    faults.find(|(_, fault)| matches!(fault, Fault::Loss | Fault::DamagedLog(_)))
 }
 
 /// Ends the faults, and starts the nodes that have crashed at their failpoint, after a power cut.
@@ -156,20 +157,29 @@ async fn heal(cluster: &mut Cluster, round: &Round) -> Result<()> {
         count(crash.point, 1);
     }
     let mut crashed = cluster.disarm()?;
-    crashed.retain(|node| Some(*node) != lost_node(round));
+    crashed.retain(|node| lost_node(round).is_none_or(|(lost, _)| lost != *node));
     cluster.cut_power(&crashed, &[]).await?;
     crashed.into_iter().try_for_each(|node| cluster.spawn(node))
 }
 
 /// Does what the operator would do after the faults, and waits until all operations have ended.
 async fn recover(cluster: &mut Cluster, round: &Round) -> Result<()> {
-    if let Some(lost) = lost_node(round) {
-        retry(cluster, round, async |cluster| {
-            cluster.mark_lost(lost).await
-        })
-        .await?;
-        cluster.join().await?;
-        cluster.remove(lost).await?;
+    if let Some((lost, fault)) = lost_node(round) {
+        if let Fault::Loss = fault {
+            retry(cluster, round, async |cluster| {
+                cluster.mark_lost(lost).await
+            })
+            .await?;
+            cluster.join().await?;
+            cluster.remove(lost).await?;
+        } else {
+            cluster.spawn(lost)?;
+            let new = retry(cluster, round, async |cluster| {
+                cluster.rebuilt_id(lost).await
+            })
+            .await?;
+            cluster.renumber(lost, new);
+        }
         let remove = async |cluster: &Cluster| {
             activate(cluster).await?;
             cluster.remove_node(lost).await
@@ -186,11 +196,11 @@ async fn recover(cluster: &mut Cluster, round: &Round) -> Result<()> {
 }
 
 /// Repeats a step until it succeeds. Restarts the nodes that a full disk has ended.
-async fn retry(
+async fn retry<T>(
     cluster: &mut Cluster,
     round: &Round,
-    step: impl AsyncFn(&Cluster) -> Result<()>,
-) -> Result<()> {
+    step: impl AsyncFn(&Cluster) -> Result<T>,
+) -> Result<T> {
     eventually(SETTLE_LIMIT, async || {
         for (node, fault) in &round.faults {
             if matches!(fault, Fault::FullDisk(_)) && !cluster.node(*node).is_up() {

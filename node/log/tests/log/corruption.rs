@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use carillon_log::{GroupId, LogEngine, LogError};
+use carillon_log::{GroupId, LogEngine, LogError, LogOptions};
 
 use crate::setup::{
     TestEntry, View, append, completion, open, scratch_dir, segment_paths, small_options, view,
@@ -189,6 +189,31 @@ fn flipped_bit_in_last_batch_is_rejected_after_clean_shutdown() {
     );
 }
 
+#[test]
+fn log_that_lost_its_end_is_rejected() {
+    let dir = scratch_dir();
+    let engine = open(small_options(dir.path()));
+    vote(&engine.group(GroupId(1)), "first");
+    let older = std::fs::read(&segment_paths(dir.path())[0]).unwrap();
+    vote(&engine.group(GroupId(1)), "second");
+    drop(engine);
+    for segment in [&older[..SECTOR], &older[..2 * SECTOR + 9], &older] {
+        write_segment(dir.path(), segment);
+        assert!(open_error(dir.path()).to_string().contains("was durable"));
+    }
+    let accepting = LogOptions {
+        accepts_lost_end: true,
+        ..small_options(dir.path())
+    };
+    drop(open(accepting));
+    let found = view(&open(small_options(dir.path())), 1).vote;
+    assert_eq!(found.unwrap(), "first");
+    for path in segment_paths(dir.path()) {
+        std::fs::remove_file(path).unwrap();
+    }
+    open_error(dir.path());
+}
+
 /// A log of several segments that was not shut down.
 fn several_segments() -> (tempfile::TempDir, View) {
     let dir = scratch_dir();
@@ -305,6 +330,29 @@ fn damaged_log_entry_is_detected_on_read() {
     let (done, receiver) = completion();
     log.append(vec![TestEntry::new(20, 1, 10)], done).unwrap();
     wait(&receiver);
+}
+
+#[test]
+fn scrub_finds_damage_in_each_segment_of_an_open_log() {
+    let (dir, _) = several_segments();
+    let engine = open(small_options(dir.path()));
+    let scrub = || {
+        let mut rest = engine.start_scrub();
+        while let Some(scrub) = rest {
+            rest = engine.scrub(scrub, 10_000)?;
+        }
+        Ok::<(), LogError>(())
+    };
+    for path in &segment_paths(dir.path())[..engine.stats().segments as usize] {
+        scrub().unwrap();
+        let bytes = std::fs::read(path).unwrap();
+        let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+        std::fs::write(path, &bytes[..last]).unwrap();
+        assert!(matches!(scrub(), Err(LogError::Corrupt { .. })), "{path:?}");
+        std::fs::write(path, bytes).unwrap();
+    }
+    std::fs::remove_file(&segment_paths(dir.path())[1]).unwrap();
+    assert!(scrub().unwrap_err().to_string().contains("missing"));
 }
 
 #[test]

@@ -186,6 +186,10 @@ impl Group {
         if !possible {
             return Err(InstallError::Contradiction { shard });
         }
+        if self.diverges(&vote, record.last.into_iter()) {
+            let reason = "its leader lacks committed entries";
+            return Err(self.stopped_error(reason).into());
+        }
         let snapshot: SnapshotOf<TypeConfig, SnapshotData> = SnapshotOf::<TypeConfig, SnapshotData> {
             meta: record.meta(),
             snapshot: SnapshotData::Content(content),

@@ -58,7 +58,7 @@ impl NodeControl for Node {
     }
 
     fn request_restart(&self, boot_id: u64) -> bool {
-        let accepted = boot_id == self.boot_id;
+        let accepted = boot_id == self.watermarks.own().boot_id;
         if accepted {
             self.restart.notify_one();
         }

@@ -9,9 +9,11 @@
 //! rebuilt as a newer one. Replica ids grow, so the last replica of each shard is enough.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use carillon_codec::{Decode, DecodeError, Encode, Record};
 use carillon_core::ids::{Epoch, ReplicaId, ShardId, SlotRange};
+use carillon_routing::watermarks::Watermarks;
 use carillon_store::{Store, StoreError};
 use parking_lot::Mutex;
 
@@ -45,7 +47,12 @@ pub struct LocalReplica {
 
 /// The last replica of each shard on this disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Decode, Encode)]
-struct ReplicaRecord(BTreeMap<ShardId, LocalReplica>);
+pub struct ReplicaRecord {
+    /// The number of changes. The log knows it too, because an older record would take the log of a
+    /// replica for that of its predecessor.
+    pub version: u64,
+    replicas: BTreeMap<ShardId, LocalReplica>,
+}
 
 impl Record for ReplicaRecord {
     const NAME: &'static str = "record of replicas";
@@ -62,31 +69,37 @@ pub enum LocalError {
     Damaged(#[from] DecodeError),
 }
 
+/// Reads the record.
+///
+/// # Errors
+/// [`LocalError`].
+pub fn read(store: &Store) -> Result<ReplicaRecord, LocalError> {
+    Ok(match store.meta_get(RECORD_KEY)? {
+        Some(record) => ReplicaRecord::decode(&record)?,
+        None => ReplicaRecord::default(),
+    })
+}
+
 /// The replicas on this node's disk and their states.
 pub struct LocalReplicas {
     store: Store,
+    watermarks: Arc<Watermarks>,
     record: Mutex<ReplicaRecord>,
 }
 
 impl LocalReplicas {
-    /// Reads the record.
-    ///
-    /// # Errors
-    /// [`LocalError`].
-    pub fn open(store: Store) -> Result<Self, LocalError> {
-        let record = match store.meta_get(RECORD_KEY)? {
-            Some(record) => ReplicaRecord::decode(&record)?,
-            None => ReplicaRecord::default(),
-        };
-        Ok(Self {
+    /// Continues with the record in this store.
+    pub fn new(store: Store, watermarks: Arc<Watermarks>, record: ReplicaRecord) -> Self {
+        Self {
             store,
+            watermarks,
             record: Mutex::new(record),
-        })
+        }
     }
 
     /// All recorded replicas.
     pub fn all(&self) -> BTreeMap<ShardId, LocalReplica> {
-        self.record.lock().0.clone()
+        self.record.lock().replicas.clone()
     }
 
     /// Adds or replaces these replicas. Durable when this returns; blocks while the disk is
@@ -100,9 +113,11 @@ impl LocalReplicas {
     ) -> Result<(), StoreError> {
         let mut record = self.record.lock();
         let mut next = record.clone();
-        next.0.extend(replicas);
+        next.replicas.extend(replicas);
         if next != *record {
+            next.version += 1;
             self.store.meta_put(RECORD_KEY, &next.encoded())?;
+            self.watermarks.set_state_version(next.version);
             *record = next;
         }
         Ok(())
@@ -129,15 +144,16 @@ mod tests {
 
     #[test]
     fn replica_record_round_trips_and_rejects_damage() {
-        let record = ReplicaRecord(
-            [
+        let record = ReplicaRecord {
+            version: 3,
+            replicas: [
                 (ShardId(1), replica(11, LocalReplicaState::Live)),
                 (ShardId(2), replica(12, LocalReplicaState::Leaving)),
                 (ShardId(3), replica(13, LocalReplicaState::Rebuilding)),
                 (ShardId(4095), replica(u64::MAX, LocalReplicaState::Gone)),
             ]
             .into(),
-        );
+        };
         let encoded = record.encoded();
         assert_eq!(ReplicaRecord::decode(&encoded), Ok(record));
         for cut in 0..encoded.len() {

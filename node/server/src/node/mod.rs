@@ -1,9 +1,9 @@
-//! Runs a node from start to stop: opens the data on disk, joins or creates the cluster, and starts
+//! Runs a node from start to stop: opens the data on disk (`data`), joins or creates the cluster, and starts
 //! the replicas that the shard map (`replicas`) or splits (`split_replicas`) place here. It ends
 //! merged replicas (`merge_cleanup`), serves clients (`serve`, `http`, `status`), and transfers
 //! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
-//! (`controller`). It ends with a graceful stop (`shutdown`).
+//! (`controller`). It checks its data in the background (`scrub`). It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -11,6 +11,7 @@ mod clock_skew;
 mod cold;
 mod control;
 mod controller;
+mod data;
 mod disk_pressure;
 mod drain_clients;
 mod http;
@@ -23,6 +24,7 @@ mod partial_partitions;
 mod preferred_leaders;
 mod replicas;
 mod restore;
+mod scrub;
 mod serve;
 mod shutdown;
 mod split_replicas;
@@ -36,9 +38,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use carillon_base::clock;
 use carillon_base::disk::{Disk, DiskMonitor};
-use carillon_base::exit::die;
 use carillon_base::http::bind;
-use carillon_base::metrics::{ConnectionMetrics, MetricsPage, NodeMetrics, registry};
+use carillon_base::metrics::{ConnectionMetrics, MetricsPage, NodeMetrics, ScrubMetrics, registry};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
@@ -52,15 +53,14 @@ use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_jobs::JobContext;
 use carillon_jobs::backup::{Archive, run_log_archiver};
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
-use carillon_log::LogEngine;
 use carillon_peer::Peers;
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::dial::Dialer;
 use carillon_routing::identity::Identity;
-use carillon_routing::join::join;
 use carillon_routing::router::Router;
+use carillon_routing::watermarks::Watermarks;
 use carillon_services::cold::ColdTier;
 use carillon_services::media::Media;
 use carillon_services::search::Search;
@@ -74,14 +74,17 @@ use carillon_shard::replicas::Replicas;
 use carillon_shard::snapshot::prepare_directory;
 use carillon_shard::snapshot_sends::SnapshotSends;
 use carillon_shard::timers::Timers;
-use carillon_store::{Store, StoreOptions, WarmTier};
+use carillon_store::Store;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
+use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 
 use crate::node::controller::NodeLiveness;
+pub use crate::node::data::DamagePolicy;
+use crate::node::data::NodeData;
 use crate::node::local::LocalReplicas;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
 use crate::permissions;
@@ -92,8 +95,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum time that clients of a starting node wait for the first comparison of clocks. Their
 /// tokens and their commands depend on the time.
 const FIRST_COMPARISON_WAIT_MAX: Duration = Duration::from_secs(2);
-/// With a warm disk, the store rewrites all state at this interval: 4 MB/s for each terabyte.
-const WARM_REWRITTEN_AFTER: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 
 /// A running node.
 pub struct Node {
@@ -104,6 +105,7 @@ pub struct Node {
     gateway: Arc<Gateway>,
     webhooks: Option<Arc<Webhooks>>,
     identity: Arc<Identity>,
+    watermarks: Arc<Watermarks>,
     security: Arc<Security>,
     local: Arc<LocalReplicas>,
     links: Arc<Links>,
@@ -115,6 +117,7 @@ pub struct Node {
     snapshots: PathBuf,
     snapshot_sends: Arc<SnapshotSends>,
     connection_metrics: Arc<ConnectionMetrics>,
+    scrub_metrics: ScrubMetrics,
     page: MetricsPage,
     started: Instant,
     stopping: AtomicBool,
@@ -130,9 +133,7 @@ pub struct Node {
     has_served: AtomicBool,
     /// Whether the meta group has confirmed the map, so that replicas may run.
     confirmed: AtomicBool,
-    /// A random number of this process.
-    boot_id: u64,
-    /// An operator has requested a restart of this process.
+    /// An operator or the scrub has requested a restart of this process.
     restart: Notify,
     /// Notified when a replica here has gained or lost slots.
     slots_changed: Arc<Notify>,
@@ -147,6 +148,7 @@ carillon_base::shareable! {
         gateway,
         webhooks,
         identity,
+        watermarks,
         security,
         local,
         links,
@@ -158,6 +160,7 @@ carillon_base::shareable! {
         snapshots,
         snapshot_sends,
         connection_metrics,
+        scrub_metrics,
         page,
         started,
         stopping,
@@ -167,7 +170,6 @@ carillon_base::shareable! {
         ready,
         has_served,
         confirmed,
-        boot_id,
         restart,
         slots_changed,
     }
@@ -178,7 +180,7 @@ carillon_base::shareable! {
 pub enum ExitReason {
     /// The process received a signal to stop.
     Stopped,
-    /// An operator requested a restart.
+    /// An operator requested a restart, or the node restarts to rebuild its data.
     RestartRequested,
 }
 
@@ -205,13 +207,15 @@ impl GroupRegistry for Groups {
 /// Boxed, so that the node is compiled in this crate, and not again in each caller.
 pub fn run(
     config: Config,
+    policy: DamagePolicy,
     stop: LocalBoxFuture<'static, ()>,
 ) -> LocalBoxFuture<'static, anyhow::Result<ExitReason>> {
-    Box::pin(run_until(config, stop))
+    Box::pin(run_until(config, policy, stop))
 }
 
 async fn run_until(
     mut config: Config,
+    policy: DamagePolicy,
     mut stop: LocalBoxFuture<'static, ()>,
 ) -> anyhow::Result<ExitReason> {
     // Bind the ports first, so that a port in use is an error before anything else happens.
@@ -230,17 +234,14 @@ async fn run_until(
     // once.
     let security = Security::load(&config)?;
     prepare_resources(&mut config)?;
-    let store = open_store(&config)?;
-    let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let dialer = Dialer::new(security.tls().cloned());
-    if let Some(cluster) = config.join.clone() {
-        let joined = tokio::select! {
-            joined = join(&store, &config, &cluster, &dialer) => joined?,
-            () = &mut stop => return Ok(ExitReason::Stopped),
-        };
-        config.node_id = joined.0;
-    }
-    let node = Node::open(config, store, security, dialer)?;
+    let data = tokio::select! {
+        data = data::open(&mut config, &dialer, policy) => data?,
+        never = close_connections(&peer_listener) => match never {},
+        () = &mut stop => return Ok(ExitReason::Stopped),
+    };
+    let probe_listener = Socket::Probe.bind(&config.data_dir)?;
+    let node = Node::open(config, data, security)?;
     let peers = Arc::new(Peers {
         cluster: node.cluster().clone(),
         router: node.services.router.clone(),
@@ -252,6 +253,7 @@ async fn run_until(
             disk_monitor: node.disk_monitor.clone(),
         }),
         identity: node.identity.clone(),
+        watermarks: node.watermarks.clone(),
         relay_changes: Mutex::new(()),
     });
     node.spawn_background();
@@ -259,11 +261,17 @@ async fn run_until(
     tokio::spawn(http::serve(http_listener, node.clone()));
     tokio::spawn(http::serve_probe_socket(probe_listener, node.clone()));
     tokio::select! {
-        joined = node.identity.wait_for_cluster(&node.config) => joined?,
+        joined = node.identity.wait_for_cluster(&node.config) => match joined {
+            Err(error) if error.is_damage() => data::die_of(&error.into()),
+            joined => joined?,
+        },
         () = &mut stop => return Ok(ExitReason::Stopped),
     }
-    node.start_meta().await?;
+    if let Err(error) = node.start_meta().await {
+        data::die_of(&error);
+    }
     tokio::spawn(peers.clone().watch_nodes());
+    tokio::spawn(peers.clone().find_moved_nodes());
     tokio::spawn(peers.clone().compare_clocks());
     tokio::spawn(node.clone().run_meta_group());
     tokio::spawn(node.clone().watch_shard_map());
@@ -275,6 +283,7 @@ async fn run_until(
     tokio::spawn(node.clone().run_controller());
     tokio::spawn(node.clone().drain_clients());
     tokio::spawn(node.clone().collect_media());
+    tokio::spawn(node.clone().run_scrub());
     node.spawn_cold_tier();
     if let Some(archive) = node.config.log_archive.clone() {
         tokio::spawn(run_log_archiver(node.job_context(), archive));
@@ -305,19 +314,26 @@ async fn run_until(
     Ok(ended)
 }
 
+/// Closes the connections of other nodes while this one cannot answer them. They would wait for a
+/// timeout otherwise, for example when all nodes start and ask each other.
+async fn close_connections(listener: &TcpListener) -> std::convert::Infallible {
+    loop {
+        if listener.accept().await.is_err() {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
 impl Node {
-    fn open(
-        config: Config,
-        store: Store,
-        security: Arc<Security>,
-        dialer: Dialer,
-    ) -> anyhow::Result<Arc<Self>> {
+    fn open(config: Config, data: NodeData, security: Arc<Security>) -> anyhow::Result<Arc<Self>> {
+        let NodeData {
+            store,
+            log,
+            identity,
+            watermarks,
+            local,
+        } = data;
         let data = &config.data_dir;
-        let identity = Arc::new(Identity::open(store.clone(), &config, dialer)?);
-        let local = Arc::new(LocalReplicas::open(store.clone())?);
-        let mut log_options = config.log.options(data);
-        log_options.on_fatal = Arc::new(|error| die(&format!("Raft log: {error}")));
-        let log = LogEngine::open(log_options).context("Raft log")?;
         let snapshots = prepare_directory(data).context("snapshots directory")?;
         let reserve = Reserve::new(&config.disk, &config.log, &config.store);
         let warm = config.store.warm_dir.as_deref();
@@ -326,6 +342,7 @@ impl Node {
 
         let mut metrics = registry();
         clock::start(config.node(), &config.clock, &mut metrics);
+        carillon_base::stderr::register(&mut metrics);
         let node_metrics = NodeMetrics::register(&mut metrics);
         let connection_metrics = ConnectionMetrics::register(&mut metrics);
         let gateway_metrics = Arc::new(GatewayMetrics::default());
@@ -423,11 +440,13 @@ impl Node {
             archive,
             calls,
             identity,
+            watermarks,
             local,
             links: Links::new(LINK_BUFFER_BYTES_DEFAULT),
             snapshots,
             snapshot_sends: Arc::default(),
             connection_metrics,
+            scrub_metrics: ScrubMetrics::register(&mut metrics),
             page: MetricsPage::new(metrics),
             started: Instant::now(),
             stopping: AtomicBool::new(false),
@@ -437,7 +456,6 @@ impl Node {
             ready: watch::Sender::new(false),
             has_served: AtomicBool::new(false),
             confirmed: AtomicBool::new(false),
-            boot_id: rand::random(),
             restart: Notify::new(),
             slots_changed: Arc::default(),
             config,
@@ -511,46 +529,6 @@ fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
         config.fit_memory(memory_bytes);
     }
     Ok(())
-}
-
-fn open_store(config: &Config) -> anyhow::Result<Store> {
-    let data = &config.data_dir;
-    let mut options = StoreOptions::new(data.join("state"));
-    options.memtable_bytes = config.store.memtable_bytes;
-    options.block_cache_bytes = config.store.block_cache_bytes;
-    options.shard_cache_bytes = config.store.shard_cache_bytes - config.store.list_cache_bytes();
-    options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
-    options.warm = match &config.store.warm_dir {
-        None => None,
-        Some(dir) => {
-            permissions::create_private(dir)
-                .with_context(|| format!("cannot prepare store.warm_dir {}", dir.display()))?;
-            let path = dir.join("state");
-            // The store would delete the files as garbage.
-            let has_files = std::fs::read_dir(&path).is_ok_and(|mut files| files.next().is_some());
-            anyhow::ensure!(
-                !has_files || options.path.exists(),
-                "store.warm_dir {} has state, but data_dir {} has none: mount the disk that \
-                 belongs to it, or empty store.warm_dir for a new node",
-                dir.display(),
-                data.display()
-            );
-            Some(WarmTier {
-                path,
-                hot_bytes: config.store.hot_bytes,
-                rewritten_after: WARM_REWRITTEN_AFTER,
-            })
-        }
-    };
-    // RocksDB would create its directories, but not sync their parents.
-    let warm = options.warm.as_ref().map(|warm| &warm.path);
-    for directory in std::iter::once(&options.path).chain(warm) {
-        carillon_log::directory::create(directory)
-            .with_context(|| format!("cannot create {}", directory.display()))?;
-    }
-    options.failpoint = carillon_log::failpoint::hit;
-    options.on_fatal = Arc::new(|error| die(&format!("state store: {error}")));
-    Store::open(&options).context("state store")
 }
 
 fn limits(config: &Config) -> anyhow::Result<Limits> {

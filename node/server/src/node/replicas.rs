@@ -32,6 +32,7 @@ use carillon_shard::snapshot::Sender;
 use carillon_shard::{Replica, Shared, watched};
 use carillon_store::{ShardReader, StoreError};
 
+use crate::node::data::die_of;
 use crate::node::local::{LocalReplica, LocalReplicaState};
 use crate::node::{Node, RETRY_INTERVAL};
 
@@ -246,7 +247,7 @@ impl Node {
                 }
             };
             if let Err(error) = done {
-                die(&format!("shard {}: {error:#}", shard.0));
+                die_of(&error.context(format!("shard {shard}")));
             }
         }
         deleted

@@ -103,7 +103,7 @@ pub(super) async fn serve_clients(
     web: Option<TcpListener>,
 ) -> anyhow::Result<()> {
     let clients = &node.config.clients;
-    let files = carillon_base::files::raise_limit();
+    let files = carillon_base::files::limit();
     let connections_max = carillon_base::files::connections_max(clients.connections_max, files);
     if connections_max < clients.connections_max {
         tracing::warn!(

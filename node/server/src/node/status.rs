@@ -270,7 +270,7 @@ impl Node {
             sends_stored: self.gateway.metrics().sends_stored(),
             deliveries: self.gateway.metrics().deliveries(),
             entries_proposed: self.services.metrics.entries_proposed(),
-            boot_id: self.boot_id,
+            boot_id: self.watermarks.own().boot_id,
             disk_bytes: disk.bytes,
             disk_free_bytes: disk.free_bytes,
             warm_disk_bytes: warm.bytes,

@@ -2,7 +2,7 @@
 
 use carillon_core::ids::ShardId;
 use carillon_core::{ReadView, View, keys};
-use carillon_store::{Store, StoreOptions};
+use carillon_store::{Store, StoreError, StoreOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -89,4 +89,33 @@ fn caches_of_all_shards_stay_within_one_limit() {
         let bytes: usize = shards.iter().map(|one| one.cache_stats().bytes).sum();
         assert!((CACHE_BYTES / 2..=CACHE_BYTES).contains(&bytes), "{bytes}");
     }
+}
+
+#[test]
+fn scrub_finds_a_flipped_bit_and_leaves_the_store_usable() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&states::options(dir.path())).unwrap();
+    let mut shard = store.shard(SHARD, slots(10, 10)).unwrap();
+    let mut batch = shard.begin();
+    (0..20_000).for_each(|id| batch.put(&key(id), &id.to_le_bytes()));
+    batch.commit(b"applied", clock(1)).unwrap();
+    store.flush().unwrap();
+    store.compact();
+    let scrub = || {
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            next = store.scrub(&from, 10_000)?;
+        }
+        Ok::<(), StoreError>(())
+    };
+    scrub().unwrap();
+    let files = std::fs::read_dir(store.path()).unwrap();
+    let paths = files.map(|file| file.unwrap().path());
+    for path in paths.filter(|path| path.extension().is_some_and(|suffix| suffix == "sst")) {
+        let mut bytes = std::fs::read(&path).unwrap();
+        bytes[100] ^= 1;
+        std::fs::write(path, bytes).unwrap();
+    }
+    assert!(scrub().unwrap_err().is_damage());
+    store.flush().unwrap();
 }

@@ -1,0 +1,82 @@
+//! Decides whether a node with damaged data may delete it and join again under a new id. The data
+//! may be the last copy of something, so the other nodes must first show that they do without it.
+//!
+//! Has no state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use carillon_control::map::{META_SHARD, MetaState};
+use carillon_core::ids::{NodeId, ShardId};
+use carillon_proto::internal::{FollowerStatus, GroupStatus, JoinRequest, StatusResponse};
+use tonic::Status;
+
+/// A follower counts if it has answered its leader within this time, in milliseconds.
+const ANSWERED_MS_MAX: u64 = 2_000;
+/// A follower counts if it lacks at most this many entries, which may be in flight.
+const LAG_ENTRIES_MAX: u64 = 64;
+
+/// Checks a request to replace the node at the caller's address.
+pub(crate) fn check(
+    request: &JoinRequest,
+    meta: &MetaState,
+    statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
+) -> Result<(), Status> {
+    let nodes = meta.map.nodes.iter();
+    let nodes = nodes.filter(|node| node.peer_address == request.peer_address);
+    let nodes: Vec<_> = nodes.collect();
+    if nodes.is_empty() {
+        return Err(Status::failed_precondition(format!(
+            "it has no node at {}; start a new node with [join] and an empty data directory",
+            request.peer_address
+        )));
+    }
+    if nodes.iter().any(|node| node.identity == request.identity) {
+        // The caller has missed the first answer.
+        return Ok(());
+    }
+    for old in nodes.iter().map(|node| node.node_id) {
+        if statuses.get(&old).is_some_and(Option::is_some) {
+            return Err(Status::unavailable(format!("node {old} still runs")));
+        }
+        if let Some(shard) = shard_that_needs(old, meta, statuses) {
+            return Err(Status::unavailable(format!(
+                "shard {shard} has no majority without node {old}; start the other nodes, or \
+                 recover the shard"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A shard with a replica on this node that has no leader, or no current majority on other nodes.
+pub fn shard_that_needs(
+    node: NodeId,
+    meta: &MetaState,
+    statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
+) -> Option<ShardId> {
+    let replicas = statuses.values().flatten().flat_map(|one| &one.replicas);
+    let independent = replicas.filter(|one| {
+        let group = one.group.as_ref();
+        group.is_some_and(|group| has_majority_without(group, node))
+    });
+    let independent: BTreeSet<_> = independent.map(|one| ShardId(one.shard_id)).collect();
+    let shards = meta.map.shards.iter().map(|shard| shard.shard_id);
+    let shards = shards.filter(|shard| meta.replica_for(*shard, node).is_some());
+    let mut shards = shards.chain([META_SHARD]);
+    shards.find(|shard| !independent.contains(shard))
+}
+
+/// Whether most voters have the leader's log, and are not on this node.
+fn has_majority_without(group: &GroupStatus, node: NodeId) -> bool {
+    let is_current = |follower: &FollowerStatus| {
+        let answered = follower.answered_ms_ago;
+        follower.lag_entries <= LAG_ENTRIES_MAX && answered.is_some_and(|ms| ms <= ANSWERED_MS_MAX)
+    };
+    let current = group.voters.iter().filter(|voter| {
+        let mut followers = group.followers.iter();
+        let follower = followers.find(|follower| follower.replica_id == voter.replica_id);
+        // The leader is no follower.
+        voter.node_id != node.0 && follower.is_none_or(is_current)
+    });
+    2 * current.count() > group.voters.len()
+}

@@ -1,0 +1,231 @@
+//! Opens the data on a node's disks, and checks it before the node takes part in anything. A node
+//! with damaged data must not vote, so it rebuilds itself: it joins under a new id, and the cluster
+//! copies the replicas of the old one to it.
+//!
+//! Has no state. Invariant: data is deleted only after the cluster has accepted the new node, and
+//! only while the data directory has the record of its [`Damage`].
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use anyhow::Context as _;
+use carillon_base::damage::Damage;
+use carillon_base::exit::{die, die_damaged};
+use carillon_config::Config;
+use carillon_log::{LogEngine, LogError};
+use carillon_raft::GroupError;
+use carillon_routing::dial::Dialer;
+use carillon_routing::identity::{Identity, IdentityError, successor};
+use carillon_routing::join::{join, join_as_replacement};
+use carillon_routing::watermarks::{WatermarkError, Watermarks};
+use carillon_shard::flush::NodeLog;
+use carillon_store::{Store, StoreError, StoreOptions, WarmTier};
+
+use crate::node::local::{self, LocalReplicas};
+use crate::permissions::{self, OWN_DIRECTORIES};
+
+/// With a warm disk, the store rewrites all state at this interval: 4 MB/s for each terabyte.
+const WARM_REWRITTEN_AFTER: Duration = Duration::from_secs(3 * 24 * 60 * 60);
+const STATE: &str = "state";
+
+/// What a node does with data that is older than what it has confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DamagePolicy {
+    /// It rebuilds the data from the other nodes, and waits while they cannot do without it.
+    Rebuild,
+    /// It uses all data that it can open. Acknowledged messages may be lost.
+    AcceptDataLoss,
+}
+
+/// The checked data of a node.
+pub(super) struct NodeData {
+    pub(super) store: Store,
+    pub(super) log: NodeLog,
+    pub(super) identity: Arc<Identity>,
+    pub(super) watermarks: Arc<Watermarks>,
+    pub(super) local: Arc<LocalReplicas>,
+}
+
+/// Opens the data, or replaces it if it is damaged. Sets the node's id in `config`.
+pub(super) async fn open(
+    config: &mut Config,
+    dialer: &Dialer,
+    policy: DamagePolicy,
+) -> anyhow::Result<NodeData> {
+    let configured = config.node_id;
+    let error = match open_checked(config, dialer, policy).await {
+        Ok(data) => return Ok(data),
+        Err(error) => error,
+    };
+    let Some(damage) = damage_in(&error) else {
+        return Err(error);
+    };
+    config.node_id = configured;
+    let rebuilt = rebuild(config, dialer, &damage).await;
+    rebuilt.with_context(|| {
+        format!(
+            "the data in {} is damaged ({damage}), and cannot be rebuilt; see \"Damaged data\" in \
+             docs/reliability.md",
+            config.data_dir.display()
+        )
+    })?;
+    open_checked(config, dialer, policy).await
+}
+
+/// The damage of the node's data that has caused an error, if any.
+pub(super) fn damage_in(error: &anyhow::Error) -> Option<Damage> {
+    let is_damage = error.chain().any(|cause| {
+        cause.is::<Damage>()
+            || cause.downcast_ref().is_some_and(StoreError::is_damage)
+            || matches!(cause.downcast_ref(), Some(LogError::Corrupt { .. }))
+            || matches!(cause.downcast_ref(), Some(WatermarkError::Damage(_)))
+            || matches!(
+                cause.downcast_ref(),
+                Some(GroupError::StateBehindLog { .. })
+            )
+            || cause.downcast_ref().is_some_and(IdentityError::is_damage)
+    });
+    is_damage.then(|| Damage(format!("{error:#}")))
+}
+
+/// Ends the process after an error. If the data is damaged, the next start rebuilds it.
+pub(super) fn die_of(error: &anyhow::Error) -> ! {
+    match damage_in(error) {
+        Some(damage) => die_damaged(&damage),
+        None => die(&format!("{error:#}")),
+    }
+}
+
+async fn open_checked(
+    config: &mut Config,
+    dialer: &Dialer,
+    policy: DamagePolicy,
+) -> anyhow::Result<NodeData> {
+    let accepts_data_loss = policy == DamagePolicy::AcceptDataLoss;
+    if accepts_data_loss {
+        tracing::warn!("--accept-data-loss is set: this node does not notice old data; remove it");
+    }
+    match Damage::read(&config.data_dir).context("cannot read data_dir")? {
+        Some(_) if accepts_data_loss => Damage::clear(&config.data_dir)?,
+        Some(damage) => return Err(damage.into()),
+        None => {}
+    }
+    let store = open_store(config)?;
+    let mut log_options = config.log.options(&config.data_dir);
+    log_options.accepts_lost_end = accepts_data_loss;
+    log_options.on_fatal = Arc::new(|error| die(&format!("Raft log: {error}")));
+    let log = LogEngine::open(log_options).context("Raft log")?;
+    let record = local::read(&store)?;
+    let watermarks = Watermarks::open(log.clone(), &store, record.version, accepts_data_loss)?;
+    let watermarks = Arc::new(watermarks);
+    let node = match &config.join {
+        Some(cluster) => join(&store, config, cluster, dialer).await?,
+        None => successor(&store, config.node())?,
+    };
+    config.node_id = node.0;
+    let identity = Identity::open(store.clone(), config, dialer.clone())?;
+    identity.check_with_peers(config, &watermarks).await?;
+    Ok(NodeData {
+        local: Arc::new(LocalReplicas::new(
+            store.clone(),
+            watermarks.clone(),
+            record,
+        )),
+        identity: Arc::new(identity),
+        store,
+        log,
+        watermarks,
+    })
+}
+
+async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::Result<()> {
+    tracing::error!(%damage, "the data of this node is damaged; asking the cluster to rebuild it");
+    let admission = join_as_replacement(config, dialer).await?;
+    let data = &config.data_dir;
+    damage.write(data).context("cannot record the damage")?;
+    if let Some(warm) = &config.store.warm_dir {
+        delete_directories(warm, &[STATE])?;
+    }
+    delete_directories(data, &OWN_DIRECTORIES)?;
+    admission.store(&open_store(config)?, config.node())?;
+    Ok(Damage::clear(data)?)
+}
+
+fn delete_directories(parent: &Path, names: &[&str]) -> anyhow::Result<()> {
+    for path in names.iter().map(|name| parent.join(name)) {
+        // A directory may be a link or a mount point, so it stays.
+        let entries = match fs::read_dir(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            entries => entries,
+        };
+        let deleted = entries.and_then(|mut entries| {
+            entries.try_for_each(|entry| {
+                let entry = entry?;
+                match entry.file_type()?.is_dir() {
+                    true => fs::remove_dir_all(entry.path()),
+                    false => fs::remove_file(entry.path()),
+                }
+            })?;
+            carillon_log::directory::sync(&path)
+        });
+        deleted.with_context(|| format!("cannot empty {}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn has_files(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut files| files.next().is_some())
+}
+
+fn open_store(config: &Config) -> anyhow::Result<Store> {
+    let data = &config.data_dir;
+    let mut options = StoreOptions::new(data.join(STATE));
+    options.memtable_bytes = config.store.memtable_bytes;
+    options.block_cache_bytes = config.store.block_cache_bytes;
+    options.shard_cache_bytes = config.store.shard_cache_bytes - config.store.list_cache_bytes();
+    options.compaction_rate_bytes_per_second = config.store.compaction_rate_bytes_per_s;
+    options.warm = match &config.store.warm_dir {
+        None => None,
+        Some(dir) => {
+            permissions::create_private(dir)
+                .with_context(|| format!("cannot prepare store.warm_dir {}", dir.display()))?;
+            let path = dir.join(STATE);
+            // The store would delete the files as garbage.
+            anyhow::ensure!(
+                !has_files(&path) || has_files(&options.path),
+                "store.warm_dir {} has state, but data_dir {} has none: mount the disk that \
+                 belongs to it, or empty store.warm_dir for a new node",
+                dir.display(),
+                data.display()
+            );
+            Some(WarmTier {
+                path,
+                hot_bytes: config.store.hot_bytes,
+                rewritten_after: WARM_REWRITTEN_AFTER,
+            })
+        }
+    };
+    // RocksDB would create its directories, but not sync their parents.
+    let warm = options.warm.as_ref().map(|warm| &warm.path);
+    for directory in std::iter::once(&options.path).chain(warm) {
+        carillon_log::directory::create(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+    }
+    options.failpoint = carillon_log::failpoint::hit;
+    options.on_fatal = Arc::new(|error| die_of(&anyhow::Error::new(error.clone())));
+    let opened = Store::open(&options);
+    // A disk that is not mounted is no damage.
+    if let (Err(error), Some(warm)) = (&opened, warm)
+        && error.to_string().contains(&*warm.to_string_lossy())
+        && !has_files(warm)
+    {
+        anyhow::bail!(
+            "{} has no files, but the state in data_dir needs some: mount the disk of \
+             store.warm_dir, or empty data_dir to rebuild this node",
+            warm.display()
+        );
+    }
+    Ok(opened?)
+}

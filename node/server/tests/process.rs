@@ -1,0 +1,141 @@
+//! A single node on an unfriendly machine: it serves, or it refuses to start and says what to do.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_carillon-node");
+/// Time limit for anything that a test waits for.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The directory and the configuration of a cluster with one node.
+struct Machine {
+    directory: tempfile::TempDir,
+    http: String,
+}
+
+/// A node that is killed when it is dropped.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl Machine {
+    fn new() -> Self {
+        // No other test listens on this address, so its ports stay free.
+        let [_, b, c, d] = std::process::id().to_be_bytes();
+        let ip = format!("127.{}.{c}.{d}", b | 0x80);
+        let ports = [(); 3].map(|()| TcpListener::bind((ip.as_str(), 0)).unwrap());
+        let [client, peer, http] = ports.map(|port| port.local_addr().unwrap().to_string());
+        let directory = tempfile::tempdir().unwrap();
+        let config = format!(
+            "node_id = 1\ncluster_name = 'test'\ndata_dir = 'data'\n\
+             [listen]\nclient = '{client}'\npeer = '{peer}'\nhttp = '{http}'\n\
+             [[initial_peers]]\nnode_id = 1\npeer_address = '{peer}'\nclient_address = '{client}'\n\
+             [cluster]\nshards = 1\nreplication_factor = 1\n[log]\nsegment_bytes = 2097152\n"
+        );
+        fs::write(directory.path().join("node.toml"), config).unwrap();
+        Self { directory, http }
+    }
+
+    /// Starts the node after a shell command. Nobody reads its standard error.
+    fn start(&self, before: &str) -> Process {
+        let script = format!("{before} && exec \"$0\" --dev --config node.toml");
+        let mut command = Command::new("bash");
+        command.args(["-c", &script, PROGRAM]);
+        command.current_dir(&self.directory).stderr(Stdio::piped());
+        Process(command.spawn().unwrap())
+    }
+
+    /// Starts the node, and returns its log once it has failed.
+    fn refusal(&self, before: &str) -> String {
+        let (mut node, mut log) = (self.start(before), String::new());
+        until("the node exits", || node.0.try_wait().unwrap().is_some());
+        assert!(!node.0.wait().unwrap().success());
+        let stderr = node.0.stderr.as_mut().unwrap();
+        stderr.read_to_string(&mut log).unwrap();
+        log
+    }
+
+    fn get(&self, path: &str) -> std::io::Result<String> {
+        let (mut stream, mut response) = (TcpStream::connect(&self.http)?, String::new());
+        stream.set_read_timeout(Some(LIMIT))?;
+        let request = format!("GET {path} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes())?;
+        stream.read_to_string(&mut response).map(|_| response)
+    }
+
+    fn wait_ready(&self) {
+        let is_ready = |response: String| response.starts_with("HTTP/1.1 200");
+        until("it is ready", || self.get("/readyz").is_ok_and(is_ready));
+    }
+}
+
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "waiting until {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn node_serves_and_counts_lines_when_standard_error_is_full_or_closed() {
+    for is_closed in [false, true] {
+        let machine = Machine::new();
+        let mut node = machine.start("export CARILLON_NODE__LOGGING__FILTER=debug");
+        if is_closed {
+            node.0.stderr = None;
+        }
+        machine.wait_ready();
+        until("lines are dropped", || {
+            let metrics = machine.get("/metrics").unwrap();
+            let count = metrics.split_once("\ncarillon_stderr_lines_dropped_total ");
+            !count.unwrap().1.starts_with('0')
+        });
+        machine.wait_ready();
+        let pid = rustix::process::Pid::from_child(&node.0);
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+        until("the node exits", || node.0.try_wait().unwrap().is_some());
+        assert!(node.0.wait().unwrap().success());
+    }
+}
+
+#[test]
+fn node_raises_soft_limits_and_names_the_hard_ones_that_are_too_low() {
+    let machine = Machine::new();
+    for limit in ["n 64", "u 64", "t 600", "f 1024", "v 8000000", "d 8000000"] {
+        let log = machine.refusal(&format!("ulimit -{limit}"));
+        assert!(log.contains(&format!("`ulimit -{}`", &limit[..1])), "{log}");
+    }
+    let _node = machine.start("ulimit -n 512 && ulimit -S -n 64 -f 1 -t 1");
+    machine.wait_ready();
+}
+
+#[test]
+fn single_node_with_truncated_log_starts_only_if_the_loss_is_accepted() {
+    let machine = Machine::new();
+    let node = machine.start("true");
+    machine.wait_ready();
+    drop(node);
+    let segment = machine.directory.path();
+    let segment = segment.join("data/log/0000000000000001.segment");
+    let mut bytes = fs::read(&segment).unwrap();
+    let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    // The process may have been killed during its last write, which then counts as torn.
+    bytes[last - 1024..].fill(0);
+    fs::write(&segment, &bytes).unwrap();
+    let log = machine.refusal("true");
+    assert!(log.contains("Damaged data"), "{log}");
+    assert!(fs::read(&segment).unwrap() == bytes);
+    for before in ["export CARILLON_ACCEPT_DATA_LOSS=true", "true"] {
+        let _node = machine.start(before);
+        machine.wait_ready();
+    }
+}

@@ -1,0 +1,213 @@
+//! Nodes start with damaged data. None votes with less than it has promised. docs/reliability.md has
+//! the table of these cases.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT, copy_files};
+use carillon_tests::scenario::Scenario;
+use carillon_tests::session::Session;
+use carillon_tests::{eventually, rpc};
+
+/// What happens to a file or a directory.
+#[derive(Debug, Clone, Copy)]
+pub enum Damage {
+    Missing,
+    /// Only its first sector remains.
+    Shorter,
+    /// Its bytes after the first sector are zeros.
+    Zeroed,
+    /// It is a copy from before the last messages.
+    Older,
+    /// It is a copy from another node.
+    Foreign,
+}
+
+/// The paths in a data directory, and the damage after which the node must be rebuilt.
+const CASES: [(&str, &[Damage]); 7] = {
+    use Damage::{Foreign, Missing, Older, Shorter, Zeroed};
+    [
+        ("", &[Missing, Older]),
+        ("log", &[Missing, Older, Foreign]),
+        ("log/*.segment", &[Missing, Zeroed]),
+        ("state", &[Missing, Older, Foreign]),
+        ("state/CURRENT", &[Missing]),
+        ("state/MANIFEST-*", &[Missing]),
+        ("state/*.sst", &[Missing, Shorter]),
+    ]
+};
+
+/// The first path that matches a pattern, which may have a `*` in its last part.
+fn find(data: &Path, pattern: &str) -> Result<PathBuf> {
+    let Some((start, end)) = pattern.split_once('*') else {
+        return Ok(data.join(pattern));
+    };
+    let (directory, start) = start.split_once('/').context("no directory")?;
+    let names = fs::read_dir(data.join(directory))?.flatten();
+    let names = names.filter_map(|entry| entry.file_name().into_string().ok());
+    let name = names.filter(|name| name.starts_with(start) && name.ends_with(end));
+    Ok(data.join(directory).join(name.min().context("no file")?))
+}
+
+impl Damage {
+    /// `copy` is the data directory that has the older or foreign files.
+    pub fn inflict(self, data: &Path, pattern: &str, copy: &Path) -> Result<()> {
+        let path = find(data, pattern)?;
+        if let Self::Shorter | Self::Zeroed = self {
+            let file = fs::File::options().write(true).open(path)?;
+            let bytes = file.metadata()?.len();
+            file.set_len(512.min(bytes / 2))?;
+            if let Self::Zeroed = self {
+                file.set_len(bytes)?;
+            }
+            return Ok(());
+        }
+        fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path))?;
+        match self {
+            Self::Missing => Ok(()),
+            _ => copy_files(&copy.join(pattern), &path),
+        }
+    }
+}
+
+/// Copies the data of a running node, like a snapshot of its disk.
+fn snapshot(cluster: &mut Cluster, id: u64) -> Result<tempfile::TempDir> {
+    let copy = tempfile::tempdir()?;
+    cluster.pause(id)?;
+    copy_files(cluster.node(id).data_dir(), copy.path())?;
+    cluster.resume(id).map(|()| copy)
+}
+
+/// Restarts a node whenever it exits, until it runs under a new id. Removes the old one.
+async fn wait_rebuilt(cluster: &mut Cluster, old: u64) -> Result<u64> {
+    let new = eventually(RESTART_LIMIT, async || {
+        cluster.spawn_all()?;
+        cluster.rebuilt_id(old).await
+    });
+    let new = new.await?;
+    cluster.renumber(old, new);
+    eventually(RESTART_LIMIT, async || cluster.remove_node(old).await).await?;
+    cluster.wait_idle(RESTART_LIMIT).await.map(|_| new)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_damaged_data_is_rebuilt() {
+    let mut scenario = Scenario::standard();
+    (scenario.cluster.shards, scenario.limit) = (1, Duration::from_secs(300));
+    scenario.cluster.extra_config = "\n[store]\nscrub_interval = \"5s\"\n".to_owned();
+    let run = scenario.run(async |cluster, load| {
+        let mut victim = 3;
+        for (pattern, damages) in CASES {
+            for damage in damages {
+                println!("{pattern:?} is {damage:?}");
+                let is_foreign = matches!(damage, Damage::Foreign);
+                let copy = snapshot(cluster, if is_foreign { 1 } else { victim })?;
+                load.wait_progress().await?;
+                cluster.flush_shard(1, victim).await?;
+                // The purge goes to disk with these messages.
+                load.wait_progress().await?;
+                cluster.kill9(victim).await?;
+                damage.inflict(cluster.node(victim).data_dir(), pattern, copy.path())?;
+                victim = wait_rebuilt(cluster, victim).await?;
+            }
+        }
+        // Only the scrub reads the log of a running node.
+        let data = cluster.node(victim).data_dir();
+        Damage::Zeroed.inflict(data, "log/*.segment", data)?;
+        let victim = wait_rebuilt(cluster, victim).await?;
+        cluster
+            .wait_log(victim, "scrub found damage", Duration::ZERO)
+            .await?;
+        // These files are not needed.
+        cluster.kill9(victim).await?;
+        for pattern in ["log/watermark", "log/lock", "snapshots"] {
+            Damage::Missing.inflict(cluster.node(victim).data_dir(), pattern, Path::new(""))?;
+        }
+        cluster.restart(victim).await?;
+        ensure!(cluster.overview(victim).await?.answering_node_id == victim);
+        Ok(())
+    });
+    run.await;
+}
+
+/// Only the damaged node and a node that is down have the last messages.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_truncated_log_forms_no_majority_and_keeps_its_data() {
+    let run = Scenario::standard().run(async |cluster, load| {
+        cluster.kill9(3).await?;
+        load.wait_progress().await?;
+        cluster.kill9(1).await?;
+        cluster.kill9(2).await?;
+        let data = cluster.node(2).data_dir().to_owned();
+        let segment = find(&data, "log/*.segment")?;
+        let bytes = fs::read(&segment)?;
+        let used = bytes.iter().rposition(|byte| *byte != 0).context("empty")?;
+        fs::write(&segment, &bytes[..used * 3 / 4])?;
+        cluster.spawn(2)?;
+        cluster.spawn(3)?;
+        let ready = cluster.wait_ready(3, Duration::from_secs(10)).await;
+        ensure!(ready.is_err(), "node 2 has voted");
+        ensure!(fs::read(segment)? == bytes[..used * 3 / 4]);
+        wait_rebuilt(cluster, 2).await.map(drop)
+    });
+    run.await;
+}
+
+/// The one case that nothing detects in time: all nodes that know of the loss are down.
+#[tokio::test(flavor = "multi_thread")]
+async fn node_stops_when_its_leader_lacks_committed_entries() -> Result<()> {
+    let mut cluster = Cluster::start(ClusterOptions::default()).await?;
+    let say = async |cluster: &Cluster, text: &str, count| {
+        let address = &cluster.node(2).addresses().client;
+        let (mut alice, _) = Session::open(address, "alice", "phone", None).await?;
+        let chat = rpc::direct_id("alice", "bob");
+        for number in 0..count {
+            alice.say(&chat, &format!("{text}{number}"), text).await?;
+        }
+        anyhow::Ok(())
+    };
+    say(&cluster, "kept", 1).await?;
+    cluster.kill9(3).await?;
+    let copy = snapshot(&mut cluster, 2)?;
+    say(&cluster, "lost", 40).await?;
+    cluster.kill_all().await?;
+    Damage::Older.inflict(cluster.node(2).data_dir(), "", copy.path())?;
+    cluster.spawn(3)?;
+    cluster.restart(2).await?;
+    say(&cluster, "new", 1).await?;
+    cluster.spawn(1)?;
+    for (id, reason) in [(1, "has replaced committed entries"), (2, "is an old copy")] {
+        cluster.wait_log(id, reason, RESTART_LIMIT).await?;
+        ensure!(!cluster.wait_exit(id, RESTART_LIMIT).await?.success());
+    }
+    Ok(())
+}
+
+/// A copy of a node looks like the node at a new address, but only one of them may run.
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_change_their_addresses_but_their_copies_are_rejected() {
+    const COPY: u64 = 101;
+    let run = Scenario::standard().run(async |cluster, load| {
+        cluster.pause(1)?;
+        cluster.copy_node(1, COPY)?;
+        cluster.resume(1)?;
+        cluster.spawn(COPY)?;
+        ensure!(!cluster.wait_exit(COPY, RESTART_LIMIT).await?.success());
+        let reason = "another process runs as node 1";
+        cluster.wait_log(COPY, reason, Duration::ZERO).await?;
+        cluster.remove(COPY).await?;
+        for moved in [&[3][..], &[1, 2, 3]] {
+            for id in moved {
+                cluster.kill9(*id).await?;
+            }
+            cluster.change_peer_addresses(moved)?;
+            cluster.spawn_all()?;
+            cluster.wait_all_ready(RESTART_LIMIT).await?;
+            load.wait_progress().await?;
+        }
+        Ok(())
+    });
+    run.await;
+}
