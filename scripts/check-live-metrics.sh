@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Checks that running nodes export every metric and label that the alerts and the dashboard use.
+# Checks that running nodes export every metric and label that the alerts and the dashboard use, and
+# that both work in a real Prometheus.
 # Starts a demo cluster from existing binaries. For the metrics of the operator,
 # pass the text of its /metrics, saved after it has reconciled a cluster and lost its API server.
 # Usage: check-live-metrics.sh [OPERATORS-METRICS.txt]...
@@ -58,4 +59,13 @@ done
 # disconnected, so take the names of these counters from the gateway's unit test.
 sed -n 's/^ *"\(gateway_.*\)",$/carillon_\1/p' node/gateway/src/metrics.rs |
     tr -d '\\' | grep -E '^carillon_gateway_(resyncs|disconnects)_total\{' >"$work/seldom"
+# A healthy cluster has no problems. The check in Prometheus causes some.
+echo 'carillon_problems{kind="NodeDown",severity="warning"} 1' >>"$work/seldom"
 scripts/check-metrics.py "${pages[@]}" "$work/seldom" "$@"
+
+prometheus=$(command -v prometheus || echo "$CARILLON_CACHE/bin/prometheus")
+if [ -x "$prometheus" ]; then
+    scripts/check-prometheus.py "$prometheus" "$carillon" "$work"
+else
+    echo "NOTE: the alerts did not run in Prometheus; install it"
+fi

@@ -1,8 +1,10 @@
 #!/usr/bin/env python3
-"""Checks that live processes export all metrics and labels that the alerts and the dashboard use.
+"""Checks that the dashboard shows each metric that an alert uses, and that live processes export the
+metrics and labels of both.
 
-usage: check-metrics.py METRICS.txt...      responses to GET /metrics of nodes and of the operator
+usage: check-metrics.py [METRICS.txt]...    responses to GET /metrics of nodes and of the operator
 
+Without files, only the first check runs.
 Labels are checked only for metrics that have a sample. This file lists the labels that Prometheus adds
 (namespace, job, pod and others), and the metrics of other programs. Unused metrics are not an error.
 """
@@ -42,7 +44,7 @@ def exported(paths):
 
 
 def expressions():
-    """The expressions of the alerts and the dashboard, each with its place."""
+    """The expressions of the rules and the panels, each with its place."""
     for line in (FILES / "alerts.yaml").read_text().splitlines():
         # Skip comments and annotations: they are prose.
         if not re.match(r"\s*(#|summary:|description:|runbook_url:|- alert:|- name:)", line):
@@ -51,18 +53,33 @@ def expressions():
     for panel in dashboard["panels"]:
         for target in panel.get("targets", []):
             yield f"dashboard.json, {panel['title']}", target["expr"]
-    for variable in dashboard["templating"]["list"]:
+
+
+def variables():
+    """The queries of the dashboard's variables, each with its place."""
+    for variable in json.loads((FILES / "dashboard.json").read_text())["templating"]["list"]:
         if isinstance(variable["query"], dict):
             yield f"dashboard.json, {variable['name']}", variable["query"]["query"]
 
 
+def check_panels():
+    """Fails if no panel shows a metric of a rule. Any series of a histogram stands for all of them."""
+    in_rules, in_panels = set(), set()
+    for where, expression in expressions():
+        names = {re.sub(r"_(bucket|count|sum)$", "", name) for name, _ in NAME.findall(expression)}
+        (in_rules if where == "alerts.yaml" else in_panels).update(names)
+    if missing := sorted(in_rules - in_panels):
+        sys.exit(f"error: alerts use {', '.join(missing)}, but no panel does\n  do:  add panels to {FILES}/dashboard.json")
+
+
 def main():
+    check_panels()
     if len(sys.argv) < 2:
-        sys.exit(__doc__)
+        return
     known = exported(sys.argv[1:])
     has_operator = any(name.startswith(OPERATOR) for name in known)
     asked, wrong = set(), []
-    for where, expression in expressions():
+    for where, expression in [*expressions(), *variables()]:
         for name, selector in NAME.findall(expression):
             if name.startswith(OPERATOR) and not has_operator:
                 continue

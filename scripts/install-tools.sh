@@ -212,19 +212,20 @@ fi
 if [ "$what" = release ] || [ "$what" = charts ]; then
     go_program yq $YQ_VERSION go-yq github.com/mikefarah/yq/v4
 fi
-if [ "$what" = charts ]; then
-    # Extract only promtool from Debian's package. Installing the package would start a server.
-    if ! command -v promtool >/dev/null && [ ! -x "$cache/bin/promtool" ]; then
-        echo "installs: promtool"
-        work=$(mktemp -d "$cache/promtool.XXXXXX")
-        if ! (cd "$work" && apt-get download -qq prometheus 2>log && dpkg-deb -x prometheus_*.deb .); then
-            cat "$work/log" >&2
-            rm -rf "$work"
-            echo "error: cannot download promtool" >&2
-            echo "  do:  install promtool, which is part of Prometheus" >&2
-            exit 1
-        fi
-        mv "$work/usr/bin/promtool" "$cache/bin/promtool"
+# Without Prometheus the tests skip their check of the alerts.
+if { [ "$what" = charts ] && ! command -v promtool >/dev/null && [ ! -x "$cache/bin/promtool" ]; } ||
+    { [ "$what" = test ] && [ ! -x "$cache/bin/prometheus" ] && apt-cache show prometheus >/dev/null 2>&1; }; then
+    # Only extract the programs from Debian's package. Installing the package would start a server.
+    echo "installs: prometheus promtool"
+    mkdir -p "$cache/bin"
+    work=$(mktemp -d "$cache/promtool.XXXXXX")
+    if ! (cd "$work" && apt-get download -qq prometheus 2>log && dpkg-deb -x prometheus_*.deb .); then
+        cat "$work/log" >&2
         rm -rf "$work"
+        echo "error: cannot download Prometheus" >&2
+        echo "  do:  install Prometheus, and copy prometheus and promtool to $cache/bin" >&2
+        exit 1
     fi
+    mv "$work"/usr/bin/{prometheus,promtool} "$cache/bin"
+    rm -rf "$work"
 fi

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks the Helm chart (lint, golden files, schema), the alerts (promtool, unit tests) and their
-# runbooks. If METRICS names files with responses to GET /metrics, also checks that the metrics of the
+# Checks the Helm chart (lint, golden files, schema), the alerts (promtool, unit tests), their runbooks
+# and panels. If METRICS names files with responses to GET /metrics, also checks that the metrics of the
 # alerts and the dashboard exist. Compares the CRDs with the last release. Needs no running cluster.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -45,26 +45,38 @@ rejects 'image.repository is not set'
 "$promtool" check rules --lint=all $chart/files/alerts.yaml >/dev/null
 "$promtool" test rules $chart/tests/alerts_test.yaml >/dev/null
 
-# Each alert has a runbook and a test, and each runbook has an alert.
-alerts=$(sed -n 's/^ *- alert: //p' $chart/files/alerts.yaml)
-for alert in $alerts; do
-    [ -s "docs/runbooks/$alert.md" ] && grep -q "($alert.md)" docs/runbooks/README.md || {
-        echo "error: the alert $alert has no runbook in docs/runbooks, or the README.md there does not list it" >&2
+# Each kind of problem and each alert has a runbook, and each runbook has one of them.
+kinds=$(sed -n 's/^ *PROBLEM_KIND_\([A-Z_]*\) = [1-9].*/\L_\1/p' node/proto/proto/carillon/admin/v1/admin.proto |
+    sed 's/_\(.\)/\u\1/g; s/^/Carillon/')
+alerts=$(sed -n 's/^ *- {\?alert: \(\w*\).*/\1/p' $chart/files/alerts.yaml)
+# These kinds only inform.
+WITHOUT_ALERT=' CarillonMixedReleases CarillonRebalancingOff '
+for name in $kinds $alerts; do
+    [ -s "docs/runbooks/$name.md" ] && grep -q "($name.md)" docs/runbooks/README.md || {
+        echo "error: $name has no runbook in docs/runbooks, or the README.md there does not list it" >&2
         exit 1
     }
+done
+for page in docs/runbooks/Carillon*.md; do
+    grep -qx "$(basename "$page" .md)" <<<"$kinds"$'\n'"$alerts" || {
+        echo "error: $page has neither an alert nor a kind of problem" >&2
+        exit 1
+    }
+done
+# The alerts of all problems have one form, so tests of some kinds cover the others.
+for kind in $kinds; do
+    [[ $WITHOUT_ALERT = *" $kind "* ]] ||
+        grep -Pzq "alert: $kind,?\s+expr: '?carillon:problems\{kind=\"${kind#Carillon}\"\}" $chart/files/alerts.yaml || {
+        echo "error: alerts.yaml has no alert $kind for the problems of this kind" >&2
+        exit 1
+    }
+done
+for alert in $(grep -vxF "$kinds" <<<"$alerts"); do
     grep -A1 "alertname: $alert\$" $chart/tests/alerts_test.yaml | grep -q exp_alerts || {
         echo "error: no test in alerts_test.yaml expects the alert $alert to fire" >&2
         exit 1
     }
 done
-for page in docs/runbooks/Carillon*.md; do
-    grep -qx "$(basename "$page" .md)" <<<"$alerts" || {
-        echo "error: $page has no alert" >&2
-        exit 1
-    }
-done
-if [ -n "${METRICS:-}" ]; then
-    # shellcheck disable=SC2086
-    scripts/check-metrics.py $METRICS
-fi
+# shellcheck disable=SC2086
+scripts/check-metrics.py ${METRICS:-}
 echo "charts: ok"

@@ -55,6 +55,20 @@ ONE, TWO, THREE = sent(1), sent(2), sent(3)
 ALL = [ONE, TWO, THREE]
 
 
+def test_lost_message_may_show_only_until_device_has_learned_of_restore():
+    checker = Checker()
+    timeline = checker.timeline("team")
+    timeline.opened()
+    old, new = screen(ONE, own(2, "lost")), screen(ONE, TWO)
+    checker.check(old)
+    timeline.rewind({"lost"})
+    for shown in old, screen(), new:
+        checker.check(shown)
+    timeline.check_history([ONE, TWO])
+    with pytest.raises(Failure, match="a lost message is back"):
+        checker.check(old)
+
+
 @pytest.mark.parametrize(
     ("history", "stored"),
     [

@@ -12,6 +12,7 @@
  *   cluster may delay one, which then comes after the others. Await each send if the order matters.
  * - Every inbox entry after the cursor arrives once and in order, also after reconnects. Memory is bounded: entries
  *   that the application does not read in time are fetched again later.
+ * - A restore from a backup can undo all this. The event `history_changed` then tells the application to read again.
  *
  * Requests and responses are the messages of chat.proto in JSON. docs/web.md has the rules.
  */
@@ -71,6 +72,8 @@ async function readJson(response, onProgress) {
     if (done) return JSON.parse(json);
   }
 }
+/** Whether two history generations differ. An empty one is not known, and differs from none. */
+const isOtherGeneration = (one, other) => Boolean(one && other && one !== other);
 /** 32 random hex digits. */
 export const randomId = () =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
@@ -181,6 +184,9 @@ export class Chat {
   /** Unacknowledged sends by request id, in their order. */
   #sends = new Map();
   #requests = 0;
+  /** The history generation of all positions, and the last one that `saveCursor` got. Unset if not known. */
+  #generation;
+  #savedGeneration;
   #inbox;
   #groups = new Map();
   #rooms = new Set();
@@ -214,8 +220,9 @@ export class Chat {
    *   so cache the token until it expires. Needed except in development mode
    * @param {number | string} [options.cursor] the last processed inbox entry, from `saveCursor`; "now": only new
    *   entries. Default: the cursor that the cluster stores for this device
-   * @param {(cursor: number) => unknown} [options.saveCursor] stores the cursor. Runs, and is awaited, after each
-   *   processed entry, which is when the application asks for the next event
+   * @param {string} [options.historyGeneration] the history generation of `cursor`, from `saveCursor`
+   * @param {(cursor: number, historyGeneration?: string) => unknown} [options.saveCursor] stores both values together.
+   *   Runs, and is awaited, after each processed entry and new generation, when the application asks for the next event
    * @param {string} [options.platform] the platform to show, such as "web"
    * @param {string} [options.app] the name and version of the application to show, such as "acme-chat/2.1"
    * @param {number} [options.callTimeoutMs] timeout of a call with its retries; a large request or an arriving response
@@ -230,7 +237,7 @@ export class Chat {
    */
   constructor({ endpoints = [globalThis.location?.origin], user, device = randomId(), token, cursor, saveCursor,
     platform = "web", app = "", callTimeoutMs = 10_000, sendTimeoutMs = 30_000, stream = true,
-    catchUpEntriesMax = Infinity, onTokenRejected, onEphemeralEvent }) {
+    catchUpEntriesMax = Infinity, onTokenRejected, onEphemeralEvent, historyGeneration }) {
     if (!globalThis.WebSocket) throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
     if (!user || !endpoints.length) throw new TypeError("cannot create a Chat: set `user` and at least one endpoint");
     // localStorage returns a string or null.
@@ -239,6 +246,7 @@ export class Chat {
     if (typeof cursor === "number" && !isNumber) throw new TypeError("invalid `cursor`: pass a number or \"now\"");
     this.#options = { endpoints, user, device, token, cursor, saveCursor, platform, app, callTimeoutMs, sendTimeoutMs,
       stream, catchUpEntriesMax, onTokenRejected, onEphemeralEvent };
+    this.#generation = this.#savedGeneration = historyGeneration || undefined;
     if (Number.isInteger(cursor)) this.#inbox = new Line(cursor);
     if (stream) this.#run();
   }
@@ -356,8 +364,11 @@ export class Chat {
    * - `message`, `state`, `contact`: the next inbox entry, by its content;
    * - `timeline_head`, `timeline_message`: the last entry of a large group, and each later one that the user may see;
    * - `messages_updated`: edits, deletions, reactions and pins in a watched conversation. `Timeline` applies them;
-   * - `connected` (`{ endpoint, session_id, features, inbox_cursor, clock_offset_ms }`), `disconnected` (an error):
-   *   the client reconnects automatically. `clock_offset_ms` is how far the cluster's clock is ahead of this device's;
+   * - `connected` (`{ endpoint, session_id, features, inbox_cursor, clock_offset_ms, history_generation }`),
+   *   `disconnected` (an error): the client reconnects automatically. `clock_offset_ms` is how far the cluster's clock
+   *   is ahead of this device's;
+   * - `history_changed` (`{ history_generation, inbox_cursor }`): the cluster may have lost data, and may use its
+   *   positions again. Drop all that you have read, and read again. Entries continue after `inbox_cursor`;
    * - `caught_up`: all entries that existed when the client connected have been read;
    * - `inbox_expired` (`{ after, through }`): entries expired while the device was offline. ListConversations returns
    *   the changed conversations;
@@ -382,10 +393,13 @@ export class Chat {
   }
 
   async #commitCursor() {
-    const cursor = this.#given;
+    const cursor = this.#given, inbox = this.#inbox, generation = this.#generation;
     if (cursor === undefined) return;
     this.#given = undefined;
-    await this.#options.saveCursor?.(cursor);
+    await this.#options.saveCursor?.(cursor, generation);
+    this.#savedGeneration = generation;
+    // The history has changed meanwhile.
+    if (inbox !== this.#inbox) return;
     this.#options.cursor = cursor;
     this.#ackTimer ??= setTimeout(() => this.#ackCursor(), CURSOR_ACK_MS);
   }
@@ -404,6 +418,7 @@ export class Chat {
     }
     for (const [about, event] of this.#events) {
       this.#events.delete(about);
+      if (this.#generation !== this.#savedGeneration) this.#given = this.#options.cursor;
       return event;
     }
     const entry = inbox?.next();
@@ -446,7 +461,9 @@ export class Chat {
   async #read(line, page) {
     if (this.#reading.has(line)) return;
     this.#reading.add(line);
-    for (let tried = 0; line.lacksNext && !this.#over; tried++) {
+    // A change of the history replaces the inbox, and ends all lines.
+    const inbox = this.#inbox;
+    for (let tried = 0; line.lacksNext && !this.#over && inbox === this.#inbox; tried++) {
       if (tried) await pause(retryMs(tried));
       try {
         await page(line.position);
@@ -462,7 +479,10 @@ export class Chat {
   }
 
   async #readInbox(after) {
-    const page = await this.call("Sync", { inbox_cursor: after, page_size: PAGE_ENTRIES });
+    const inbox = this.#inbox, history_generation = this.#generation;
+    const page = await this.call("Sync", { inbox_cursor: after, page_size: PAGE_ENTRIES, history_generation });
+    // If the page has another generation, the node will end the stream, and the next welcome decides.
+    if (inbox !== this.#inbox || isOtherGeneration(page.history_generation, this.#generation)) return;
     const entries = (page.entries ?? []).map(entry => [entry.inbox_seq, entry]);
     this.#expired(this.#inbox.read(after, entries, page.inbox_cursor ?? 0));
   }
@@ -617,7 +637,8 @@ export class Chat {
       then(ATTEMPT_MS, gone);
       socket.onopen = () => {
         const cursor = Number.isInteger(this.#options.cursor) ? { inbox_cursor: this.#options.cursor } : {};
-        say({ hello: { user_id: user, device_id: device, platform, client, ...cursor } });
+        say({ hello: { user_id: user, device_id: device, platform, client, ...cursor,
+          history_generation: this.#generation } });
       };
       socket.onclose = onClose;
       // Node.js 22 emits only this if no server answers. Elsewhere a close event follows, which may have a reason.
@@ -651,7 +672,9 @@ export class Chat {
   }
 
   #welcomed(endpoint, welcome) {
-    const head = welcome.inbox_head ?? 0;
+    const { inbox_head: head = 0, history_generation } = welcome;
+    if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
+    this.#generation = history_generation || this.#generation;
     this.#inbox ??= new Line(this.#options.cursor === "now" ? head : welcome.inbox_cursor ?? 0);
     if (!Number.isInteger(this.#options.cursor)) this.#options.cursor = this.#inbox.position;
     if (head - this.#inbox.position > this.#options.catchUpEntriesMax) {
@@ -667,8 +690,18 @@ export class Chat {
     this.#sendWatch();
     const { session_id, features = [] } = welcome;
     const inbox_cursor = this.#options.cursor, clock_offset_ms = this.#clockOffsetMs;
-    this.#queueEvent("connected", { endpoint, session_id, features, inbox_cursor, clock_offset_ms });
+    this.#queueEvent("connected", { endpoint, session_id, features, inbox_cursor, clock_offset_ms, history_generation });
     this.#sendMore();
+  }
+
+  /** Drops the positions and the unread events of the old history. Sends and watches stay. */
+  #startOver({ history_generation, inbox_cursor = 0 }) {
+    this.#inbox = new Line(inbox_cursor);
+    this.#options.cursor = inbox_cursor;
+    this.#given = undefined;
+    this.#groups.clear();
+    this.#events.clear();
+    this.#queueEvent("history_changed", { history_generation, inbox_cursor });
   }
 
   #frame(kind, frame) {
@@ -832,6 +865,7 @@ export class Timeline {
 
   /** Applies an event, and reads what it shows to be missing. Resolves with whether it concerns this conversation. */
   async apply({ type, data }) {
+    if (type === "history_changed") return this.#step(() => this.#reload()).then(() => true);
     const about = type === "message" ? data.message : type === "state" ? data.state : data;
     if (type !== "inbox_expired" && (about?.conversation_id !== this.id || type === "ephemeral_event")) return false;
     await this.#step(async () => {
@@ -867,6 +901,12 @@ export class Timeline {
     for (const message of page.messages) this.#put(message);
   }
 
+  #reload() {
+    this.#messages.clear();
+    this.#revision = this.#from = undefined;
+    return this.#load();
+  }
+
   async #loadNewer() {
     for (let page; !page || page.next_page_token; ) {
       page = await this.#list({ after_seq: this.#to });
@@ -880,11 +920,7 @@ export class Timeline {
     const change = message => (this.#messages.has(message.seq) || message.seq > this.#to) && this.#put(message);
     for (let isMissing = after_revision > this.#revision; isMissing; ) {
       const page = await this.#list({ changed_after_revision: this.#revision, min_seq: this.#from });
-      if (page.reset) {
-        this.#messages.clear();
-        this.#revision = this.#from = undefined;
-        return this.#load();
-      }
+      if (page.reset) return this.#reload();
       page.messages.forEach(change);
       this.#revision = page.revision;
       isMissing = Boolean(page.next_page_token);

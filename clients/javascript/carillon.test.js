@@ -33,9 +33,9 @@ class Stream {
     this.onmessage?.({ data: JSON.stringify(frame) });
   }
 
-  welcome(inbox_cursor, inbox_head, sends_in_flight_max = 256) {
-    const limits = { sends_in_flight_max };
-    this.receive({ welcome: { session_id: "s", heartbeat_interval_ms: 60_000, limits, inbox_cursor, inbox_head } });
+  welcome(inbox_cursor, inbox_head, sends_in_flight_max = 256, history_generation) {
+    const limits = { sends_in_flight_max }, position = { inbox_cursor, inbox_head, history_generation };
+    this.receive({ welcome: { session_id: "s", heartbeat_interval_ms: 60_000, limits, ...position } });
   }
 
   deliver(...seqs) {
@@ -140,6 +140,25 @@ test("cursor advances after an entry is processed, and the next stream starts th
   answer = inbox(3);
   streams[1].welcome(1, 3);
   assert.deepEqual(await entries(chat, 1), [3]);
+  chat.close();
+});
+
+test("a new history generation is reported, and saved with its cursor once it is processed", async () => {
+  const saved = [];
+  const [chat, stream] = await begin({ cursor: 5, saveCursor: (...position) => saved.push(position) });
+  stream.welcome(5, 5, 256, "old");
+  stream.deliver(6, 7);
+  assert.deepEqual(await entries(chat, 1), [6]);
+  stream.receive({ disconnect: { reason: "HISTORY_CHANGED" } });
+  await until(() => streams[1]?.said.length);
+  assert.equal(streams[1].said[0].hello.history_generation, "old");
+  answer = inbox(4);
+  streams[1].welcome(2, 4, 256, "new");
+  const { value } = await chat[Symbol.asyncIterator]().next();
+  assert.deepEqual(value, { type: "history_changed", data: { history_generation: "new", inbox_cursor: 2 } });
+  assert.deepEqual(saved, [[5, "old"]]);
+  assert.deepEqual(await entries(chat, 2), [3, 4]);
+  assert.deepEqual(saved, [[5, "old"], [2, "new"], [3, "new"]]);
   chat.close();
 });
 

@@ -89,3 +89,10 @@ test("older and missed messages are read from the ends of the covered range", as
   await timeline.apply({ type: "timeline_head", data: { conversation_id, last_seq: 30 } });
   assert.deepEqual(seqs(timeline), [4, 12, 15, 20, 25]);
 });
+
+test("a change of the history replaces all messages", async context => {
+  const timeline = await begin(context, [{}, { messages: [message(12)], covered_from: 1, last_seq: 12 }]);
+  assert.equal(await timeline.apply({ type: "history_changed", data: {} }), true);
+  await timeline.apply(arrived(message(13)));
+  assert.deepEqual([seqs(timeline), revisions(timeline)], [[12, 13], [0, 0]]);
+});

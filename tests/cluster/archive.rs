@@ -258,5 +258,22 @@ async fn archive_deletes_data_older_than_retention() -> Result<()> {
         !marks.iter().any(of_first),
         "the first checkpoint is still there"
     );
-    Ok(())
+    // A store that rejects writes, as after a rotation of its keys, is a problem while it lasts.
+    let (directory, away) = (
+        store.path().join(&first.cluster_id),
+        cold.path().join("away"),
+    );
+    // The archive may create the directory again in between.
+    eventually(ARCHIVE_LIMIT, async || {
+        _ = std::fs::remove_dir_all(&away);
+        std::fs::rename(&directory, &away)?;
+        Ok(std::fs::File::create_new(&directory)?)
+    })
+    .await?;
+    let problem = cluster
+        .wait_problem(|one| one.kind() == proto::ProblemKind::ArchiveLagging)
+        .await?;
+    ensure!(problem.message.contains("Not a directory"), "{problem:?}");
+    std::fs::remove_file(&directory)?;
+    cluster.wait_no_problems().await
 }

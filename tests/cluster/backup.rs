@@ -8,8 +8,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::admin_proto as proto;
 use carillon_client::proto as v1;
 use carillon_client::{AdminClient, Api, ClientError, Range, text};
-use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::session::{Session, hello};
+use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
 
 use super::archive::{Writers, restored};
@@ -132,6 +133,37 @@ pub(super) async fn check_unread_counts(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a restored cluster announces a new history generation, and ignores cursors of `old`.
+async fn check_new_history_generation(cluster: &Cluster, old: String) -> Result<()> {
+    let ann = api(cluster, "ann")?;
+    let new = ann.list_conversations(1, "").await?.history_generation;
+    ensure!(
+        !old.is_empty() && !new.is_empty() && new != old,
+        "{old:?}, then {new:?}"
+    );
+    let page = ann.list_messages(group("ann"), Range::default()).await?;
+    assert_eq!(page.history_generation, new);
+    let request = v1::SyncRequest {
+        inbox_cursor: u64::MAX,
+        history_generation: old.clone(),
+        ..Default::default()
+    };
+    let page = ann.call(request).await?;
+    assert_eq!(page.history_generation, new);
+    assert_eq!(page.entries[0].inbox_seq, page.expired_through + 1);
+    let stale = v1::Hello {
+        history_generation: old,
+        ..hello("ann", "stale", Some(u64::MAX))
+    };
+    let mut session = Session::connect(&rpc::endpoint(&cluster.client_addresses()[0])?).await?;
+    session.push(v1::client_frame::Frame::Hello(stale)).await?;
+    let v1::server_frame::Frame::Welcome(welcome) = session.next().await? else {
+        bail!("the first frame is no Welcome");
+    };
+    assert_eq!((welcome.history_generation, welcome.inbox_cursor), (new, 0));
+    Ok(())
+}
+
 fn one_restored_node(store: &TempDir, cold: &TempDir) -> ClusterOptions {
     ClusterOptions {
         nodes: 1,
@@ -177,6 +209,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     }
     let (problems, files) = verify(&admin_of_first, &address(&store), &backup).await?;
     ensure!(problems.is_empty() && files > 0, "{problems:?} of {files}");
+    let list = api(&cluster, "ann")?.list_conversations(1, "").await?;
     drop(cluster);
 
     let new_cold = tempfile::tempdir()?;
@@ -185,6 +218,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
         cluster.overview(1).await?.cluster_id != backup.cluster_id,
         "the restored cluster has the old cluster's id"
     );
+    check_new_history_generation(&cluster, list.history_generation).await?;
     for user in USERS {
         let api = api(&cluster, user)?;
         let now = timeline(&api, &group(user)).await?;
@@ -262,8 +296,43 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
     }
     let (problems, _) = verify(&admin, &address(&store), &second).await?;
     ensure!(problems.len() == damaged, "{problems:?}");
-    delete(&admin, &store, &second).await?;
-    let left = files_in(store.path())?;
+    let reused = try_backup(&admin, &address(&store), "first").await;
+    ensure!(reused.is_err_and(|error| error.reason() == Some("BACKUP_EXISTS")));
+
+    // The next backup copies the damaged file again, and the one after it the expired ones.
+    let mut later = Vec::new();
+    for name in ["third", "fourth"] {
+        let backup = try_backup(&admin, &address(&store), name).await?;
+        let (problems, _) = verify(&admin, &address(&store), &backup).await?;
+        ensure!(problems.is_empty(), "{name}: {problems:?}");
+        later.push(backup);
+        _ = std::fs::remove_dir_all(store.path().join(&first.cluster_id).join("first"));
+    }
+    let list = admin.list_backups(&address(&store)).await?.backups;
+    let verified = Vec::from_iter(list.iter().map(|one| (&*one.name, one.verified_at_ms > 0)));
+    ensure!(
+        verified == [("fourth", true), ("second", false), ("third", true)],
+        "{list:?}"
+    );
+    let new_cold = tempfile::tempdir()?;
+    let mut options = one_restored_node(&store, &new_cold);
+    let broken = format!("[restore]\nbackup = \"{}/third\"\n", first.cluster_id);
+    options.extra_config = options.extra_config.replace("[restore]\n", &broken);
+    let reason = "backup third cannot be restored";
+    let failed = check_restore_fails(options, reason).await?;
+    let checked = failed.beside(1, &["--check-restore"]).await?;
+    let error = String::from_utf8_lossy(&checked.stderr);
+    ensure!(error.contains(reason), "{checked:?}");
+
+    for backup in later.iter().chain([&second]) {
+        delete(&admin, &store, backup).await?;
+    }
+    let mut left = files_in(store.path())?;
+    left.retain(|file| {
+        !file
+            .parent()
+            .is_some_and(|parent| parent.ends_with("_deleted"))
+    });
     ensure!(left.is_empty(), "{left:?}");
     Ok(())
 }
@@ -335,12 +404,82 @@ pub(super) fn files_in(directory: &std::path::Path) -> Result<Vec<std::path::Pat
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_without_backup_fails_with_reason() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let mut cluster = Cluster::unstarted(one_restored_node(&store, &cold))?;
+    check_restore_fails(one_restored_node(&store, &cold), "has no backup").await?;
+    Ok(())
+}
+
+/// Checks that a node exits instead of starting a restore. Returns its cluster.
+async fn check_restore_fails(options: ClusterOptions, reason: &str) -> Result<Cluster> {
+    let mut cluster = Cluster::unstarted(options)?;
     cluster.spawn(1)?;
     let status = cluster.wait_exit(1, START_FAILURE_LIMIT).await?;
     let log = cluster.node(1).log_text();
-    if status.success() || !log.contains("has no backup") {
+    if status.success() || !log.contains(reason) {
         bail!("{status}: {log}");
     }
-    Ok(())
+    Ok(cluster)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut options = tiers::options(&cold);
+    options.extra_config += "\n[search]\n\n[store]\nscrub_interval = \"5s\"\n";
+    let mut cluster = Cluster::start(options).await?;
+    tiers::offloaded_small_group(&cluster, "victim").await?;
+    let [file] = &files_in(cold.path())?[..] else {
+        bail!("one segment is expected");
+    };
+    let name = &*file.file_name().context("no name")?.to_string_lossy();
+    tiers::offloaded_small_group(&cluster, "other").await?;
+    let (admin, al) = (admin(&cluster)?, api(&cluster, "al")?);
+    let before = timeline(&al, "victim").await?;
+    std::fs::remove_file(file)?;
+    // No client has read it.
+    let problem = cluster
+        .wait_problem(|one| one.kind() == proto::ProblemKind::SegmentLost)
+        .await?;
+    ensure!(problem.message.contains(name), "{problem:?}");
+
+    let backup = try_backup(&admin, &address(&store), "").await?;
+    ensure!(
+        backup.lost_segments == [name] && backup.segments > 0,
+        "{backup:?}"
+    );
+    let erased = super::erasure::erase(&admin, "stranger", false).await?;
+    ensure!(erased.ranges_lost > 0, "{erased:?}");
+    cluster.kill_all().await?;
+    for id in cluster.node_ids() {
+        std::fs::remove_dir_all(cluster.node(id).data_dir().join("search"))?;
+    }
+    cluster.spawn_all()?;
+    cluster.wait_all_ready(OFFLOAD_LIMIT).await?;
+    eventually(ARRIVE_LIMIT, async || {
+        let request = v1::SearchRequest {
+            query: "says".to_owned(),
+            ..Default::default()
+        };
+        let mut chat = rpc::chat(&cluster.client_addresses()[0])?;
+        let found = chat.search(rpc::as_user("al", request)).await?.into_inner();
+        ensure!(!found.incomplete && !found.hits.is_empty(), "{found:?}");
+        Ok(())
+    })
+    .await?;
+
+    let listed = admin.abandon_segment(name, true).await?;
+    ensure!(
+        listed
+            .ranges
+            .iter()
+            .all(|range| range.conversation_id == "victim")
+    );
+    ensure!(listed.messages > 0 && admin.abandon_segment(name, false).await? == listed);
+    let after = timeline(&al, "victim").await?;
+    let deleted = after.iter().filter(|one| one.deletion().is_some()).count();
+    ensure!(
+        after.len() == before.len() && deleted as u64 == listed.messages,
+        "{after:?}"
+    );
+    cluster.wait_no_problems().await?;
+    cluster.check_checksums(OFFLOAD_LIMIT).await
 }

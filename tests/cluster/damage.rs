@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_proto::admin::Event;
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT, copy_files};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
@@ -120,6 +121,13 @@ async fn node_with_damaged_data_is_rebuilt() {
         cluster
             .wait_log(victim, "scrub found damage", Duration::ZERO)
             .await?;
+        let events = cluster.events().await?;
+        let names_damage = |event: &&Event| event.message.contains("has damaged data");
+        let cases = CASES.iter().flat_map(|(_, damages)| *damages).count();
+        ensure!(
+            events.iter().filter(names_damage).count() > cases,
+            "{events:#?}"
+        );
         // These files are not needed.
         cluster.kill9(victim).await?;
         for pattern in ["log/watermark", "log/lock", "snapshots"] {

@@ -87,7 +87,11 @@ fn is_in(store: &Path, said: &str) -> Result<bool> {
     Ok(false)
 }
 
-async fn erase(admin: &AdminClient, user: &str, dry_run: bool) -> Result<proto::EraseUserResponse> {
+pub(super) async fn erase(
+    admin: &AdminClient,
+    user: &str,
+    dry_run: bool,
+) -> Result<proto::EraseUserResponse> {
     let request = proto::EraseUserRequest {
         user_id: user.to_owned(),
         dry_run,

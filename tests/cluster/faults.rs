@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
+use carillon_proto::admin::{Problem, ProblemKind};
 use carillon_tests::harness::{
     ClockFault, Cluster, Network, RESTART_LIMIT, Syncs, fill_disk_except, require_simulation,
 };
@@ -115,6 +116,26 @@ impl Fault {
         }
     }
 
+    /// Waits until a problem names this fault, if it reduces the redundancy of a node's shards.
+    pub async fn wait_diagnosed(self, cluster: &Cluster, node: u64) -> Result<()> {
+        use ProblemKind::{DiskPressure, DiskStalled, NodeDown, NodePartitioned};
+        let kinds: &[_] = match self {
+            Self::Kill | Self::PowerCut | Self::Stop | Self::Pause => &[NodeDown],
+            Self::Loss | Self::DamagedLog(_) | Self::FailingDisk => &[NodeDown],
+            Self::HangingDisk => &[DiskStalled],
+            Self::FullDisk(_) => &[DiskPressure, NodeDown],
+            Self::Isolation | Self::OutgoingCut | Self::IncomingCut | Self::LinkCut => {
+                &[NodePartitioned, NodeDown]
+            }
+            Self::SlowDisk | Self::SlowLinks(_) | Self::WrongClock(_) => return Ok(()),
+        };
+        let names_it = |one: &Problem| kinds.contains(&one.kind()) && one.node_ids.contains(&node);
+        let found = cluster.wait_problem(names_it).await;
+        found
+            .map(drop)
+            .with_context(|| format!("{self:?} of node {node}"))
+    }
+
     /// Ends the fault. Starts the node if the fault has ended it, and does not wait for it.
     pub async fn heal(self, cluster: &mut Cluster, node: u64) -> Result<()> {
         match self {
@@ -195,11 +216,46 @@ async fn cluster_stays_available_during_each_fault() -> Result<()> {
                 available = check_available(cluster, node).await;
             }
             available.with_context(|| format!("during {fault:?}"))?;
+            fault.wait_diagnosed(cluster, node).await?;
             fault.heal(cluster, node).await?;
             cluster.wait_ready(node, RESTART_LIMIT).await?;
             cluster.wait_all_leaders(RESTART_LIMIT).await?;
             let progress = load.wait_progress().await;
             progress.with_context(|| format!("after {fault:?}"))?;
+        }
+        Ok(())
+    });
+    run.await;
+    Ok(())
+}
+
+/// The leader of a shard keeps its role without its followers, and the other nodes look well.
+#[tokio::test(flavor = "multi_thread")]
+async fn shard_without_working_followers_is_unavailable() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut scenario = Scenario::standard();
+    (scenario.cluster.nodes, scenario.cluster.shards) = (5, 1);
+    scenario.cluster.network = Some(Network::simulated());
+    let run = scenario.run(async |cluster, _| {
+        for fault in [Fault::HangingDisk, Fault::Pause] {
+            let shard = cluster.data_shards().await?.remove(0);
+            let nodes = shard.replicas.iter().map(|replica| replica.node_id);
+            let followers = Vec::from_iter(nodes.filter(|node| *node != shard.leader_node_id));
+            for node in &followers {
+                fault.inject(cluster, *node).await?;
+            }
+            let is_it = |one: &Problem| {
+                one.kind() == ProblemKind::ShardUnavailable && one.node_ids == followers
+            };
+            cluster.wait_problem(is_it).await?;
+            let overview = cluster.overview(shard.leader_node_id).await?;
+            ensure!(overview.shards_with_leader == 0, "{overview:?}");
+            for node in followers {
+                fault.heal(cluster, node).await?;
+            }
+            cluster.wait_no_problems().await?;
         }
         Ok(())
     });

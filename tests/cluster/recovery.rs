@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_proto::admin::{NodeState, ShardStatus, UpdateClusterSettingsRequest};
+use carillon_core::UserId;
+use carillon_core::slots::SLOTS;
+use carillon_proto::admin::{NodeState, ProblemKind, ShardStatus, UpdateClusterSettingsRequest};
+use carillon_proto::v1::disconnect::Reason;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
+use carillon_tests::session::Session;
 
 /// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
@@ -225,4 +229,48 @@ async fn shard_recovery_survives_crash_at_each_step() {
             load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
+}
+
+/// Two of three nodes are lost, and with them the meta group. The survivor restarts, too.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
+    let mut scenario = Scenario::standard();
+    (scenario.cluster.shards, scenario.limit) = (2, Duration::from_secs(240));
+    let run = scenario.run(async |cluster, load| {
+        let before = cluster.overview(1).await?;
+        // The old leader keeps its id, so its last entry looks like that of a recovery.
+        let survivor = before.meta_leader_node_id;
+        let lost = [survivor % 3 + 1, (survivor + 1) % 3 + 1];
+        lose(cluster, load, lost).await?;
+        cluster.kill9(survivor).await?;
+        cluster.spawn(survivor)?;
+        let advice = cluster
+            .wait_problem(|one| one.kind() == ProblemKind::MetaGroupUnavailable)
+            .await?;
+        ensure!(advice.action.contains("recover-cluster"), "{advice:?}");
+        recover(cluster, &[0, 1]).await?;
+        let user = (0..).map(|number| format!("user{number}"));
+        let mut user =
+            user.filter(|user| UserId::copied(user).is_ok_and(|id| id.slot().0 < SLOTS / 2));
+        let (user, address) = (
+            user.next().context("no user")?,
+            &cluster.node(survivor).addresses().client,
+        );
+        let open = async || Session::open(address, &user, "phone", None).await;
+        let (mut session, _) = eventually(RECOVERY_LIMIT, open).await?;
+        recover(cluster, &[2]).await?;
+        ensure!(session.disconnect().await?.reason() == Reason::HistoryChanged);
+        cluster.wait_ready(survivor, RESTART_LIMIT).await?;
+        load.wait_progress_within(PROGRESS_LIMIT).await?;
+        let after = cluster.overview(survivor).await?;
+        ensure!(after.history_generation != before.history_generation);
+        // Together they are a majority of the old meta group and of the old shards.
+        cluster.spawn_all()?;
+        for old in lost {
+            let new = eventually(MOVES_LIMIT, async || cluster.rebuilt_id(old).await).await?;
+            cluster.renumber(old, new);
+        }
+        wait_recovered(cluster, &cluster.node_ids()).await
+    });
+    run.await;
 }

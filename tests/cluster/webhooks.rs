@@ -212,7 +212,11 @@ async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
     ann.create_group(Some(GROUP.into()), GROUP, &["bob"])
         .await?;
     let server = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
-    let event_of = |seq: u64| (format!("message_created/{GROUP}/{seq}"), POISON.to_owned());
+    let generation = ann.list_conversations(1, "").await?.history_generation;
+    let event_of = |seq: u64| {
+        let id = format!("message_created/{GROUP}/{seq}/{generation}");
+        (id, POISON.to_owned())
+    };
     let first_rejected = event_of(ann.send(GROUP, text(POISON)).await?.seq);
     eventually(EVENT_LIMIT, async || {
         let listed = rejected(&server).await?;
@@ -260,6 +264,9 @@ async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
     told.none_of("message_created").await?;
     // Every node was killed since the first dead letter, including its leader.
     let both = [first_rejected, event_of(last_rejected)];
+    ensure!(told.ids.iter().all(|id| id.ends_with(&generation)));
+    let of_lost_history = both[0].0.replace(&generation, "other");
+    server.delete_dead_letters(&[&of_lost_history]).await?;
     assert_eq!(rejected(&server).await?, both);
     for _ in 0..2 {
         server.delete_dead_letters(&[&both[0].0]).await?;

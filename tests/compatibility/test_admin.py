@@ -153,12 +153,18 @@ def test_recovery_of_healthy_shard_is_rejected(stubs):
         stubs[1].RecoverShard(recover, timeout=CALL_SECONDS_MAX)
 
 
-@pytest.mark.parametrize("shard_id", [0, SHARDS + 1])
-def test_recovery_of_unknown_shard_is_rejected(stubs, shard_id):
+def test_recovery_of_unknown_shard_is_rejected(stubs):
+    shard_id = SHARDS + 1
     with rejected(grpc.StatusCode.NOT_FOUND, "SHARD_NOT_FOUND"):
         stubs[0].PlanShardRecovery(admin.PlanShardRecoveryRequest(shard_id=shard_id), timeout=5)
     with rejected(grpc.StatusCode.NOT_FOUND, "SHARD_NOT_FOUND"):
         stubs[0].RecoverShard(admin.RecoverShardRequest(shard_id=shard_id), timeout=5)
+
+
+def test_recovery_of_a_meta_group_with_a_quorum_is_rejected(stubs):
+    request = admin.RecoverShardRequest(shard_id=0, survivor_replica_id=1, confirmation="meta group")
+    with rejected(grpc.StatusCode.FAILED_PRECONDITION, "RECOVERY_NOT_POSSIBLE"):
+        stubs[0].RecoverShard(request, timeout=5)
 
 
 def test_events_name_the_actor(stubs):

@@ -1,12 +1,20 @@
 """Media files, the cold tier and backups in an independent S3 implementation: moto."""
 
+import contextlib
+import dataclasses
+import json
 import os
+import pathlib
+import shutil
+import ssl
 import subprocess
 import sys
 import time
 import urllib.error
+import urllib.parse
 import urllib.request
 from collections.abc import Iterator
+from xml.etree import ElementTree
 
 import grpc
 import pytest
@@ -15,10 +23,12 @@ from carillon.admin.v1 import admin_pb2_grpc
 from carillon.v1 import chat_pb2 as chat
 from carillon.v1 import backend_pb2 as backend
 from carillon.v1 import backend_pb2_grpc
+from certificates import CertificateAuthority
 from client import CALL_SECONDS_MAX, Caller, direct, unique, wait_until
-from cluster import Cluster, free_ports
+from cluster import Cluster, free_ports, node_binary
 
 FILE = b"\x89PNG and more"
+ARCHIVE = "s3://chat/archive"
 START_SECONDS_MAX = 60.0
 MOVE_SECONDS_MAX = 60.0
 POLL_SECONDS = 0.1
@@ -28,44 +38,104 @@ HOT_ENTRIES_MIN = 5
 SENT_AT_MS = 1_600_000_000_000
 
 
+@dataclasses.dataclass
+class S3:
+    """An S3 server with a private CA. It accepts any key, except in `checking_keys`."""
+
+    url: str
+    ca: pathlib.Path
+
+    def request(self, method: str, url: str, data: bytes | None = None, headers=()) -> bytes:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(self.ca)
+        request = urllib.request.Request(url, data, dict(headers), method=method)
+        with urllib.request.urlopen(request, timeout=START_SECONDS_MAX, context=context) as answer:
+            return answer.read()
+
+    def create_key(self) -> tuple[str, str]:
+        """Returns the id and the secret of a key that may do everything."""
+        user = {"UserName": unique("node")}
+        # moto finds the service in this header.
+        headers = {"Authorization": "AWS4-HMAC-SHA256 Credential=any/20260101/us-east-1/iam/aws4_request"}
+        statement = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+        for call in (
+            {"Action": "CreateUser"},
+            {"Action": "PutUserPolicy", "PolicyName": "all", "PolicyDocument": policy},
+            {"Action": "CreateAccessKey"},
+        ):
+            form = urllib.parse.urlencode(call | user).encode()
+            answer = ElementTree.fromstring(self.request("POST", self.url, form, headers))
+        return answer.findtext(".//{*}AccessKeyId"), answer.findtext(".//{*}SecretAccessKey")
+
+    @contextlib.contextmanager
+    def checking_keys(self) -> Iterator[None]:
+        """Accepts only requests that are signed with a key of `create_key`."""
+        # The body is the number of requests that moto still accepts without a check.
+        url, headers = f"{self.url}/moto-api/reset-auth", {"Content-Type": "text/plain"}
+        self.request("POST", url, b"0", headers)
+        try:
+            yield
+        finally:
+            self.request("POST", url, b"inf", headers)
+
+
 @pytest.fixture(scope="module")
-def endpoint() -> Iterator[str]:
-    """Returns the URL of an S3 server with a bucket `chat`."""
+def s3(tmp_path_factory) -> Iterator[S3]:
+    """Returns an S3 server with a bucket `chat`."""
+    ca = CertificateAuthority(tmp_path_factory.mktemp("s3"))
+    certificate, key = ca.issue("spiffe://test/store/s3", "IP:127.0.0.1")
     port = free_ports(1)[0]
     command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
+    command += ["--ssl-cert", str(certificate), "--ssl-key", str(key)]
     started = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    url = f"http://127.0.0.1:{port}"
+    server = S3(f"https://127.0.0.1:{port}", ca.certificate)
     try:
         deadline = time.monotonic() + START_SECONDS_MAX
         while True:
             try:
-                bucket = urllib.request.Request(f"{url}/chat", method="PUT")
-                urllib.request.urlopen(bucket, timeout=START_SECONDS_MAX).close()
+                server.request("PUT", f"{server.url}/chat")
                 break
             except urllib.error.URLError:
                 assert started.poll() is None and time.monotonic() < deadline, "no S3"
                 time.sleep(POLL_SECONDS)
-        yield url
+        yield server
     finally:
         started.kill()
         started.wait()
 
 
+def mount(secret: pathlib.Path, s3: S3, key_id: str, secret_key: str) -> None:
+    """Replaces the files of a directory as Kubernetes does for a Secret."""
+    version = secret / unique("..version")
+    version.mkdir()
+    (version / "AWS_ACCESS_KEY_ID").write_text(key_id)
+    (version / "AWS_SECRET_ACCESS_KEY").write_text(secret_key)
+    shutil.copy(s3.ca, version / "ca.crt")
+    (secret / "..data_tmp").symlink_to(version.name)
+    (secret / "..data_tmp").replace(secret / "..data")
+
+
 @pytest.fixture(scope="module")
-def cluster(endpoint: str) -> Iterator[Cluster]:
-    """A cluster of one node that stores media files and old messages in the bucket."""
+def secret(s3: S3, tmp_path_factory) -> pathlib.Path:
+    """The credentials directory of the cluster."""
+    directory = tmp_path_factory.mktemp("secret")
+    mount(directory, s3, "old", "old")
+    return directory
+
+
+@pytest.fixture(scope="module")
+def cluster(s3: S3, secret: pathlib.Path) -> Iterator[Cluster]:
+    """A cluster of one node that stores media files, old messages and its log in the bucket."""
     sections = (
         '[media]\nstore = "s3://chat/media"\n'
         f'[cold]\nstore = "s3://chat/old"\nscan_interval = "1s"\nhot_entries_min = {HOT_ENTRIES_MIN}\n'
         'batch_linger = "0s"\n[search]\n'
+        f'[log_archive]\nstore = "{ARCHIVE}"\ninterval = "1s"\n'
     )
-    environment = {
-        "AWS_ACCESS_KEY_ID": "test",
-        "AWS_SECRET_ACCESS_KEY": "test",
-        "AWS_REGION": "us-east-1",
-        "AWS_ENDPOINT": endpoint,
-        "AWS_ALLOW_HTTP": "true",
-    }
+    environment = {"AWS_REGION": "us-east-1", "AWS_ENDPOINT": s3.url}
+    for purpose in ("MEDIA", "COLD", "BACKUP"):
+        environment[f"CARILLON_{purpose}_CREDENTIALS_DIR"] = str(secret)
     with pytest.MonkeyPatch.context() as patch:
         for name, value in environment.items():
             patch.setitem(os.environ, name, value)
@@ -78,15 +148,12 @@ def channels(cluster: Cluster, open_channel) -> list[grpc.Channel]:
     return [open_channel(node.client) for node in cluster.nodes]
 
 
-def test_media_file_is_stored_in_s3(caller):
+def test_media_file_is_stored_in_s3(caller, s3):
     alice, bob = caller("alice"), caller("bob")
     upload = alice.CreateUpload(
         chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
     )
-    request = urllib.request.Request(
-        upload.upload_url, data=FILE, method=upload.method, headers=dict(upload.headers)
-    )
-    urllib.request.urlopen(request, timeout=10).close()
+    s3.request(upload.method, upload.upload_url, FILE, upload.headers)
     image = chat.Image(media=chat.Media(url=upload.url, size_bytes=len(FILE)))
     alice.SendMessage(
         chat.SendMessageRequest(
@@ -96,8 +163,7 @@ def test_media_file_is_stored_in_s3(caller):
         )
     )
     urls = bob.GetMediaUrls(chat.GetMediaUrlsRequest(urls=[upload.url])).urls
-    with urllib.request.urlopen(urls[0], timeout=10) as answer:
-        assert answer.read() == FILE
+    assert s3.request("GET", urls[0]) == FILE
 
 
 def cold_messages(channel: grpc.Channel) -> int:
@@ -155,6 +221,61 @@ def test_cluster_can_be_backed_up_to_s3(cluster, channels):
     request = admin.VerifyBackupRequest(name="second", **place)
     *_, last = operator.VerifyBackup(request, timeout=CALL_SECONDS_MAX)
     assert last.files == last.files_total > 0 and not last.problems
+
+
+def archived_through_ms(channel: grpc.Channel) -> int:
+    request = admin.ListBackupsRequest(store=ARCHIVE)
+    listed = admin_pb2_grpc.AdminStub(channel).ListBackups(request, timeout=CALL_SECONDS_MAX)
+    return max((archive.through_ms for archive in listed.log_archives), default=0)
+
+
+def test_rotated_key_is_used_without_a_restart(s3, secret, caller, channels):
+    alice = caller("alice")
+    wait_until(lambda: archived_through_ms(channels[0]), MOVE_SECONDS_MAX)
+    key_id, secret_key = s3.create_key()
+    mount(secret, s3, key_id, secret_key)
+    upload = chat.CreateUploadRequest(mime_type="image/png", size_bytes=len(FILE))
+    wait_until(lambda: key_id in alice.CreateUpload(upload).upload_url)
+    with s3.checking_keys():
+        revoked_ms = time.time() * 1000
+        alice.say(direct(alice.user, unique("bob")), "after the rotation")
+        wait_until(lambda: archived_through_ms(channels[0]) > revoked_ms, MOVE_SECONDS_MAX)
+
+
+def check_stores(cluster: Cluster, **variables: str) -> str:
+    """Returns the error of `--check-stores` with more variables, or "" if it succeeds."""
+    config = cluster.nodes[0].directory / "node.toml"
+    command = [node_binary(), "--dev", "--check-stores", "--config", config]
+    run = subprocess.run(
+        command, env=os.environ | variables, capture_output=True, text=True, timeout=CALL_SECONDS_MAX, check=False
+    )
+    assert bool(run.returncode) == bool(run.stderr), run
+    return run.stderr
+
+
+def test_store_check_passes_and_leaves_no_object(cluster, s3):
+    assert check_stores(cluster, CARILLON_NODE__RESTORE__STORE=ARCHIVE) == ""
+    assert b"_check" not in s3.request("GET", f"{s3.url}/chat")
+
+
+@pytest.mark.parametrize("section", ["cold", "log_archive", "media", "restore"])
+def test_store_check_names_the_field_of_a_misspelt_bucket(cluster, section):
+    error = check_stores(cluster, **{f"CARILLON_NODE__{section.upper()}__STORE": "s3://chta/x"})
+    operation = "list" if section == "restore" else "write to"
+    assert f"{section}.store: cannot {operation} s3://chta/x: the bucket does not exist" in error
+
+
+def test_store_check_fails_without_the_private_ca(cluster, s3):
+    variables = {
+        "CARILLON_COLD_CREDENTIALS_DIR": "",
+        "CARILLON_COLD_AWS_ACCESS_KEY_ID": "unknown",
+        "CARILLON_COLD_AWS_SECRET_ACCESS_KEY": "unknown",
+    }
+    assert "set CARILLON_COLD_CA_FILE" in check_stores(cluster, **variables)
+    variables["CARILLON_COLD_CA_FILE"] = str(s3.ca)
+    assert check_stores(cluster, **variables) == ""
+    with s3.checking_keys():
+        assert "s3://chat/old: access is denied" in check_stores(cluster, **variables)
 
 
 def test_search_ignores_case_and_accents(channels):

@@ -173,7 +173,7 @@ impl Cast {
                 inbox_cursor: entries.len() as u64,
                 page_size: 500,
                 wait_ms: WAIT_MS,
-                large_groups: false,
+                ..Default::default()
             };
             let page = chat.sync(rpc::as_user(user, request)).await?.into_inner();
             entries.extend(page.entries);

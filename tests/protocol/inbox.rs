@@ -15,7 +15,7 @@ fn request(inbox_cursor: u64, page_size: u32, wait_ms: u32) -> v1::SyncRequest {
         inbox_cursor,
         page_size,
         wait_ms,
-        large_groups: false,
+        ..Default::default()
     }
 }
 

@@ -65,6 +65,7 @@ impl Scenario {
             body(&mut cluster, &load).await?;
             println!("the body ended after {:?}", started.elapsed());
             cluster.wait_all_leaders(HEAL_LIMIT).await?;
+            cluster.wait_no_problems().await?;
             verify_and_keep(&cluster, load)
                 .await
                 .context("the final check failed")

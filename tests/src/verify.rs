@@ -215,12 +215,12 @@ async fn scan_inbox(chat: &Chat, via: &str, user: &UserId, after: InboxSeq) -> R
             inbox_cursor: cursor,
             page_size: PAGE_LIMIT,
             wait_ms: 0,
-            large_groups: false,
+            ..Default::default()
         };
         let what = format!("could not scan the inbox of {user} via {via}");
         let call = async || {
             chat.clone()
-                .sync(rpc::as_user(user.as_str(), request))
+                .sync(rpc::as_user(user.as_str(), request.clone()))
                 .await
         };
         let page = retried(&what, call).await?;

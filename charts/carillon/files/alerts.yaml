@@ -1,45 +1,184 @@
 # Prometheus alerts for Carillon clusters. All rules group by (namespace, job), so each cluster
 # needs its own scrape job. The PodMonitors of the operator create one for each cluster.
-# critical: users are affected now. warning: act today.
+# critical: users are affected now, or data is at risk. warning: act today.
 # Tests: charts/carillon/tests/alerts_test.yaml. Runbooks: docs/runbooks/.
 groups:
-  - name: carillon-service
+  # The nodes diagnose the cluster (ListProblems), and give each problem its severity. These alerts only
+  # wait until a problem has outlasted an election or a restart.
+  - name: carillon-problems
     rules:
-      - alert: CarillonHighSendErrorRate
+      - record: carillon:problems
+        # In a partition each side has a diagnosis. Use the one that most nodes have answered: an isolated
+        # node reports shards as unavailable that work. While another node takes over the diagnosis, keep
+        # the last problems, so that their alerts do not start over.
         expr: |
-          sum by (namespace, job) (rate(carillon_gateway_sends_total{outcome="failed"}[5m]))
-            / sum by (namespace, job) (rate(carillon_gateway_sends_total[5m])) > 0.01
-          and sum by (namespace, job) (rate(carillon_gateway_sends_total{outcome="failed"}[5m])) > 0.05
-        for: 3m
+          max by (namespace, job, kind, severity) (
+            carillon_problems{severity!="info"} and on (namespace, job, instance) (
+              carillon_diagnosis_nodes == on (namespace, job) group_left () max by (namespace, job) (carillon_diagnosis_nodes)))
+          or (carillon:problems
+            and on (namespace, job) max_over_time(carillon_diagnosis_nodes[3m]) > 0
+            unless on (namespace, job) carillon_diagnosis_nodes > 0)
+      - alert: CarillonClusterNotStarted
+        expr: carillon:problems{kind="ClusterNotStarted"}
+        for: 10m
+        annotations: &problem
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind }}'
+          description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
+          runbook_url: docs/runbooks/Carillon{{ $labels.kind }}.md
+      - {alert: CarillonShardUnavailable, expr: 'carillon:problems{kind="ShardUnavailable"}', for: 1m, annotations: *problem}
+      - {alert: CarillonMetaGroupUnavailable, expr: 'carillon:problems{kind="MetaGroupUnavailable"}', for: 1m, annotations: *problem}
+      - {alert: CarillonShardUnderReplicated, expr: 'carillon:problems{kind="ShardUnderReplicated"}', for: 15m, annotations: *problem}
+      - {alert: CarillonNodeDown, expr: 'carillon:problems{kind="NodeDown"}', for: 5m, annotations: *problem}
+      - {alert: CarillonNodeLost, expr: 'carillon:problems{kind="NodeLost"}', for: 5m, annotations: *problem}
+      - {alert: CarillonNodePartitioned, expr: 'carillon:problems{kind="NodePartitioned"}', for: 5m, annotations: *problem}
+      - {alert: CarillonNodeOverloaded, expr: 'carillon:problems{kind="NodeOverloaded"}', for: 3m, annotations: *problem}
+      - {alert: CarillonDiskStalled, expr: 'carillon:problems{kind="DiskStalled"}', for: 30s, annotations: *problem}
+      - {alert: CarillonDiskPressure, expr: 'carillon:problems{kind="DiskPressure"}', for: 1m, annotations: *problem}
+      - {alert: CarillonDiskFillingUp, expr: 'carillon:problems{kind="DiskFillingUp"}', for: 5m, annotations: *problem}
+      - {alert: CarillonDataDamaged, expr: 'carillon:problems{kind="DataDamaged"}', annotations: *problem}
+      - {alert: CarillonReplicasDiffer, expr: 'carillon:problems{kind="ReplicasDiffer"}', annotations: *problem}
+      - {alert: CarillonSegmentLost, expr: 'carillon:problems{kind="SegmentLost"}', annotations: *problem}
+      - {alert: CarillonColdTierFailing, expr: 'carillon:problems{kind="ColdTierFailing"}', for: 5m, annotations: *problem}
+      - {alert: CarillonArchiveLagging, expr: 'carillon:problems{kind="ArchiveLagging"}', for: 2m, annotations: *problem}
+      - {alert: CarillonStandbyLagging, expr: 'carillon:problems{kind="StandbyLagging"}', for: 5m, annotations: *problem}
+      - {alert: CarillonSearchIndexLagging, expr: 'carillon:problems{kind="SearchIndexLagging"}', for: 10m, annotations: *problem}
+      - {alert: CarillonWebhookBacklog, expr: 'carillon:problems{kind="WebhookBacklog"}', for: 1m, annotations: *problem}
+      - {alert: CarillonCertificateExpiring, expr: 'carillon:problems{kind="CertificateExpiring"}', for: 1h, annotations: *problem}
+      - {alert: CarillonCredentialReloadFailed, expr: 'carillon:problems{kind="CredentialReloadFailed"}', for: 5m, annotations: *problem}
+      - {alert: CarillonClockDrift, expr: 'carillon:problems{kind="ClockDrift"}', for: 10m, annotations: *problem}
+      - {alert: CarillonClockSkew, expr: 'carillon:problems{kind="ClockSkew"}', for: 30s, annotations: *problem}
+      - {alert: CarillonClockJump, expr: 'carillon:problems{kind="ClockJump"}', for: 15s, annotations: *problem}
+      - alert: CarillonNoDiagnosis
+        expr: count by (namespace, job) (carillon_nodes_reachable) unless on (namespace, job) carillon_diagnosis_nodes > 0
+        for: 2m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the messages sent to {{ $labels.job }} in {{ $labels.namespace }} fail'
-          description: Nodes reject messages or do not store them in time. Clients keep these messages and retry.
+          summary: 'the health of {{ $labels.job }} in {{ $labels.namespace }} is unknown'
+          description: No node that responds to Prometheus diagnoses the cluster, so no problem raises its alert.
+          runbook_url: docs/runbooks/CarillonNoDiagnosis.md
+      - alert: CarillonClusterDown
+        # The targets may be gone, so look for the metrics of the past instead of failed scrapes.
+        expr: |
+          count by (namespace, job) (max_over_time(carillon_nodes_reachable[6h]))
+            unless on (namespace, job) carillon_nodes_reachable
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'no node of {{ $labels.job }} in {{ $labels.namespace }} responds to Prometheus'
+          description: All nodes are down, or Prometheus cannot reach them.
+          runbook_url: docs/runbooks/CarillonClusterDown.md
+
+  # Multi-window burn-rate alerts: https://sre.google/workbook/alerting-on-slos/.
+  # docs/operations.md lists the objectives.
+  - name: carillon-objectives
+    rules:
+      # For each objective: the bad events per second, and the number that its error budget allows. The
+      # budget assumes at least one event per second, so that a few errors in a quiet cluster raise no alert.
+      - record: carillon:slo_bad:rate5m
+        labels: {slo: send_errors}
+        expr: sum by (namespace, job) (rate(carillon_gateway_sends_total{outcome="failed"}[5m]))
+      - record: carillon:slo_budget:rate5m
+        labels: {slo: send_errors}
+        expr: 0.001 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_sends_total{outcome!="rejected"}[5m])), 1)
+      - record: carillon:slo_bad:rate5m
+        labels: {slo: call_errors}
+        expr: sum by (namespace, job) (rate(carillon_gateway_calls_failed_total[5m]))
+      - record: carillon:slo_budget:rate5m
+        labels: {slo: call_errors}
+        expr: 0.001 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_calls_total[5m])), 1)
+      - record: carillon:slo_bad:rate5m
+        labels: {slo: send_latency}
+        expr: |
+          sum by (namespace, job) (rate(carillon_gateway_send_duration_seconds_count[5m]))
+            - sum by (namespace, job) (rate(carillon_gateway_send_duration_seconds_bucket{le="0.25"}[5m]))
+      - record: carillon:slo_budget:rate5m
+        labels: {slo: send_latency}
+        expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_send_duration_seconds_count[5m])), 1)
+      - record: carillon:slo_bad:rate5m
+        labels: {slo: delivery_latency}
+        expr: |
+          sum by (namespace, job) (rate(carillon_gateway_delivery_duration_seconds_count[5m]))
+            - sum by (namespace, job) (rate(carillon_gateway_delivery_duration_seconds_bucket{le="0.5"}[5m]))
+      - record: carillon:slo_budget:rate5m
+        labels: {slo: delivery_latency}
+        expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_delivery_duration_seconds_count[5m])), 1)
+      - record: carillon:slo_bad:rate5m
+        labels: {slo: call_latency}
+        expr: |
+          sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|ImportMessages"}[5m]))
+            - sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_bucket{method!~"Search.*|ImportMessages", le="0.5"}[5m]))
+      - record: carillon:slo_budget:rate5m
+        labels: {slo: call_latency}
+        expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|ImportMessages"}[5m])), 1)
+      # At the burn rate 1, the budget lasts exactly for its period of 30 days.
+      - record: carillon:slo_burn_rate
+        labels: {window: 5m}
+        expr: carillon:slo_bad:rate5m / carillon:slo_budget:rate5m
+      - record: carillon:slo_burn_rate
+        labels: {window: 30m}
+        expr: sum_over_time(carillon:slo_bad:rate5m[30m]) / sum_over_time(carillon:slo_budget:rate5m[30m])
+      - record: carillon:slo_burn_rate
+        labels: {window: 1h}
+        expr: sum_over_time(carillon:slo_bad:rate5m[1h]) / sum_over_time(carillon:slo_budget:rate5m[1h])
+      - record: carillon:slo_burn_rate
+        labels: {window: 6h}
+        expr: sum_over_time(carillon:slo_bad:rate5m[6h]) / sum_over_time(carillon:slo_budget:rate5m[6h])
+      - record: carillon:slo_burn_rate
+        labels: {window: 3d}
+        expr: sum_over_time(carillon:slo_bad:rate5m[3d]) / sum_over_time(carillon:slo_budget:rate5m[3d])
+      # critical: 2 % of the budget in an hour, or 5 % in 6 hours. warning: 10 % in 3 days. The short windows
+      # end an alert soon after its cause.
+      - record: carillon:slo_burning
+        labels: {severity: critical}
+        expr: |
+          max without (window) (
+            (carillon:slo_burn_rate{window="1h"} > 14.4 and ignoring (window) carillon:slo_burn_rate{window="5m"} > 14.4)
+            or (carillon:slo_burn_rate{window="6h"} > 6 and ignoring (window) carillon:slo_burn_rate{window="30m"} > 6))
+      - record: carillon:slo_burning
+        labels: {severity: warning}
+        expr: |
+          max without (window) (carillon:slo_burn_rate{window="3d"} > 1 and ignoring (window) carillon:slo_burn_rate{window="6h"} > 1)
+            unless ignoring (severity) carillon:slo_burning{severity="critical"}
+      - alert: CarillonHighSendErrorRate
+        expr: carillon:slo_burning{slo="send_errors"}
+        for: 2m
+        annotations:
+          summary: 'too many messages sent to {{ $labels.job }} in {{ $labels.namespace }} fail'
+          description: Nodes do not store messages, or not in time. Clients keep these messages and retry.
           runbook_url: docs/runbooks/CarillonHighSendErrorRate.md
       - alert: CarillonHighCallErrorRate
-        expr: |
-          sum by (namespace, job) (rate(carillon_gateway_calls_total{code=~"UNAVAILABLE|DEADLINE_EXCEEDED|INTERNAL|UNKNOWN|DATA_LOSS|RESOURCE_EXHAUSTED"}[5m]))
-            / sum by (namespace, job) (rate(carillon_gateway_calls_total[5m])) > 0.02
-          and sum by (namespace, job) (rate(carillon_gateway_calls_total{code=~"UNAVAILABLE|DEADLINE_EXCEEDED|INTERNAL|UNKNOWN|DATA_LOSS|RESOURCE_EXHAUSTED"}[5m])) > 0.05
-        for: 5m
-        labels:
-          severity: critical
+        expr: carillon:slo_burning{slo="call_errors"}
+        for: 2m
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} in {{ $labels.namespace }} fail'
-          description: The calls fail because of the server, not because of the clients.
+          summary: 'too many calls to {{ $labels.job }} in {{ $labels.namespace }} fail'
+          description: The calls fail because of the cluster, not because of the clients.
           runbook_url: docs/runbooks/CarillonHighCallErrorRate.md
-      - alert: CarillonShardsWithoutLeader
-        # The median of all nodes: a partitioned node knows no leaders, a new node no shards.
-        expr: |
-          quantile by (namespace, job) (0.5, carillon_shards_without_leader) > 0
-        for: 3m
-        labels:
-          severity: critical
+      - alert: CarillonHighSendLatency
+        expr: carillon:slo_burning{slo="send_latency"}
+        for: 2m
         annotations:
-          summary: '{{ $value }} shards of {{ $labels.job }} in {{ $labels.namespace }} have no leader'
-          description: Clients can neither read nor write the conversations of these shards.
-          runbook_url: docs/runbooks/CarillonShardsWithoutLeader.md
+          summary: 'too many messages sent to {{ $labels.job }} in {{ $labels.namespace }} take over 250 ms'
+          description: Senders wait for their acknowledgements.
+          runbook_url: docs/runbooks/CarillonHighSendLatency.md
+      - alert: CarillonHighDeliveryLatency
+        expr: carillon:slo_burning{slo="delivery_latency"}
+        for: 2m
+        annotations:
+          summary: 'too many deliveries of {{ $labels.job }} in {{ $labels.namespace }} take over 500 ms'
+          description: Recipients see messages late.
+          runbook_url: docs/runbooks/CarillonHighDeliveryLatency.md
+      - alert: CarillonHighCallLatency
+        expr: carillon:slo_burning{slo="call_latency"}
+        for: 2m
+        annotations:
+          summary: 'too many calls to {{ $labels.job }} in {{ $labels.namespace }} take over 500 ms'
+          description: Conversations and lists load slowly.
+          runbook_url: docs/runbooks/CarillonHighCallLatency.md
+
+  - name: carillon-nodes
+    rules:
       - alert: CarillonDeliveryBacklog
         expr: min_over_time(carillon_deliveries_pending[10m]) > 5000
         for: 5m
@@ -49,175 +188,19 @@ groups:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value }} stored messages that are not in all inboxes'
           description: Recipients do not see these messages yet. No message is lost.
           runbook_url: docs/runbooks/CarillonDeliveryBacklog.md
-
-      - alert: CarillonArchiveLagging
-        expr: max by (namespace, job) (carillon_archive_lag_seconds) > 60
-        for: 2m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'the log archive of {{ $labels.job }} in {{ $labels.namespace }} lags by {{ $value | humanizeDuration }}'
-          description: If all nodes were lost now, the changes of this period would be lost too.
-          runbook_url: docs/runbooks/CarillonArchiveLagging.md
-
-      - alert: CarillonStandbyLagging
-        expr: max by (namespace, job) (carillon_standby_lag_seconds) > 60
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'the standby {{ $labels.job }} in {{ $labels.namespace }} lags by {{ $value | humanizeDuration }}'
-          description: If the standby were promoted now, it would lack the changes of this period.
-          runbook_url: docs/runbooks/CarillonStandbyLagging.md
-
-      - alert: CarillonWebhookBacklog
-        expr: max by (namespace, job) (carillon_webhook_lag_seconds) > 300
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'events of {{ $labels.job }} in {{ $labels.namespace }} have waited {{ $value | humanizeDuration }} for the application backend'
-          description: Users get no push notifications. No event is lost.
-          runbook_url: docs/runbooks/CarillonWebhookBacklog.md
-
-  - name: carillon-nodes
-    rules:
-      - alert: CarillonNodeDown
-        # Only jobs with a target that exported Carillon metrics within the last hour.
-        expr: |
-          up == 0
-          and on (namespace, job) count by (namespace, job) (max_over_time(carillon_nodes_reachable[1h]))
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: '{{ $labels.pod }} in {{ $labels.namespace }} does not respond to Prometheus'
-          description: If the other nodes cannot reach it either, they mark it lost after 10 minutes and rebuild its replicas.
-          runbook_url: docs/runbooks/CarillonNodeDown.md
-      - alert: CarillonMultipleNodesDown
-        # These nodes may have two of the three replicas of a shard.
-        expr: |
-          (count by (namespace, job) (up == 0) >= 2)
-          and on (namespace, job) count by (namespace, job) (max_over_time(carillon_nodes_reachable[1h]))
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: '{{ $value }} nodes of {{ $labels.job }} in {{ $labels.namespace }} do not respond to Prometheus'
-          description: Shards with two of their three replicas on these nodes have no quorum.
-          runbook_url: docs/runbooks/CarillonMultipleNodesDown.md
-      - alert: CarillonNodePartitioned
-        expr: |
-          carillon_nodes_reachable
-            < on (namespace, job) group_left () max by (namespace, job) (carillon_nodes_reachable)
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: '{{ $labels.pod }} in {{ $labels.namespace }} reaches only {{ $value }} nodes, but other nodes reach more'
-          description: The network between the nodes is partitioned, or nodes reject each other's certificates.
-          runbook_url: docs/runbooks/CarillonNodePartitioned.md
       - alert: CarillonNodeCrashLooping
         # Only a restart resets this counter.
-        expr: resets(carillon_log_fsyncs_total[1h]) > 3
+        expr: resets(carillon_log_fsync_duration_seconds_count[1h]) > 3
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} restarted more than 3 times within an hour'
           description: The process exits, runs out of memory, or fails its health checks.
           runbook_url: docs/runbooks/CarillonNodeCrashLooping.md
-      - alert: CarillonCertificateExpiring
-        expr: carillon_certificate_expiry_timestamp_seconds - time() < 7 * 86400 and carillon_certificate_expiry_timestamp_seconds > 0
-        for: 1h
-        labels:
-          severity: warning
-        annotations:
-          summary: 'a certificate of {{ $labels.pod }} in {{ $labels.namespace }} expires in {{ $value | humanizeDuration }}'
-          description: Nodes and clients reject an expired certificate. This one should have been renewed already.
-          runbook_url: docs/runbooks/CarillonCertificateExpiring.md
-      - alert: CarillonCredentialReloadFailed
-        expr: increase(carillon_credential_reload_failures_total[15m]) > 0
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: '{{ $labels.pod }} in {{ $labels.namespace }} cannot load its new certificates or keys'
-          description: The node keeps using the previous ones until they expire.
-          runbook_url: docs/runbooks/CarillonCredentialReloadFailed.md
-      - alert: CarillonReplicaLagging
-        expr: min_over_time(carillon_replication_lag_entries_max[5m]) > 10000
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'a replica lags {{ $value }} log entries behind its leader on {{ $labels.pod }} in {{ $labels.namespace }}'
-          description: Until the replica catches up, its shard tolerates one node failure less.
-          runbook_url: docs/runbooks/CarillonReplicaLagging.md
-
-  - name: carillon-storage
-    rules:
-      - alert: CarillonVolumeFillingUp
-        # Kubelets export these metrics by claim. The pattern matches the names of the operator's claims.
-        expr: |
-          kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"(data|warm)-.+-[0-9]+"}
-            / kubelet_volume_stats_capacity_bytes < 0.15
-          and on (namespace) count by (namespace) (carillon_state_bytes)
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'the volume {{ $labels.persistentvolumeclaim }} in {{ $labels.namespace }} has {{ $value | humanizePercentage }} free space'
-          description: A node with a full volume rejects messages. Its shards continue on the other replicas.
-          runbook_url: docs/runbooks/CarillonVolumeFillingUp.md
-      - alert: CarillonDiskPressure
-        expr: carillon_disk_pressure > 0
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: 'the disk of {{ $labels.pod }} in {{ $labels.namespace }} is nearly full'
-          description: The node rejects messages until it has free space, and transfers its leaders to other nodes.
-          runbook_url: docs/runbooks/CarillonDiskPressure.md
-      - alert: CarillonSearchIndexLagging
-        expr: carillon_search_index_lag_seconds > 60
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'the search index of {{ $labels.pod }} in {{ $labels.namespace }} lags by {{ $value | humanizeDuration }}'
-          description: Searches in the shards that this node leads miss messages, and report that they are incomplete.
-          runbook_url: docs/runbooks/CarillonSearchIndexLagging.md
-      - alert: CarillonClockJump
-        expr: avg by (namespace, job) (carillon_clock_skewed) > 0.5
-        for: 15s
-        labels:
-          severity: critical
-        annotations:
-          summary: 'most clocks of {{ $labels.job }} in {{ $labels.namespace }} have jumped'
-          description: The cluster follows them within minutes, and then deletes expiring messages. If the new time is wrong, correct the clocks at once.
-          runbook_url: docs/runbooks/CarillonClockJump.md
-      - alert: CarillonClockSkew
-        expr: carillon_clock_skewed > 0
-        for: 30s
-        labels:
-          severity: warning
-        annotations:
-          summary: 'the clock of {{ $labels.pod }} in {{ $labels.namespace }} is skewed'
-          description: The node transfers its leaders to other nodes, and runs no timers until its clock is right.
-          runbook_url: docs/runbooks/CarillonClockSkew.md
-      - alert: CarillonClockDrift
-        expr: carillon_clock_warning > 0 unless carillon_clock_skewed > 0
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'the clock of {{ $labels.pod }} in {{ $labels.namespace }} differs from other clocks'
-          description: Users notice nothing yet. Check the time synchronization of the machines.
-          runbook_url: docs/runbooks/CarillonClockDrift.md
       - alert: CarillonHighFsyncDuration
         expr: |
-          rate(carillon_log_fsync_seconds_total[5m])
-            / (rate(carillon_log_fsyncs_total[5m]) > 0) > 0.1
+          rate(carillon_log_fsync_duration_seconds_sum[5m])
+            / (rate(carillon_log_fsync_duration_seconds_count[5m]) > 0) > 0.1
         for: 10m
         labels:
           severity: warning
@@ -225,15 +208,6 @@ groups:
           summary: 'an fsync on {{ $labels.pod }} in {{ $labels.namespace }} takes {{ $value | humanizeDuration }}'
           description: Each message waits for the fsyncs of a quorum.
           runbook_url: docs/runbooks/CarillonHighFsyncDuration.md
-      - alert: CarillonWriteStall
-        expr: min_over_time(carillon_state_writes_stopped[1m]) > 0
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: '{{ $labels.pod }} in {{ $labels.namespace }} cannot write its state'
-          description: The disk is too slow for flushes and compactions, so the node does not apply log entries.
-          runbook_url: docs/runbooks/CarillonWriteStall.md
       - alert: CarillonApplyStalls
         expr: rate(carillon_apply_stalls_total[5m]) > 1
         for: 15m
@@ -255,15 +229,6 @@ groups:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has reached its connection limit'
           description: The node closes new connections. The rejected clients try other nodes.
           runbook_url: docs/runbooks/CarillonConnectionLimitReached.md
-      - alert: CarillonNodeOverloaded
-        expr: min_over_time(carillon_overload_level[2m]) > 0
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: '{{ $labels.pod }} in {{ $labels.namespace }} is overloaded'
-          description: To keep accepting messages, it rejects new connections, new streams and perhaps reads. Clients try other nodes.
-          runbook_url: docs/runbooks/CarillonNodeOverloaded.md
       - alert: CarillonOperationBacklog
         expr: min_over_time(carillon_operations_in_flight[2m]) > 4096
         for: 3m

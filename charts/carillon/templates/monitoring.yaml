@@ -48,9 +48,9 @@ spec:
   {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
   {{- with $monitoring.prometheusRule.runbookBase }}
   {{- $base := printf "%s/docs/runbooks/" (trimSuffix "/" .) }}
-  {{- range $alerts.groups }}{{ range .rules }}
+  {{- range $alerts.groups }}{{ range .rules }}{{ if .alert }}
   {{- $_ := set .annotations "runbook_url" (.annotations.runbook_url | replace "docs/runbooks/" $base) }}
-  {{- end }}{{ end }}
+  {{- end }}{{ end }}{{ end }}
   {{- end }}
   groups: {{- toYaml $alerts.groups | nindent 4 }}
 ---

@@ -74,9 +74,18 @@ class TimelineChecker:
         self.seqs: dict[str, int] = {}
         self._ids: dict[int, str] = {}
         self._openings: list[Opening] = []
+        # The texts of the messages that a restore has lost.
+        self._lost: set[str] = set()
 
     def opened(self) -> None:
         self._openings.append(Opening(set(self.written)))
+
+    def rewind(self, lost: set[str]) -> None:
+        """Removes the screens so far, because a restore loses messages and frees their seqs."""
+        self._lost |= lost
+        self.written = {id_: one for id_, one in self.written.items() if one.text not in lost}
+        self.seqs, self._ids, self._openings = {}, {}, []
+        self.opened()
 
     def check(self, screen: dict) -> None:
         """Checks what needs no knowledge of the cluster."""
@@ -96,6 +105,11 @@ class TimelineChecker:
         )
         texts = [item["text"] for item in items if item["text"]]
         require(not repeated(texts), "a message is doubled", screen)
+        if self._lost.intersection(texts):
+            # The device shows its store until it learns of the restore.
+            has_learned = any(opening.screens for opening in self._openings)
+            require(not has_learned, "a lost message is back", screen)
+            return
         for item in items[: len(seqs)]:
             id_, seq = item["id"], item["seq"]
             require(self._ids.setdefault(seq, id_) == id_, f"the id of seq {seq} changed", screen)

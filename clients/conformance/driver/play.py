@@ -43,7 +43,7 @@ class Play:
         site: Site,
         directory: pathlib.Path,
         timing: Timing,
-        disturb: Callable[[str, int], Awaitable[None]],
+        disturb: Callable[[str, int | None], Awaitable[None]],
     ) -> None:
         self._scenario, self._runner, self._site = scenario, runner, site
         self._directory, self._disturb = directory, disturb
@@ -313,6 +313,18 @@ class Play:
         user, id_ = self._id(DEVICES[device]), await self._device_id(device)
         async with self._site.stream(self._site.cluster.nodes[0], user, id_):
             pass
+
+    async def step_back_up(self) -> None:
+        await self._disturb("back_up", None)
+
+    async def step_restore(self, loses: object) -> None:
+        lost = set(expand(loses))
+        self._seqs = {text: seq for text, seq in self._seqs.items() if text not in lost}
+        # Before the restore, because a running device may notice it at once.
+        for device in self._devices.values():
+            for timeline in device.checker.timelines.values():
+                timeline.rewind(lost)
+        await self._disturb("restore", None)
 
     # Expectations.
 

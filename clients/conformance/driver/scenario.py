@@ -45,6 +45,7 @@ COMMAND = "conversation device error"
 NODE_STEPS = dict.fromkeys(
     ["kill_node", "drain_node", "start_node", "pause_node", "resume_node"], "node!"
 )
+CLUSTER_STEPS = {"back_up": "", "restore": "loses!"}
 STEPS = {
     "start": "device limits token_seconds",
     "kill": "device",
@@ -87,6 +88,7 @@ STEPS = {
     "counted": "metric! label!",
     "random": "steps! seed!",
     **NODE_STEPS,
+    **CLUSTER_STEPS,
 }
 LIMITS = {"sync_entries_max", "outbox_entries_max", "window_items_max"}
 # The fields of the patterns in an argument.
@@ -118,7 +120,7 @@ class Scenario(NamedTuple):
 
     @property
     def disturbs_nodes(self) -> bool:
-        return any(step.name in NODE_STEPS for step in self.steps)
+        return any(step.name in NODE_STEPS | CLUSTER_STEPS for step in self.steps)
 
 
 class Call(NamedTuple):

@@ -20,9 +20,9 @@ class NodeSteps:
 
     def __init__(self, site: Site, plays: int) -> None:
         self._site, self._plays = site, plays
-        self._waiting: list[tuple[str, int, asyncio.Future]] = []
+        self._waiting: list[tuple[str, int | None, asyncio.Future]] = []
 
-    async def reach(self, action: str, node: int) -> None:
+    async def reach(self, action: str, node: int | None) -> None:
         done = asyncio.get_running_loop().create_future()
         self._waiting.append((action, node, done))
         await self._run_if_complete()

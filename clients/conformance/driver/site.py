@@ -5,6 +5,7 @@ import contextlib
 import json
 import pathlib
 import re
+import shutil
 import signal
 import ssl
 import time
@@ -12,7 +13,7 @@ from collections.abc import AsyncIterator
 
 import httpx
 from certificates import CertificateAuthority
-from cluster import Cluster, Node
+from cluster import Cluster, Node, node_binary
 from signers import Signers
 from websockets.asyncio import client as websocket
 from websockets.exceptions import WebSocketException
@@ -59,6 +60,7 @@ class Site:
         directory.mkdir()
         self._wait_seconds = wait_seconds
         self._ca = self._signers = None
+        self._backups = directory / "backups"
         if kind == "development":
             (directory / "media").mkdir()
             media = f'[media]\nstore = "file://{directory}/media"\n'
@@ -180,8 +182,11 @@ class Site:
                 counts[pid, metric, label] = int(count)
         return counts
 
-    async def disturb(self, action: str, number: int) -> None:
-        """Runs one of the steps that act on a node."""
+    async def disturb(self, action: str, number: int | None) -> None:
+        """Runs one of the steps that act on a node, or without a number on the cluster."""
+        if number is None:
+            await {"back_up": self._back_up, "restore": self._restore}[action]()
+            return
         node = self.cluster.nodes[number - 1]
         match action:
             case "kill_node":
@@ -199,6 +204,39 @@ class Site:
             case "resume_node":
                 node.signal(signal.SIGCONT)
                 self._paused.discard(number)
+
+    async def _back_up(self) -> None:
+        """Creates a backup in development mode, instead of any earlier one."""
+        shutil.rmtree(self._backups, ignore_errors=True)
+        self._backups.mkdir()
+        command = await asyncio.create_subprocess_exec(
+            node_binary().with_name("carillon"),
+            *("admin", "backup", "create", "--store", f"file://{self._backups}"),
+            *("--endpoint", ",".join(node.client for node in self.live_nodes())),
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+        )
+        try:
+            output, _ = await asyncio.wait_for(command.communicate(), self._wait_seconds)
+        except asyncio.TimeoutError:
+            command.kill()
+            raise Failure(f"the backup is not complete after {self._wait_seconds} s") from None
+        if command.returncode != 0:
+            raise Failure(f"the backup failed: {output.decode()}")
+
+    async def _restore(self) -> None:
+        """Replaces the cluster by a new one at the same addresses, which starts from the backup."""
+        section = f'[restore]\nstore = "file://{self._backups}"\n'
+        self._paused.clear()
+        for node in self.cluster.nodes:
+            node.kill()
+            path = node.directory / "node.toml"
+            config, log = path.read_text().removesuffix(section), node.log.read_bytes()
+            shutil.rmtree(node.directory)
+            node.directory.mkdir()
+            path.write_text(config + section)
+            node.log.write_bytes(log)
+        await self.repair()
 
     async def repair(self) -> None:
         """Resumes and starts the nodes that a scenario has left paused or dead."""

@@ -74,6 +74,39 @@ no_quorum:
     - start_node: 2
     - timeline: [one, two, three]
 
+restored:
+  about: After a restore, a closed and a running device show the new history, and keep their outbox.
+  steps:
+    - say: kept
+    - delivered: [{unread: 1}]
+    - back_up
+    - start: phone
+    - start: laptop
+    - open: {device: phone}
+    - open: {device: laptop}
+    - say: lost1..lost3
+    - timeline: [kept, lost1..lost3]
+    - timeline: {device: laptop, items: [kept, lost1..lost3]}
+    - network: offline
+    - status: offline
+    # These two name positions that new messages will have.
+    - react: {message: lost1, reaction: 👍}
+    - mark_read
+    - send: unsent
+    - stop
+    - restore: lost1..lost3
+    # The inbox grows beyond the phone's cursor, so only the generation shows the change.
+    - say: new1..new10
+    - delivered: [{unread: 11}]
+    - start
+    - open
+    - timeline: [kept, lost1..lost3, {text: unsent, delivery: queued}]
+    - network: online
+    - timeline: [kept, new1..new10, unsent]
+    - timeline: {device: laptop, items: [kept, new1..new10, unsent]}
+    - timeline: {includes: [{text: new1, reactions: []}]}
+    - list: [{preview: unsent, unread: 11}]
+
 random:
   about: Two devices and another user write while connections break, and apps and nodes die.
   steps:

@@ -43,8 +43,15 @@ export type ConnectionEvent =
   | { type: "inbox_expired"; data: { through: number } }
   | {
       type: "connected";
-      data: { endpoint: string; features: string[]; inbox_cursor: number; clock_offset_ms: number };
+      data: {
+        endpoint: string;
+        features: string[];
+        inbox_cursor: number;
+        clock_offset_ms: number;
+        history_generation?: string;
+      };
     }
+  | { type: "history_changed"; data: { history_generation: string } }
   | { type: "disconnected" | "error"; data: CarillonError };
 
 export interface Connection extends AsyncIterable<ConnectionEvent> {
@@ -70,6 +77,7 @@ export interface ConnectionOptions {
   app?: string;
   stream?: boolean;
   cursor?: number | "now";
+  historyGeneration?: string;
   catchUpEntriesMax?: number;
   onEphemeralEvent?: (event: contract.EphemeralEvent) => void;
 }

@@ -57,6 +57,7 @@ fn backup_to_proto(info: BackupInfo) -> Backup {
         cluster,
         name,
         manifest,
+        verified_at_ms,
     } = info;
     let unfinished = manifest.is_none();
     let manifest = manifest.unwrap_or_default();
@@ -69,6 +70,9 @@ fn backup_to_proto(info: BackupInfo) -> Backup {
         bytes: manifest.state_bytes + manifest.segment_bytes,
         new_bytes: manifest.new_bytes,
         segments: manifest.segments,
+        lost_segments: manifest.lost_segments.into_iter().collect(),
+        omits_uploads: manifest.omits_uploads,
+        verified_at_ms: verified_at_ms.unwrap_or(0),
     }
 }
 
@@ -106,9 +110,9 @@ impl AdminService {
         check_name(&name)?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
         let cluster = self.cluster_of(String::new())?;
-        let known = backup_store.manifest(&cluster, &name).await;
-        if known.map_err(|error| interrupted(&error))?.is_some() {
-            let text = format!("backup {name} exists already; choose another name");
+        let known = backup_store.is_name_used(&cluster, &name).await;
+        if known.map_err(|error| interrupted(&error))? {
+            let text = format!("backup {name} exists or has existed; choose another name");
             let failure = Failure::new(Reason::BackupExists, text);
             return Err(failure.into_status());
         }
@@ -293,6 +297,7 @@ async fn created(
                 cluster,
                 name: name.clone(),
                 manifest: Some(manifest),
+                verified_at_ms: None,
             })),
             ..answer(last)
         }),

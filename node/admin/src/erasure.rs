@@ -56,6 +56,7 @@ struct SlotResult {
     entries: u64,
     messages: u64,
     files: u64,
+    ranges_lost: u64,
 }
 
 impl AdminService {
@@ -103,6 +104,7 @@ impl Erasure {
                 pass_number: all.pass_number + 1,
                 slots: 0,
                 entries: 0,
+                ranges_lost: 0,
                 ..all
             };
             let slots = stream::iter(SlotRange::ALL.slots()).map(|slot| self.slot(slot));
@@ -112,6 +114,7 @@ impl Erasure {
                 all.entries += result.entries;
                 all.messages += result.messages;
                 all.files += result.files;
+                all.ranges_lost += result.ranges_lost;
                 // If the client is slow, drop this progress report.
                 let _ = answers.try_send(Ok(all));
             }
@@ -207,6 +210,7 @@ impl Erasure {
             let deadline = Instant::now() + PAGE_LIMIT;
             let page = gateway.query(slot, request.clone(), deadline).await?;
             result.entries += page.entries;
+            result.ranges_lost += page.ranges_lost;
             result.messages += page.messages.len() as u64;
             let named = page.uploads.iter().filter_map(|url| MediaId::parse(url));
             let named: BTreeSet<MediaId> = named.collect();

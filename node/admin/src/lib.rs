@@ -10,8 +10,11 @@ mod convert;
 mod erasure;
 mod errors;
 mod guard;
+mod meta_recovery;
 mod observation;
 mod overview;
+mod problems;
+mod quorum;
 mod recovery;
 mod shards;
 mod tiers;
@@ -33,23 +36,24 @@ use carillon_peer::NodeControl;
 use carillon_proto::admin::admin_server::Admin;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
-    BenchmarkReplicationRequest, BenchmarkReplicationResponse, CancelMergeRequest,
-    CancelMergeResponse, ChecksumShardRequest, ChecksumShardResponse, CreateBackupRequest,
-    CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse, EraseUserRequest,
-    EraseUserResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse, FlushShardRequest,
-    FlushShardResponse, GetClusterRequest, GetClusterResponse, GetClusterSettingsRequest,
-    GetClusterSettingsResponse, GetDrainRequest, GetDrainResponse, GetJoinTokenRequest,
-    GetJoinTokenResponse, GetTiersRequest, GetTiersResponse, ListBackupsRequest,
-    ListBackupsResponse, ListEventsRequest, ListEventsResponse, ListMovesRequest,
-    ListMovesResponse, ListNodesRequest, ListNodesResponse, ListShardsRequest, ListShardsResponse,
-    MergeShardsRequest, MergeShardsResponse, OffloadConversationRequest,
-    OffloadConversationResponse, PlanShardRecoveryRequest, PlanShardRecoveryResponse,
-    PromoteRequest, PromoteResponse, RecoverShardRequest, RecoverShardResponse, RemoveNodeRequest,
-    RemoveNodeResponse, RepairSegmentsRequest, RepairSegmentsResponse, RestartNodeRequest,
-    RestartNodeResponse, RotateJoinTokenRequest, RotateJoinTokenResponse, SetNodeStateRequest,
-    SetNodeStateResponse, SplitShardRequest, SplitShardResponse, TransferLeaderRequest,
-    TransferLeaderResponse, UpdateClusterSettingsRequest, UpdateClusterSettingsResponse,
-    VerifyBackupRequest, VerifyBackupResponse,
+    AbandonSegmentRequest, AbandonSegmentResponse, BenchmarkReplicationRequest,
+    BenchmarkReplicationResponse, CancelMergeRequest, CancelMergeResponse, ChecksumShardRequest,
+    ChecksumShardResponse, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest,
+    DeleteBackupsResponse, EraseUserRequest, EraseUserResponse, FinalizeUpgradeRequest,
+    FinalizeUpgradeResponse, FlushShardRequest, FlushShardResponse, GetClusterRequest,
+    GetClusterResponse, GetClusterSettingsRequest, GetClusterSettingsResponse, GetDrainRequest,
+    GetDrainResponse, GetJoinTokenRequest, GetJoinTokenResponse, GetTiersRequest, GetTiersResponse,
+    ListBackupsRequest, ListBackupsResponse, ListEventsRequest, ListEventsResponse,
+    ListMovesRequest, ListMovesResponse, ListNodesRequest, ListNodesResponse, ListProblemsRequest,
+    ListProblemsResponse, ListShardsRequest, ListShardsResponse, MergeShardsRequest,
+    MergeShardsResponse, OffloadConversationRequest, OffloadConversationResponse,
+    PlanShardRecoveryRequest, PlanShardRecoveryResponse, PromoteRequest, PromoteResponse,
+    RecoverShardRequest, RecoverShardResponse, RemoveNodeRequest, RemoveNodeResponse,
+    RepairSegmentsRequest, RepairSegmentsResponse, RestartNodeRequest, RestartNodeResponse,
+    RotateJoinTokenRequest, RotateJoinTokenResponse, SetNodeStateRequest, SetNodeStateResponse,
+    SplitShardRequest, SplitShardResponse, TransferLeaderRequest, TransferLeaderResponse,
+    UpdateClusterSettingsRequest, UpdateClusterSettingsResponse, VerifyBackupRequest,
+    VerifyBackupResponse,
 };
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_routing::calls::{CallError, Client};
@@ -219,6 +223,13 @@ impl Admin for AdminService {
         _: Request<GetClusterRequest>,
     ) -> Result<Response<GetClusterResponse>, Status> {
         Ok(Response::new(self.cluster().await))
+    }
+
+    async fn list_problems(
+        &self,
+        _: Request<ListProblemsRequest>,
+    ) -> Result<Response<ListProblemsResponse>, Status> {
+        Ok(Response::new(self.diagnose().await.0))
     }
 
     async fn list_nodes(
@@ -441,6 +452,13 @@ impl Admin for AdminService {
         Ok(Response::new(OffloadConversationResponse { messages }))
     }
 
+    async fn abandon_segment(
+        &self,
+        request: Request<AbandonSegmentRequest>,
+    ) -> Result<Response<AbandonSegmentResponse>, Status> {
+        self.abandon(request.into_inner()).await.map(Response::new)
+    }
+
     async fn create_backup(
         &self,
         request: Request<CreateBackupRequest>,
@@ -511,8 +529,10 @@ impl Admin for AdminService {
         &self,
         request: Request<PlanShardRecoveryRequest>,
     ) -> Result<Response<PlanShardRecoveryResponse>, Status> {
-        let shard_id = request.into_inner().shard_id;
-        self.recovery(shard_id).await.map(Response::new)
+        match ShardId(request.into_inner().shard_id) {
+            META_SHARD => Ok(Response::new(self.meta_recovery().await)),
+            shard => self.recovery(shard.0).await.map(Response::new),
+        }
     }
 
     async fn recover_shard(
@@ -520,7 +540,11 @@ impl Admin for AdminService {
         request: Request<RecoverShardRequest>,
     ) -> Result<Response<RecoverShardResponse>, Status> {
         let actor = AdminActor::of(&request)?;
-        let recovered = self.recover(request.into_inner(), actor).await;
+        let request = request.into_inner();
+        let recovered = match ShardId(request.shard_id) {
+            META_SHARD => self.recover_meta(request).await,
+            _ => self.recover(request, actor).await,
+        };
         recovered.map(Response::new)
     }
 

@@ -18,6 +18,7 @@ use crate::convert::{
     merge_to_proto, move_phase, move_reason, node_state_to_proto, split_to_proto,
 };
 use crate::errors::blockers;
+use crate::quorum::quorums;
 
 /// The actor of events that the cluster caused automatically.
 const BY_ITSELF: &str = "cluster";
@@ -27,20 +28,9 @@ impl AdminService {
     pub(super) async fn cluster(&self) -> GetClusterResponse {
         let cluster = &self.jobs.cluster;
         let (meta, statuses) = self.observed().await;
-        let mut with_leader: Vec<u32> = statuses
-            .values()
-            .flatten()
-            .flat_map(|status| &status.replicas)
-            .filter(|replica| {
-                replica
-                    .status
-                    .as_ref()
-                    .is_some_and(|status| status.role() == Role::Leader)
-            })
-            .map(|replica| replica.shard_id)
-            .collect();
-        with_leader.sort_unstable();
-        with_leader.dedup();
+        let quorums = quorums(&statuses);
+        let shards = meta.map.shards.iter();
+        let available = shards.filter(|shard| quorums.contains_key(&shard.shard_id));
         GetClusterResponse {
             cluster_id: meta.cluster_id.clone(),
             cluster_name: meta.cluster_name.clone(),
@@ -48,12 +38,10 @@ impl AdminService {
             nodes: meta.map.nodes.len() as u32,
             nodes_up: statuses.values().flatten().count() as u32,
             shards: meta.map.shards.len() as u32,
-            shards_with_leader: with_leader
-                .iter()
-                .filter(|shard| **shard != META_SHARD.0)
-                .count() as u32,
+            shards_with_leader: available.count() as u32,
             replication_factor: meta.replication_factor,
-            meta_leader_node_id: cluster.leader(META_SHARD).map_or(0, |route| route.node.0),
+            meta_leader_node_id: quorums.get(&META_SHARD).map_or(0, |quorum| quorum.leader.0),
+            history_generation: meta.history_generation(),
             answering_node_id: cluster.me().0,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_version: meta.cluster_version.0,
@@ -129,6 +117,7 @@ impl AdminService {
                     .collect(),
             );
         }
+        let quorums = quorums(&statuses);
         let reported = statuses.into_values().flatten();
         for replica in reported.flat_map(|status| status.replicas) {
             let Some(status) = replica.status else {
@@ -166,6 +155,7 @@ impl AdminService {
                     slot_first: slots.map_or(0, |slots| u32::from(slots.first.0)),
                     slot_last: slots.map_or(0, |slots| u32::from(slots.last.0)),
                     leader_node_id: leader,
+                    available: quorums.contains_key(&ShardId(shard_id)),
                     preferred_leader_node_id: descriptor
                         .map_or(0, |shard| shard.preferred_leader.0),
                     replicas,

@@ -68,7 +68,7 @@ impl AdminService {
     }
 
     /// The end of a replica's log; `None` if its node does not answer, or has another replica.
-    async fn last_log_position(
+    pub(super) async fn last_log_position(
         &self,
         shard_id: u32,
         replica: Replica,
@@ -140,7 +140,7 @@ impl AdminService {
     }
 }
 
-fn position_from_proto(position: LogPosition) -> CorePosition {
+pub(super) fn position_from_proto(position: LogPosition) -> CorePosition {
     CorePosition {
         term: position.term,
         leader: ReplicaId(position.leader_replica_id),
@@ -292,7 +292,7 @@ fn blockers(
     blockers
 }
 
-fn reason(replicas: &[RecoverableReplica], survivor: &RecoverableReplica) -> String {
+pub(super) fn reason(replicas: &[RecoverableReplica], survivor: &RecoverableReplica) -> String {
     let last = survivor.last.unwrap_or_default();
     let answering = replicas.iter().filter(|one| one.reachable).count();
     let position = format!("entry {} of term {}", last.index, last.term);

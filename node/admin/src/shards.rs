@@ -32,7 +32,10 @@ const LEADER_POLL: Duration = Duration::from_millis(20);
 
 impl AdminService {
     /// Lets all replicas of a shard compute the checksum of their state at the same log index.
-    pub(super) async fn checksum(&self, shard: ShardId) -> Result<ChecksumShardResponse, Status> {
+    ///
+    /// # Errors
+    /// When the shard does not exist, or has no leader.
+    pub async fn checksum(&self, shard: ShardId) -> Result<ChecksumShardResponse, Status> {
         let descriptor = self.descriptor(shard).await?;
         let shard_id = descriptor.shard_id.0;
         let request = ChecksumRequest {

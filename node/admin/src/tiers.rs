@@ -1,4 +1,4 @@
-//! Admin calls for tiers: show their sizes, and offload a conversation.
+//! Admin calls for tiers: show their sizes, offload a conversation, and abandon a lost segment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,10 +6,14 @@ use std::time::Duration;
 
 use carillon_base::error::{Failure, Reason};
 use carillon_core::ConversationId;
+use carillon_core::offloading::SegmentId;
 use carillon_jobs::offload;
-use carillon_proto::admin::{GetTiersResponse, ShardTiers};
-use carillon_proto::internal::OffloadQuery;
+use carillon_proto::admin::{
+    AbandonSegmentRequest, AbandonSegmentResponse, GetTiersResponse, LostRange, ShardTiers,
+};
+use carillon_proto::internal::{OffloadQuery, RehydrateQuery};
 use carillon_services::cold::ColdTier;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -20,6 +24,10 @@ use crate::errors::check_cluster_exists;
 pub(super) const COUNT_LIMIT: Duration = Duration::from_secs(30);
 /// Timeout for offloading one conversation.
 const OFFLOAD_LIMIT: Duration = Duration::from_secs(120);
+/// Maximum number of ranges of a lost segment that are handled at the same time.
+const RANGES_CONCURRENT_MAX: usize = 16;
+/// Maximum number of lost ranges in a response.
+const RANGES_LISTED_MAX: usize = 1_000;
 
 impl AdminService {
     /// The sizes of each shard in the hot and cold tier.
@@ -38,7 +46,7 @@ impl AdminService {
         }
         check_cluster_exists(&self.jobs.cluster.meta())?;
         let deadline = Instant::now() + COUNT_LIMIT;
-        for (first_slot, cold) in offload::shards(&self.jobs.gateway, deadline).await? {
+        for (first_slot, cold) in offload::shards(&self.jobs.gateway, None, deadline).await? {
             // A shard that was just split or merged counts for the shard that has its slots here.
             let shard = shards.range_mut(..=u32::from(first_slot.0)).next_back();
             if let Some((_, shard)) = shard {
@@ -70,5 +78,52 @@ impl AdminService {
         let deadline = Instant::now() + OFFLOAD_LIMIT;
         let answer = gateway.query(conversation.slot(), query, deadline);
         Ok(answer.await?.messages)
+    }
+
+    /// Loads all ranges of a segment back into the state, and the lost ones as deleted messages.
+    /// Then no shard refers to the segment.
+    pub(super) async fn abandon(
+        &self,
+        request: AbandonSegmentRequest,
+    ) -> Result<AbandonSegmentResponse, Status> {
+        let segment = SegmentId::parse(&request.segment).ok_or_else(|| {
+            let text =
+                "the name of a segment has 32 hexadecimal digits; see `carillon admin status`";
+            Failure::new(Reason::InvalidName, text)
+        })?;
+        self.cold_tier()?;
+        check_cluster_exists(&self.jobs.cluster.meta())?;
+        let gateway = &self.jobs.gateway;
+        let shards = offload::shards(gateway, Some(segment), Instant::now() + COUNT_LIMIT).await?;
+        let ranges: Vec<_> = shards
+            .into_iter()
+            .flat_map(|(_, shard)| shard.ranges)
+            .collect();
+        let handled = stream::iter(ranges).map(async |range| {
+            let slot = ConversationId::copied(&range.conversation_id)?.slot();
+            let query = RehydrateQuery {
+                conversation_id: range.conversation_id.clone(),
+                last_seq: range.last_seq,
+                abandon_if_lost: true,
+                dry_run: request.dry_run,
+            };
+            let answer = gateway
+                .query(slot, query, Instant::now() + COUNT_LIMIT)
+                .await?;
+            Ok::<_, Failure>((range, answer.messages_lost))
+        });
+        let mut handled = std::pin::pin!(handled.buffered(RANGES_CONCURRENT_MAX));
+        let mut response = AbandonSegmentResponse::default();
+        while let Some((range, messages)) = handled.try_next().await? {
+            response.messages += messages;
+            if messages > 0 && response.ranges.len() < RANGES_LISTED_MAX {
+                response.ranges.push(LostRange {
+                    conversation_id: range.conversation_id,
+                    first_seq: range.first_seq,
+                    last_seq: range.last_seq,
+                });
+            }
+        }
+        Ok(response)
     }
 }

@@ -1,6 +1,6 @@
 //! The JSON files of a backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::records::ShardClock;
@@ -50,6 +50,12 @@ pub struct Manifest {
     /// Whether the log archive created the backup. It then also deletes the backup when it is old.
     #[serde(default)]
     pub is_automatic: bool,
+    /// The names of the segments that the state refers to, but that were lost.
+    #[serde(default)]
+    pub lost_segments: BTreeSet<String>,
+    /// Whether the cluster had uploaded files. No backup has them.
+    #[serde(default)]
+    pub omits_uploads: bool,
 }
 
 /// The content of a slot range.
@@ -70,6 +76,9 @@ pub struct Part {
     pub chunks: Vec<Chunk>,
     /// The cold tier segments to which the state refers.
     pub segments: Vec<Segment>,
+    /// The names of further segments to which it refers, and which were lost.
+    #[serde(default)]
+    pub lost_segments: Vec<String>,
 }
 
 /// The location of a chunk.
@@ -221,6 +230,8 @@ impl Manifest {
         self.keys = chunks.clone().map(|chunk| chunk.keys).sum();
         self.state_bytes = chunks.clone().map(|chunk| chunk.bytes).sum();
         self.segments = segments.len() as u64;
+        let lost = parts.iter().flat_map(|part| &part.lost_segments);
+        self.lost_segments = lost.cloned().collect();
         self.segment_bytes = segments.values().map(|segment| segment.bytes).sum();
         let new_chunks = chunks.filter(|chunk| chunk.backup == name);
         let new_segments = segments.values().filter(|segment| segment.backup == name);

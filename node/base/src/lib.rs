@@ -24,6 +24,7 @@ pub mod damage;
 pub mod disk;
 pub mod error;
 pub mod exit;
+pub mod failing;
 pub mod files;
 pub mod http;
 pub mod leader_epoch;

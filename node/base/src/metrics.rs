@@ -7,18 +7,52 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use prometheus_client::encoding::EncodeLabelSet;
+use carillon_log::histogram::{self, BOUNDS_MICROS, HistogramCounts};
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::{Registry, Unit};
+
+/// A histogram of durations, exported in seconds. Unlike [`Histogram`], it takes no lock. Clones
+/// share their counts.
+#[derive(Debug, Clone, Default)]
+pub struct DurationHistogram(Arc<histogram::Histogram>);
+
+impl DurationHistogram {
+    /// Counts `events` that each took `duration`.
+    pub fn observe(&self, duration: Duration, events: u64) {
+        self.0.observe(duration, events);
+    }
+}
+
+impl TypedMetric for DurationHistogram {
+    const TYPE: MetricType = MetricType::Histogram;
+}
+
+impl EncodeMetric for DurationHistogram {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> Result<(), std::fmt::Error> {
+        let seconds = |micros: u64| micros as f64 / 1e6;
+        let counts = self.0.counts();
+        let bounds = BOUNDS_MICROS.into_iter().map(seconds);
+        let buckets: Vec<(f64, u64)> = bounds.chain([f64::INFINITY]).zip(counts.buckets).collect();
+        let sum = seconds(counts.sum_micros);
+        encoder.encode_histogram::<NoLabelSet>(sum, counts.count(), &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        Self::TYPE
+    }
+}
 
 /// Counters of the shards' work, shared by all replicas.
 pub struct NodeMetrics {
     entries_proposed: Counter,
     commands_per_entry: Histogram,
+    commit_duration: DurationHistogram,
 }
 
 impl NodeMetrics {
@@ -27,6 +61,7 @@ impl NodeMetrics {
         let metrics = Self {
             entries_proposed: Counter::default(),
             commands_per_entry: Histogram::new(exponential_buckets(1.0, 2.0, 14)),
+            commit_duration: DurationHistogram::default(),
         };
         registry.register(
             "entries_proposed",
@@ -37,6 +72,12 @@ impl NodeMetrics {
             "commands_per_entry",
             "Commands per Raft log entry",
             metrics.commands_per_entry.clone(),
+        );
+        registry.register_with_unit(
+            "commit_duration",
+            "Time from the proposal of a Raft log entry until its leader has applied it, in seconds",
+            Unit::Seconds,
+            metrics.commit_duration.clone(),
         );
         Arc::new(metrics)
     }
@@ -50,6 +91,11 @@ impl NodeMetrics {
     pub fn entry_proposed(&self, commands: usize) {
         self.entries_proposed.inc();
         self.commands_per_entry.observe(commands as f64);
+    }
+
+    /// Records how long after its proposal a leader here applied an entry.
+    pub fn entry_applied(&self, after: Duration) {
+        self.commit_duration.observe(after, 1);
     }
 }
 
@@ -219,10 +265,8 @@ pub struct MetricValues {
     pub append_streams: u64,
     /// Size of the Raft log on disk, in bytes.
     pub raft_log_bytes: u64,
-    /// fsyncs of the Raft log since the start.
-    pub log_fsyncs: u64,
-    /// Time spent in these fsyncs, in microseconds.
-    pub log_fsync_microseconds: u64,
+    /// Durations of the fsyncs of the Raft log since the start.
+    pub log_fsyncs: HistogramCounts,
     /// Approximate size of the state on disk, in bytes.
     pub state_bytes: u64,
     /// State in memory that is not flushed yet, in bytes.
@@ -258,7 +302,7 @@ pub struct MetricsPage {
     registry: Registry,
     gauges: Vec<(Gauge<u64, AtomicU64>, Read)>,
     counters: Vec<(Counter, Read)>,
-    log_fsync_seconds: Counter<f64, AtomicU64>,
+    log_fsync_duration: DurationHistogram,
 }
 
 impl MetricsPage {
@@ -266,18 +310,18 @@ impl MetricsPage {
     pub fn new(mut registry: Registry) -> Self {
         let gauges = register_gauges(&mut registry);
         let counters = register_counters(&mut registry);
-        let log_fsync_seconds = Counter::<f64, AtomicU64>::default();
+        let log_fsync_duration = DurationHistogram::default();
         registry.register_with_unit(
-            "log_fsync",
-            "Time spent in fsyncs of the Raft log, in seconds",
+            "log_fsync_duration",
+            "Duration of an fsync of the Raft log, in seconds",
             Unit::Seconds,
-            log_fsync_seconds.clone(),
+            log_fsync_duration.clone(),
         );
         Self {
             registry,
             gauges,
             counters,
-            log_fsync_seconds,
+            log_fsync_duration,
         }
     }
 
@@ -289,10 +333,7 @@ impl MetricsPage {
         for (counter, read) in &self.counters {
             counter.inner().store(read(values), Ordering::Relaxed);
         }
-        let fsync = Duration::from_micros(values.log_fsync_microseconds);
-        self.log_fsync_seconds
-            .inner()
-            .store(fsync.as_secs_f64().to_bits(), Ordering::Relaxed);
+        self.log_fsync_duration.0.advance_to(&values.log_fsyncs);
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)
@@ -437,13 +478,12 @@ fn register_gauges(registry: &mut Registry) -> Vec<(Gauge<u64, AtomicU64>, Read)
 
 /// Registers totals that their owners count. The encoder appends `_total` to the names.
 fn register_counters(registry: &mut Registry) -> Vec<(Counter, Read)> {
-    let described: [(&str, &str, Read); 4] = [
+    let described: [(&str, &str, Read); 3] = [
         (
             "append_streams",
             "Append streams opened to other replicas, including heartbeats and retries",
             |o| o.append_streams,
         ),
-        ("log_fsyncs", "fsyncs of the Raft log", |o| o.log_fsyncs),
         (
             "apply_stalls",
             "Batches of log entries whose apply waited for a write stall to end",
@@ -478,13 +518,15 @@ mod tests {
         let mut registry = registry();
         let metrics = NodeMetrics::register(&mut registry);
         metrics.entry_proposed(3);
+        metrics.entry_applied(Duration::from_millis(7));
+        let fsyncs = histogram::Histogram::default();
+        fsyncs.observe(Duration::from_millis(625), 4);
         let page = MetricsPage::new(registry);
         let text = page
             .render(&MetricValues {
                 leaders: 5,
                 raft_log_bytes: 7,
-                log_fsyncs: 4,
-                log_fsync_microseconds: 2_500_000,
+                log_fsyncs: fsyncs.counts(),
                 level0_files: 11,
                 compaction_pending_bytes: 12,
                 delayed_write_bytes_per_second: 13,
@@ -499,9 +541,12 @@ mod tests {
         for line in [
             "carillon_shard_leaders 5",
             "carillon_raft_log_bytes 7",
-            "# TYPE carillon_log_fsyncs counter",
-            "carillon_log_fsyncs_total 4",
-            "carillon_log_fsync_seconds_total 2.5",
+            "# TYPE carillon_log_fsync_duration_seconds histogram",
+            "carillon_log_fsync_duration_seconds_count 4",
+            "carillon_log_fsync_duration_seconds_sum 2.5",
+            "carillon_log_fsync_duration_seconds_bucket{le=\"0.5\"} 0",
+            "carillon_log_fsync_duration_seconds_bucket{le=\"+Inf\"} 4",
+            "carillon_commit_duration_seconds_bucket{le=\"0.01\"} 1",
             "carillon_entries_proposed_total 1",
             "carillon_state_level0_files 11",
             "carillon_state_compaction_pending_bytes 12",

@@ -1,41 +1,74 @@
 //! Opens object stores by URL: buckets of S3, Google and Azure, and directories in development
 //! mode.
 //!
-//! Credentials, region and endpoint come from environment variables. A variable with the prefix of
-//! a purpose applies only to the store of that purpose.
+//! Credentials, region, endpoint and private CAs come from environment variables and files
+//! (`settings`). A variable with the prefix of a purpose applies only to the store of that purpose.
+//! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
+//! a configuration.
+
+mod check;
+mod reloading;
+mod settings;
 
 use std::sync::Arc;
 
-use object_store::ObjectStore;
+use anyhow::{bail, ensure};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
+use object_store::signer::Url;
+use object_store::{ObjectStore, ObjectStoreScheme, RetryConfig};
 
+pub use crate::objects::check::check_stores;
+pub use crate::objects::reloading::Reloading;
+use crate::objects::settings::{Settings, Sources};
 use carillon_config::address;
 
 /// Prefix of the variables for the cold tier's store.
 pub const COLD_VARIABLES: &str = "CARILLON_COLD_";
 /// Prefix of the variables for backup stores.
 pub const BACKUP_VARIABLES: &str = "CARILLON_BACKUP_";
+/// Prefix of the variables for the store of uploaded files.
+pub const MEDIA_VARIABLES: &str = "CARILLON_MEDIA_";
 
 /// Opens a store. Returns it with the prefix of all its paths. `purposes` are prefixes of
 /// environment variables; later ones override earlier ones, and all override variables without a
 /// prefix.
 ///
 /// # Errors
-/// When the directory cannot be used, or an environment variable is invalid.
+/// When the directory cannot be used, or an environment variable or a credentials file is invalid.
 pub fn open(store: &str, purposes: &[&str]) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
+    open_with_retry(store, purposes, RetryConfig::default())
+}
+
+fn open_with_retry(
+    store: &str,
+    purposes: &[&str],
+    retry: RetryConfig,
+) -> anyhow::Result<(Arc<dyn ObjectStore>, Path)> {
     if let Some(directory) = address::directory(store) {
         return Ok((Arc::new(open_directory(directory)?), Path::ROOT));
     }
-    let url = store.parse()?;
-    let own = purposes.iter().flat_map(|purpose| {
-        std::env::vars().filter_map(move |(name, value)| {
-            let name = name.strip_prefix(purpose)?;
-            Some((name.to_owned(), value))
-        })
-    });
-    let (store, prefix) = object_store::parse_url_opts(&url, std::env::vars().chain(own))?;
-    Ok((store.into(), prefix))
+    let (scheme, prefix) = ObjectStoreScheme::parse(&Url::parse(store)?)?;
+    let url = store.to_owned();
+    let build = move |settings: &Settings| bucket(&scheme, &url, settings, retry.clone());
+    let bucket: Reloading<dyn ObjectStore> =
+        Reloading::start(store, Sources::new(purposes), build)?;
+    Ok((Arc::new(bucket), prefix))
+}
+
+/// Like [`open`], for callers that sign URLs of S3.
+///
+/// # Errors
+/// When the store is not in S3, or an environment variable or a credentials file is invalid.
+pub fn open_s3(store: &str, purposes: &[&str]) -> anyhow::Result<(Reloading<AmazonS3>, Path)> {
+    let (_, prefix) = ObjectStoreScheme::parse(&Url::parse(store)?)?;
+    let url = store.to_owned();
+    let build = move |settings: &Settings| s3(&url, settings, RetryConfig::default()).map(Arc::new);
+    let bucket = Reloading::start(store, Sources::new(purposes), build)?;
+    Ok((bucket, prefix))
 }
 
 /// Opens or creates a store in a directory. As in a bucket, an object is durable once its write has
@@ -46,4 +79,42 @@ pub fn open(store: &str, purposes: &[&str]) -> anyhow::Result<(Arc<dyn ObjectSto
 pub fn open_directory(directory: &std::path::Path) -> anyhow::Result<LocalFileSystem> {
     carillon_log::directory::create(directory)?;
     Ok(LocalFileSystem::new_with_prefix(directory)?.with_fsync(true))
+}
+
+/// Builds the client of a bucket. `object_store::parse_url_opts` cannot add a CA.
+fn bucket(
+    scheme: &ObjectStoreScheme,
+    url: &str,
+    settings: &Settings,
+    retry: RetryConfig,
+) -> anyhow::Result<Arc<dyn ObjectStore>> {
+    match scheme {
+        ObjectStoreScheme::AmazonS3 => Ok(Arc::new(s3(url, settings, retry)?)),
+        ObjectStoreScheme::GoogleCloudStorage => {
+            let builder = GoogleCloudStorageBuilder::new().with_client_options(settings.client()?);
+            let builder = settings.apply("", builder, GoogleCloudStorageBuilder::with_config);
+            Ok(Arc::new(builder.with_url(url).with_retry(retry).build()?))
+        }
+        ObjectStoreScheme::MicrosoftAzure => {
+            let builder = MicrosoftAzureBuilder::new().with_client_options(settings.client()?);
+            let builder = settings.apply("", builder, MicrosoftAzureBuilder::with_config);
+            Ok(Arc::new(builder.with_url(url).with_retry(retry).build()?))
+        }
+        _ => bail!("the URL must begin with s3://, gs:// or az://"),
+    }
+}
+
+fn s3(url: &str, settings: &Settings, retry: RetryConfig) -> anyhow::Result<AmazonS3> {
+    let builder = AmazonS3Builder::new().with_client_options(settings.client()?);
+    // The builder would also take unrelated variables, such as `TOKEN` or `REGION`.
+    let builder = settings.apply("AWS_", builder, AmazonS3Builder::with_config);
+    // The builder accepts any text, and only the first request would fail.
+    if let Some(endpoint) = builder.get_config_value(&AmazonS3ConfigKey::Endpoint) {
+        let uri = endpoint.parse::<http::Uri>();
+        ensure!(
+            uri.is_ok_and(|uri| uri.scheme().is_some()),
+            "AWS_ENDPOINT is not a URL; use https://HOST or https://HOST:PORT"
+        );
+    }
+    Ok(builder.with_url(url).with_retry(retry).build()?)
 }

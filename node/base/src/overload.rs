@@ -124,6 +124,11 @@ impl OverloadMonitor {
         self.level.load(Ordering::Relaxed) >= level as u8
     }
 
+    /// Whether the node rejects new connections.
+    pub fn is_shedding(&self) -> bool {
+        self.has_reached(OverloadLevel::Busy)
+    }
+
     /// Whether a client may connect now. Counts the connection if it is rejected.
     pub fn accepts_connections(&self) -> bool {
         let accepts = !self.has_reached(OverloadLevel::Busy);

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use crate::clock;
 use crate::error::{Failure, Reason};
+use crate::failing::FailureStreak;
 use crate::listen::ConnectionInfo;
 use carillon_config::Config;
 
@@ -33,6 +34,7 @@ pub struct Security {
     /// Counts changes of the accepted credentials.
     changes: watch::Sender<u64>,
     failures: AtomicU64,
+    reloads: FailureStreak,
 }
 
 struct SecurityState {
@@ -69,6 +71,7 @@ impl Security {
             state,
             changes: watch::Sender::new(0),
             failures: AtomicU64::new(0),
+            reloads: FailureStreak::default(),
         }))
     }
 
@@ -81,6 +84,11 @@ impl Security {
     /// development mode.
     pub fn certificate_expiry_s(&self) -> Option<i64> {
         self.tls().map(|tls| tls.expires_at_s())
+    }
+
+    /// Why the changed files cannot be used, if they cannot.
+    pub fn reload_error(&self) -> Option<String> {
+        self.reloads.error()
     }
 
     /// Number of reloads that failed.
@@ -148,6 +156,7 @@ impl Security {
             // Reading may block for long on a slow volume.
             let read = tokio::task::spawn_blocking(move || security.reload()).await;
             let Ok(read) = read else { return };
+            self.reloads.record(&read);
             match read {
                 Ok(()) => reported.clear(),
                 Err(error) => {

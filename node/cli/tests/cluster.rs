@@ -240,7 +240,7 @@ fn commands_work(place: &Place) {
         (&3.into(), &6.into())
     );
     assert_eq!(status["health"], "healthy", "{status:#}");
-    assert!(status["warnings"].is_array(), "{status:#}");
+    assert!(status["problems"].is_array(), "{status:#}");
     let send = [
         "send", "--as", "alice", "--to", "cleo", "--id", "m1", "hi", "there",
     ];

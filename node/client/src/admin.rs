@@ -25,9 +25,9 @@ const CHECKSUM_EXTRA: Duration = Duration::from_secs(60);
 const OFFLOAD_EXTRA: Duration = Duration::from_secs(120);
 /// Additional time to read an object store.
 const STORE_EXTRA: Duration = Duration::from_secs(60);
-/// Additional time to delete many files in an object store.
+/// Additional time to delete many files in an object store, or many lost messages.
 const DELETE_EXTRA: Duration = Duration::from_secs(600);
-/// Additional time to flush a shard's state.
+/// Additional time to flush or to recover a shard.
 const FLUSH_EXTRA: Duration = Duration::from_secs(60);
 
 /// Monitors and administers a cluster. Cheap to clone.
@@ -254,6 +254,11 @@ impl AdminClient {
         Ok(answer.await?.changed)
     }
 
+    /// Returns the cluster's health and its problems, the most severe first.
+    pub async fn list_problems(&self) -> Result<admin::ListProblemsResponse, ClientError> {
+        stubs::admin::list_problems(&self.caller, admin::ListProblemsRequest {}).await
+    }
+
     /// Returns the replica moves in progress, and the reasons that block further moves.
     pub async fn list_moves(&self) -> Result<admin::ListMovesResponse, ClientError> {
         let request = admin::ListMovesRequest {};
@@ -277,6 +282,19 @@ impl AdminClient {
         let caller = self.caller.with_extra_time(OFFLOAD_EXTRA);
         let answer = stubs::admin::offload_conversation(&caller, request);
         Ok(answer.await?.messages)
+    }
+
+    /// Turns the unreadable messages of a lost segment into deleted messages, and returns them. With
+    /// `dry_run` it only returns them.
+    pub async fn abandon_segment(
+        &self,
+        segment: &str,
+        dry_run: bool,
+    ) -> Result<admin::AbandonSegmentResponse, ClientError> {
+        let segment = segment.to_owned();
+        let request = admin::AbandonSegmentRequest { segment, dry_run };
+        let caller = self.caller.with_extra_time(DELETE_EXTRA);
+        stubs::admin::abandon_segment(&caller, request).await
     }
 
     /// Backs up the whole cluster to an object store, and reports the progress. Dropping the result
@@ -376,7 +394,8 @@ impl AdminClient {
             survivor_replica_id: survivor,
             confirmation: confirmation.to_owned(),
         };
-        stubs::admin::recover_shard(&self.caller, request).await
+        let caller = self.caller.with_extra_time(FLUSH_EXTRA);
+        stubs::admin::recover_shard(&caller, request).await
     }
 
     /// Flushes a shard's state on `node` (`None`: on the leader's node), and purges its log.

@@ -9,6 +9,7 @@ use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::{Stream, StreamExt};
 
 use crate::caller::Caller;
+use crate::connection::is_other_generation;
 use crate::error::ClientError;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
@@ -368,12 +369,25 @@ impl Api {
         page_size: u32,
         wait: Duration,
     ) -> Result<v1::SyncResponse, ClientError> {
+        self.sync_in(String::new(), cursor, page_size, wait).await
+    }
+
+    /// Like [`Api::sync`], for a cursor of this history generation. If the response has another
+    /// generation, it starts at the beginning of the inbox.
+    pub async fn sync_in(
+        &self,
+        history_generation: String,
+        cursor: u64,
+        page_size: u32,
+        wait: Duration,
+    ) -> Result<v1::SyncResponse, ClientError> {
         let wait = wait.min(SYNC_WAIT_MAX);
         let request = v1::SyncRequest {
             inbox_cursor: cursor,
             page_size,
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             large_groups: false,
+            history_generation,
         };
         chat::sync(&self.caller.with_extra_time(wait), request).await
     }
@@ -392,20 +406,34 @@ impl Api {
 
     /// Follows the inbox from `cursor` until the stream is dropped: catches up, then waits for new
     /// entries with long polls. Continues on another node if one fails. Ends after the first error
-    /// for which a retry does not help. Use this for a reader without a device, and a
-    /// [`crate::Client`] for a device.
+    /// for which a retry does not help, such as [`ClientError::HistoryChanged`]. Use this for a
+    /// reader without a device, and a [`crate::Client`] for a device.
     pub fn follow(
         &self,
         cursor: u64,
     ) -> impl Stream<Item = Result<v1::InboxEntry, ClientError>> + Send + 'static {
         let api = self.clone();
-        let pages = futures_util::stream::unfold(Some(cursor), move |cursor| {
+        let start = Some((String::new(), cursor));
+        let pages = futures_util::stream::unfold(start, move |position| {
             let api = api.clone();
             async move {
-                let cursor = cursor?;
-                match api.sync(cursor, 0, SYNC_WAIT_MAX).await {
-                    Ok(page) => Some((Ok(page.entries), Some(page.inbox_cursor))),
-                    Err(error) if error.is_transient() => Some((Ok(Vec::new()), Some(cursor))),
+                let (mut generation, cursor) = position?;
+                let page = api
+                    .sync_in(generation.clone(), cursor, 0, SYNC_WAIT_MAX)
+                    .await;
+                match page {
+                    Ok(page) if is_other_generation(&page.history_generation, &generation) => {
+                        Some((Err(ClientError::HistoryChanged), None))
+                    }
+                    Ok(page) => {
+                        if generation.is_empty() {
+                            generation = page.history_generation;
+                        }
+                        Some((Ok(page.entries), Some((generation, page.inbox_cursor))))
+                    }
+                    Err(error) if error.is_transient() => {
+                        Some((Ok(Vec::new()), Some((generation, cursor))))
+                    }
                     Err(error) => Some((Err(error), None)),
                 }
             }

@@ -191,6 +191,7 @@ impl ClientBuilder {
             endpoints: start.caller.endpoints(),
             identity: &start.identity,
             stored: start.stored,
+            generation: start.cursor.generation(),
             open_timeout: self.open_timeout,
             limit: self.connect_timeout,
         };
@@ -320,6 +321,8 @@ struct FirstConnect<'a> {
     endpoints: &'a Arc<Endpoints>,
     identity: &'a Arc<Identity>,
     stored: Option<u64>,
+    /// The history generation of `stored`.
+    generation: String,
     open_timeout: Duration,
     limit: Duration,
 }
@@ -337,6 +340,7 @@ impl FirstConnect<'_> {
                 index,
                 self.identity.clone(),
                 self.stored,
+                self.generation.clone(),
                 self.open_timeout.min(left),
             )
             .await;

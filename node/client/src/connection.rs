@@ -65,12 +65,13 @@ pub(crate) struct Connection {
     nonce: u64,
 }
 
-/// Connects to the endpoint `index` and sends `Hello`.
+/// Connects to the endpoint `index` and sends `Hello`, with a cursor and its history generation.
 pub(crate) async fn open(
     endpoints: Arc<Endpoints>,
     index: usize,
     identity: Arc<Identity>,
     cursor: Option<u64>,
+    history_generation: String,
     open_timeout: Duration,
 ) -> Result<Connection, ClientError> {
     let endpoint = endpoints.name(index).to_owned();
@@ -80,6 +81,7 @@ pub(crate) async fn open(
         platform: identity.platform.clone(),
         inbox_cursor: cursor,
         client: identity.client.clone(),
+        history_generation,
     };
     let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES_MAX);
     outbound
@@ -297,6 +299,11 @@ impl Connection {
             ms => Duration::from_millis(ms.into()).max(HEARTBEAT_INTERVAL_MIN),
         }
     }
+}
+
+/// Whether two history generations differ. An empty one is not known, and differs from none.
+pub(crate) fn is_other_generation(one: &str, other: &str) -> bool {
+    !one.is_empty() && !other.is_empty() && one != other
 }
 
 /// Returns this device's clock, in milliseconds since the Unix epoch.

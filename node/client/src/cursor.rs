@@ -3,11 +3,12 @@
 //! The cursor is the `inbox_seq` of the last message that the application has processed. It
 //! advances when the application requests the next event. So if a crash interrupts the processing
 //! of a message, the message is delivered again after the restart.
+//!
+//! A cursor belongs to one history generation of the cluster, so the stores keep both.
 
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -15,39 +16,67 @@ use parking_lot::Mutex;
 /// transaction as the effects of a message, each message takes effect exactly once, even after
 /// crashes.
 ///
-/// Both methods run on the application's own task and should be fast.
+/// All methods run on the application's own task and should be fast.
 pub trait CursorStore: Send + Sync + 'static {
     /// Returns the saved cursor. If there is none, returns `None`, and the client uses the cursor
     /// that the server has for the device.
     fn load(&self) -> io::Result<Option<u64>>;
 
-    /// Saves `cursor`. It never moves backward.
+    /// Saves `cursor`. Within a history generation it never moves backward.
     fn save(&self, cursor: u64) -> io::Result<()>;
+
+    /// Returns the saved history generation, or an empty text if there is none.
+    fn load_generation(&self) -> io::Result<String>;
+
+    /// Saves a history generation and a cursor of it, both or neither. The client calls this after
+    /// the first [`crate::Event::Connected`], and after each [`crate::Event::HistoryChanged`].
+    fn save_generation(&self, generation: &str, cursor: u64) -> io::Result<()>;
 }
 
 /// Keeps the cursor in memory. After a restart, the client uses the server's cursor.
 #[derive(Debug, Default)]
-pub struct MemoryCursor(Mutex<Option<u64>>);
+pub struct MemoryCursor {
+    cursor: Mutex<Option<u64>>,
+    generation: Mutex<String>,
+}
 
 impl MemoryCursor {
     /// Starts with `cursor`. [`Default`] starts without one.
     pub fn starting_at(cursor: u64) -> Self {
-        Self(Mutex::new(Some(cursor)))
+        Self::in_generation(String::new(), cursor)
+    }
+
+    /// Starts with a `cursor` of this history generation.
+    pub fn in_generation(generation: String, cursor: u64) -> Self {
+        Self {
+            cursor: Mutex::new(Some(cursor)),
+            generation: Mutex::new(generation),
+        }
     }
 }
 
 impl CursorStore for MemoryCursor {
     fn load(&self) -> io::Result<Option<u64>> {
-        Ok(*self.0.lock())
+        Ok(*self.cursor.lock())
     }
 
     fn save(&self, cursor: u64) -> io::Result<()> {
-        *self.0.lock() = Some(cursor);
+        *self.cursor.lock() = Some(cursor);
         Ok(())
+    }
+
+    fn load_generation(&self) -> io::Result<String> {
+        Ok(self.generation.lock().clone())
+    }
+
+    fn save_generation(&self, generation: &str, cursor: u64) -> io::Result<()> {
+        *self.generation.lock() = generation.to_owned();
+        self.save(cursor)
     }
 }
 
-/// Stores the cursor in a file as decimal text. The file is replaced atomically.
+/// Stores the cursor in a file as decimal text, and its history generation in a second line. The
+/// file is replaced atomically.
 ///
 /// The file is not synced to disk. After a power failure it may contain an older cursor, and
 /// messages are delivered again. Recognise them by `(conversation_id, seq)`.
@@ -77,20 +106,25 @@ impl FileCursor {
     pub fn path(&self) -> &Path {
         &self.path
     }
+
+    /// Returns a line of the file, or an empty text if there is none.
+    fn line(&self, index: usize) -> io::Result<String> {
+        match fs::read_to_string(&self.path) {
+            Ok(text) => Ok(text.lines().nth(index).unwrap_or("").trim().to_owned()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+            Err(error) => Err(error),
+        }
+    }
 }
 
 impl CursorStore for FileCursor {
     fn load(&self) -> io::Result<Option<u64>> {
-        let text = match fs::read_to_string(&self.path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
+        let text = self.line(0)?;
         // A power failure can leave an empty file.
-        if text.trim().is_empty() {
+        if text.is_empty() {
             return Ok(None);
         }
-        text.trim().parse().map(Some).map_err(|_| {
+        text.parse().map(Some).map_err(|_| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
@@ -102,9 +136,17 @@ impl CursorStore for FileCursor {
     }
 
     fn save(&self, cursor: u64) -> io::Result<()> {
+        self.save_generation(&self.load_generation()?, cursor)
+    }
+
+    fn load_generation(&self) -> io::Result<String> {
+        self.line(1)
+    }
+
+    fn save_generation(&self, generation: &str, cursor: u64) -> io::Result<()> {
         let _guard = self.writing.lock();
         let mut file = fs::File::create(&self.temporary)?;
-        writeln!(file, "{cursor}")?;
+        file.write_all(format!("{cursor}\n{generation}\n").as_bytes())?;
         drop(file);
         fs::rename(&self.temporary, &self.path)
     }
@@ -112,39 +154,87 @@ impl CursorStore for FileCursor {
 
 /// The cursor, which the session and the event stream share.
 ///
-/// Invariant: `processed` only increases. The store contains `processed`, or an older value while
-/// saving fails.
+/// Invariant: `processed` only increases within a generation. The store contains the position, or
+/// an older one while saving fails.
 pub(crate) struct Cursor {
     store: Box<dyn CursorStore>,
-    processed: AtomicU64,
+    position: Mutex<Position>,
+}
+
+/// How far the application has processed the inbox.
+struct Position {
+    /// The history generation of `processed`; empty if it is not known.
+    generation: String,
+    is_generation_saved: bool,
+    processed: u64,
 }
 
 impl Cursor {
     /// Loads the cursor. The second value is the one from the store.
     pub(crate) fn load(store: Box<dyn CursorStore>) -> io::Result<(Self, Option<u64>)> {
         let stored = store.load()?;
-        let cursor = Self {
-            store,
-            processed: AtomicU64::new(stored.unwrap_or(0)),
-        };
-        Ok((cursor, stored))
+        let position = Mutex::new(Position {
+            generation: store.load_generation()?,
+            is_generation_saved: true,
+            processed: stored.unwrap_or(0),
+        });
+        Ok((Self { store, position }, stored))
     }
 
     /// Returns the cursor of the last processed message.
     pub(crate) fn processed(&self) -> u64 {
-        self.processed.load(Ordering::Acquire)
+        self.position.lock().processed
+    }
+
+    /// Like [`Cursor::processed`]. Returns `None` while the application is in another generation.
+    pub(crate) fn processed_in(&self, generation: &str) -> Option<u64> {
+        let position = self.position.lock();
+        (position.generation == generation).then_some(position.processed)
+    }
+
+    /// Returns the history generation of the cursor.
+    pub(crate) fn generation(&self) -> String {
+        self.position.lock().generation.clone()
     }
 
     /// Starts at the server's cursor, if the store had none.
     pub(crate) fn begin_at(&self, cursor: u64) {
-        self.processed.fetch_max(cursor, Ordering::AcqRel);
+        let mut position = self.position.lock();
+        position.processed = position.processed.max(cursor);
+    }
+
+    /// Sets the first known generation. The next [`Cursor::advance`] saves it.
+    pub(crate) fn adopt(&self, generation: String) {
+        let mut position = self.position.lock();
+        position.generation = generation;
+        position.is_generation_saved = false;
+    }
+
+    /// Moves to the beginning of another generation. The next [`Cursor::advance`] saves it.
+    pub(crate) fn restart(&self, generation: String) {
+        *self.position.lock() = Position {
+            generation,
+            is_generation_saved: false,
+            processed: 0,
+        };
     }
 
     /// Records that the application has processed all entries through `cursor`.
     pub(crate) fn advance(&self, cursor: u64) -> io::Result<()> {
-        if self.processed.fetch_max(cursor, Ordering::AcqRel) < cursor {
-            self.store.save(cursor)?;
+        let mut position = self.position.lock();
+        if position.is_generation_saved && cursor <= position.processed {
+            return Ok(());
         }
+        let processed = position.processed.max(cursor);
+        position.processed = processed;
+        let unsaved = (!position.is_generation_saved).then(|| position.generation.clone());
+        // The session must not wait for the application's store.
+        drop(position);
+        let Some(generation) = unsaved else {
+            return self.store.save(processed);
+        };
+        self.store.save_generation(&generation, processed)?;
+        self.position.lock().is_generation_saved = true;
         Ok(())
     }
 }
@@ -173,6 +263,11 @@ mod tests {
             FileCursor::new(store.path()).load().expect("loaded"),
             Some(41)
         );
+        assert_eq!(store.load_generation().expect("loaded"), "");
+        store.save_generation("a-1", 3).expect("saved");
+        store.save(4).expect("saved");
+        assert_eq!(store.load().expect("loaded"), Some(4));
+        assert_eq!(store.load_generation().expect("loaded"), "a-1");
         fs::write(store.path(), "").expect("emptied");
         assert_eq!(store.load().expect("empty is none"), None);
         fs::write(store.path(), "four").expect("spoiled");

@@ -67,6 +67,10 @@ pub enum ClientError {
     /// Start again with an empty cursor store.
     #[error("the inbox cursor is beyond the end of the inbox: {0}")]
     CursorBeyondHead(Box<ApiError>),
+    /// The cluster may have lost data, for example in a restore from a backup. The cursor of
+    /// [`crate::Api::follow`] is no longer valid.
+    #[error("the history of the cluster has changed; read the inbox again from the cursor 0")]
+    HistoryChanged,
     /// A position is beyond the end of the existing data.
     #[error("out of range: {0}")]
     OutOfRange(Box<ApiError>),

@@ -67,6 +67,18 @@ pub enum Event {
         features: Vec<String>,
         /// How far the cluster's clock is ahead of this device's.
         clock_offset_ms: i64,
+        /// The cluster's history generation; empty if the node does not know it.
+        history_generation: String,
+    },
+    /// The cluster may have lost data, for example in a restore from a backup, and may use its
+    /// positions again. Drop all messages, rows, revisions and tokens that you have read, and read
+    /// them again. All earlier events belong to the old history, and all later ones to the new one.
+    /// Unacknowledged sends are kept and sent again.
+    HistoryChanged {
+        /// The new history generation. The cursor store gets it once this event is processed.
+        history_generation: String,
+        /// The events continue after this inbox entry: the device's cursor in the new history.
+        inbox_cursor: u64,
     },
     /// The connection was lost. Unacknowledged sends are kept and sent again.
     Disconnected {
@@ -102,6 +114,8 @@ pub struct Events {
     cursor: Arc<Cursor>,
     /// The last delivered entry that is not yet processed.
     delivered: Option<u64>,
+    /// The generation of a delivered [`Event::HistoryChanged`] that is not yet processed.
+    new_generation: Option<String>,
 }
 
 impl Events {
@@ -110,6 +124,7 @@ impl Events {
             queue,
             cursor,
             delivered: None,
+            new_generation: None,
         }
     }
 
@@ -124,6 +139,9 @@ impl Events {
 
     /// Confirms that the last event was processed, without requesting another one.
     pub fn commit(&mut self) {
+        if let Some(generation) = self.new_generation.take() {
+            self.cursor.restart(generation);
+        }
         if let Some(seq) = self.delivered.take()
             && let Err(error) = self.cursor.advance(seq)
         {
@@ -137,13 +155,21 @@ impl Events {
     }
 
     fn note(&mut self, event: Option<&Event>) {
-        let entry = match event {
+        self.delivered = match event {
             Some(
                 Event::Message(entry) | Event::ConversationState(entry) | Event::Contact(entry),
-            ) => entry,
-            _ => return,
+            ) => Some(entry.inbox_seq),
+            Some(Event::HistoryChanged {
+                history_generation,
+                inbox_cursor,
+            }) => {
+                self.new_generation = Some(history_generation.clone());
+                Some(*inbox_cursor)
+            }
+            // The cursor stays, but its first generation may have to be saved.
+            Some(Event::Connected { .. }) => Some(0),
+            _ => None,
         };
-        self.delivered = Some(entry.inbox_seq);
     }
 }
 

@@ -47,6 +47,8 @@
 //!   [`Client::start_send`] for the order of many sends in flight.
 //! * Every inbox entry after the cursor is delivered once, in order. If the process dies after
 //!   receiving a message and before requesting the next event, the message is delivered again.
+//! * A restore from a backup can undo both. [`Event::HistoryChanged`] then tells the application to
+//!   read again.
 //! * Messages of large groups are in no inbox. Every message after the first
 //!   [`Event::TimelineHead`] is delivered once, in order.
 //! * The session keeps watching conversations and users across reconnects ([`Client::watch`]).

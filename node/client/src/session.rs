@@ -21,7 +21,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::api::Api;
 use crate::backoff::Backoff;
-use crate::connection::{Connection, Identity, open};
+use crate::connection::{Connection, Identity, is_other_generation, open};
 use crate::cursor::Cursor;
 use crate::endpoints::Endpoints;
 use crate::error::ClientError;
@@ -42,7 +42,7 @@ const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(60);
 /// How long a closing session waits for the server to end the stream.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// Maximum number of connection events that wait for the event queue. Above it, the oldest are
-/// dropped.
+/// dropped, except for [`Event::HistoryChanged`].
 const SESSION_EVENTS_MAX: usize = 8;
 
 /// A request from the application to the session.
@@ -114,6 +114,9 @@ pub(crate) struct Session {
     failed_in_round: usize,
     backoff: Backoff,
     pending: PendingSends,
+    /// The history generation of all positions here; empty if it is not known. The application's
+    /// cursor follows when it has processed [`Event::HistoryChanged`].
+    generation: String,
     inbox: Inbox,
     session_events: VecDeque<Event>,
     sync: Option<BoxFuture<'static, (u64, Result<v1::SyncResponse, ClientError>)>>,
@@ -148,6 +151,7 @@ impl Session {
             failed_in_round: 0,
             backoff: Backoff::default(),
             pending: PendingSends::new(parts.send_timeout),
+            generation: parts.cursor.generation(),
             inbox: Inbox::new(position),
             session_events: VecDeque::new(),
             sync: None,
@@ -332,8 +336,10 @@ impl Session {
         self.sync_not_before = None;
         let limit = capacity.min(connection.page_entries_max());
         let (api, from) = (self.parts.api.clone(), self.inbox.position());
+        let generation = self.generation.clone();
         self.sync = Some(Box::pin(async move {
-            (from, api.sync(from, limit, Duration::ZERO).await)
+            let page = api.sync_in(generation, from, limit, Duration::ZERO).await;
+            (from, page)
         }));
     }
 
@@ -354,6 +360,8 @@ impl Session {
     ) -> Result<(), ClientError> {
         self.sync = None;
         let progress = match page {
+            // The stream's node will end the stream, and the next `Welcome` decides.
+            Ok(page) if is_other_generation(&page.history_generation, &self.generation) => false,
             Ok(page) => {
                 self.inbox.exists(page.inbox_head);
                 let progress = self.inbox.page(from, page.entries, page.inbox_cursor);
@@ -445,6 +453,7 @@ impl Session {
             Reason::ProtocolError => Err(ClientError::Protocol(disconnect.message)),
             reason @ (Reason::Draining
             | Reason::HeartbeatTimeout
+            | Reason::HistoryChanged
             // The session reconnects. If the credential is still invalid, the server then reports
             // an authentication error.
             | Reason::CredentialInvalid
@@ -471,22 +480,53 @@ impl Session {
         self.next_index = connection.index;
         self.is_starting = false;
         self.failed_in_round = 0;
+        self.check_generation(&connection.welcome);
         self.push_event(Event::Connected {
             endpoint: connection.endpoint.clone(),
             session_id: connection.welcome.session_id.clone(),
             features: connection.welcome.features.clone(),
             clock_offset_ms: connection.clock_offset_ms,
+            history_generation: connection.welcome.history_generation.clone(),
         });
         self.inbox.connected(connection.welcome.inbox_head);
         // If the inbox ends before the position, either this information is outdated, or the inbox
         // belongs to another cluster. A `Sync` finds out.
         self.sync_requested = connection.welcome.inbox_head < self.inbox.position();
-        if self.parts.cursor.processed() > self.acked {
+        if self.processed().is_none_or(|cursor| cursor > self.acked) {
             self.ack_due
                 .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
         }
         self.link = Link::Up(connection);
         self.watch.connected();
+    }
+
+    /// Takes the history generation of a new stream. After a change, drops all positions and all
+    /// waiting events. Sends and watches stay.
+    fn check_generation(&mut self, welcome: &v1::Welcome) {
+        let generation = &welcome.history_generation;
+        if generation.is_empty() || *generation == self.generation {
+            return;
+        }
+        if std::mem::replace(&mut self.generation, generation.clone()).is_empty() {
+            self.parts.cursor.adopt(generation.clone());
+            return;
+        }
+        self.inbox = Inbox::new(welcome.inbox_cursor);
+        self.acked = 0;
+        self.sync = None;
+        self.groups = Groups::default();
+        self.group_read = None;
+        self.watch.events.drop_messages();
+        self.session_events.clear();
+        self.push_event(Event::HistoryChanged {
+            history_generation: generation.clone(),
+            inbox_cursor: welcome.inbox_cursor,
+        });
+    }
+
+    /// The application's cursor, unless it still belongs to an earlier history generation.
+    fn processed(&self) -> Option<u64> {
+        self.parts.cursor.processed_in(&self.generation)
     }
 
     fn open_failed(&mut self, error: ClientError) -> Result<(), ClientError> {
@@ -564,7 +604,8 @@ impl Session {
             self.parts.endpoints.clone(),
             self.next_index,
             self.parts.identity.clone(),
-            Some(self.parts.cursor.processed()),
+            self.processed(),
+            self.generation.clone(),
             self.parts.open_timeout,
         )));
     }
@@ -572,10 +613,10 @@ impl Session {
     /// Reports the application's cursor to the server, if it has changed.
     fn ack_cursor(&mut self, now: Instant) {
         self.ack_due = None;
+        let processed = self.processed().unwrap_or(0);
         let Link::Up(connection) = &mut self.link else {
             return; // `opened` schedules it again
         };
-        let processed = self.parts.cursor.processed();
         if processed > self.acked
             && connection.send(ClientFrame::CursorAck(v1::CursorAck {
                 inbox_seq: processed,
@@ -590,7 +631,9 @@ impl Session {
 
     fn push_event(&mut self, event: Event) {
         if self.session_events.len() >= SESSION_EVENTS_MAX {
-            self.session_events.pop_front();
+            let first = self.session_events.front();
+            let keeps_first = matches!(first, Some(Event::HistoryChanged { .. }));
+            self.session_events.remove(usize::from(keeps_first));
         }
         self.session_events.push_back(event);
     }

@@ -44,9 +44,10 @@ pub use self::apply::apply_meta;
 pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,
-    JoinNode, MetaCommand, OperatorCommand, PrepareMerge, Promote, RecoverShard, RemoveNode,
-    RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, StartMerge, StartMove,
-    StartSplit, TypedMetaCommand, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
+    JoinNode, MetaCommand, OperatorCommand, PrepareMerge, Promote, RecordRewind, RecoverShard,
+    RemoveNode, RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, StartMerge,
+    StartMove, StartSplit, TypedMetaCommand, UpdateClusterSettings, UpdateNode, UpdateStandby,
+    WithActor,
 };
 pub use self::error::MetaCommandError;
 pub use self::events::{ACTOR_BYTES_MAX, Actor, ClusterEvent, ClusterEventKind, EVENTS_MAX};

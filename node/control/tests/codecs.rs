@@ -67,6 +67,7 @@ fn map_values_round_trip() {
     };
     let join = |id, token| {
         MetaCommand::JoinNode(JoinNode {
+            damage: "torn".to_owned(),
             node: node(id),
             token,
             at,

@@ -46,7 +46,7 @@ pub use self::large::{
 };
 pub use self::offloaded::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
-    next_offloaded_range, offloaded_range_at, offloaded_to, trimmed_through,
+    next_offloaded_range, offloaded_range_at, offloaded_to, tombstones, trimmed_through,
 };
 pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,

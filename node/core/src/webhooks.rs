@@ -83,8 +83,9 @@ pub struct WebhookPosition {
 /// The maximum number of dead letters per slot. Newer ones evict the oldest.
 pub const DEAD_LETTERS_MAX: usize = 64;
 
-/// The id of an event, which is an entry of a timeline. Its text form, which the application
-/// backend sees, is `message_created/CONVERSATION/SEQ` or `message_missed/USER/INBOX_SEQ`.
+/// The id of an event, which is an entry of a timeline. Its text form is
+/// `message_created/CONVERSATION/SEQ` or `message_missed/USER/INBOX_SEQ`. The application backend
+/// sees it with the history generation at its end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub struct EventId {
     /// The timeline of the entry.

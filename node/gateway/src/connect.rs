@@ -39,7 +39,7 @@ use crate::rate_limiter::Bucket;
 use crate::registry::Listener;
 use crate::reviews::MessageUnderReview;
 use crate::session::{Session, SessionBody};
-use crate::{Gateway, content, direct, now_ms};
+use crate::{Gateway, content, direct, history, now_ms};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits;
 use carillon_base::limits::{
@@ -117,11 +117,14 @@ struct Identity {
     platform: Bytes,
     /// The application and SDK that the device reported.
     client: Bytes,
+    /// The cursor of the hello, unless it belongs to another history generation.
     inbox_cursor: Option<u64>,
+    /// The cluster's generation at the hello. The stream ends when it changes.
+    history_generation: Box<str>,
 }
 
 impl Identity {
-    fn check(hello: Hello, caller: &Caller) -> Result<Self, Failure> {
+    fn check(hello: Hello, caller: &Caller, generation: String) -> Result<Self, Failure> {
         for (limit, max, text) in [
             ("platform_bytes_max", PLATFORM_BYTES_MAX, &hello.platform),
             ("client_bytes_max", CLIENT_BYTES_MAX, &hello.client),
@@ -136,13 +139,15 @@ impl Identity {
         caller
             .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
             .map_err(|why| denied(&why))?;
+        let is_stale = history::is_other(&hello.history_generation, &generation);
         Ok(Self {
             share_key: device_key(user.as_bytes(), device.as_bytes()),
             user,
             device,
             platform: hello.platform,
             client: hello.client,
-            inbox_cursor: hello.inbox_cursor,
+            inbox_cursor: hello.inbox_cursor.filter(|_| !is_stale),
+            history_generation: generation.into(),
         })
     }
 }
@@ -257,7 +262,7 @@ impl Reader {
             Wake::Frame(Some(Ok(ClientFrame {
                 frame: Some(Frame::Hello(hello)),
                 ..
-            }))) => match self.identify(hello) {
+            }))) => match self.identify(*hello) {
                 Ok(identity) => return Some(identity),
                 Err(failure) => failure,
             },
@@ -301,7 +306,8 @@ impl Reader {
 
     /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
     fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
-        let identity = Identity::check(hello, self.session.caller())?;
+        let generation = self.gateway.history_generation();
+        let identity = Identity::check(hello, self.session.caller(), generation)?;
         if !matches!(self.session.caller(), Caller::User(_)) {
             let user = Holder::User(identity.user.as_bytes().into());
             let permit = self.gateway.budgets.admit(user, Class::Stream, None)?;
@@ -352,6 +358,7 @@ impl Reader {
                 inbox_cursor: cursor,
                 inbox_head,
                 features,
+                history_generation: identity.history_generation.to_string(),
             })
         })
     }
@@ -396,7 +403,10 @@ impl Reader {
             // Yields, so that a client that sends without pause does not starve other tasks.
             tokio::task::coop::consume_budget().await;
         }
-        self.store_cursor(identity, &mut acknowledged, Instant::now());
+        // In another generation the cursor would skip entries that the device has not seen.
+        if *identity.history_generation == *self.gateway.history_generation() {
+            self.store_cursor(identity, &mut acknowledged, Instant::now());
+        }
     }
 
     /// Charges the rate limit, stores the files that the message names, and asks the review
@@ -512,9 +522,9 @@ impl Reader {
             }
         });
         if let Err(failure) = admitted {
-            self.gateway.metrics.sends_failed.inc();
-            self.session
-                .answer(ServerFrame::Error(failure.into_request_error(request_id)));
+            let error = failure.into_request_error(request_id);
+            self.gateway.metrics.send_error(&error, None);
+            self.session.answer(ServerFrame::Error(error));
             return;
         }
         match prepare_send(&self.gateway, self.session.caller(), identity, send) {

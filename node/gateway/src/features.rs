@@ -8,8 +8,9 @@ use carillon_core::version::ClusterVersion;
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);
 
-static FEATURES: [Feature; 5] = [
+static FEATURES: [Feature; 6] = [
     ("consent", ClusterVersion::V1, |_| true),
+    ("history_generation", ClusterVersion::V1, |_| true),
     ("media", ClusterVersion::V1, |config| config.media.is_some()),
     ("message_review", ClusterVersion::V1, |config| {
         let webhooks = config.webhooks.as_ref();

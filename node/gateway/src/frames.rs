@@ -36,8 +36,9 @@ pub(super) struct ClientFrame {
 /// Mirror of `v1::client_frame::Frame`.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(super) enum Frame {
+    /// Boxed, so that the other frames stay small.
     #[prost(message, tag = "2")]
-    Hello(Hello),
+    Hello(Box<Hello>),
     #[prost(message, tag = "3")]
     Send(Send),
     #[prost(message, tag = "5")]
@@ -63,6 +64,8 @@ pub(super) struct Hello {
     pub inbox_cursor: Option<u64>,
     #[prost(bytes = "bytes", tag = "5")]
     pub client: Bytes,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub history_generation: Bytes,
 }
 
 /// Mirror of `v1::SendMessageRequest`; `content` is the encoded `Content`.
@@ -218,6 +221,7 @@ mod tests {
                 platform: "ios".into(),
                 inbox_cursor: cursor,
                 client: "acme/2".into(),
+                history_generation: "a-1".into(),
             };
             let frame = v1::ClientFrame {
                 frame: Some(v1::client_frame::Frame::Hello(hello)),
@@ -233,6 +237,7 @@ mod tests {
                 (mirror.inbox_cursor, &*mirror.client),
                 (cursor, &b"acme/2"[..])
             );
+            assert_eq!(&*mirror.history_generation, &b"a-1"[..]);
             assert_eq!(
                 (&*mirror.user_id, &*mirror.device_id, &*mirror.platform),
                 (&b"alice"[..], &b"phone"[..], &b"ios"[..])

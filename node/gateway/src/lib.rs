@@ -28,7 +28,8 @@
 //! - [`reviews`]: has the application backend review messages before they are accepted. [`media`]:
 //!   stores the files that a message names before the message is accepted.
 //! - [`web`]: the same services for browsers.
-//! - [`features`]: what this cluster announces to clients.
+//! - [`features`]: what this cluster announces to clients. [`history`]: tells them that history was
+//!   rewound.
 //! - [`direct`]: replaces conversation ids of the form `@bob`.
 //! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
 //!   [`direct_sends`]: keeps the sends of a stream in order while a first message is checked.
@@ -57,6 +58,7 @@ mod frame_decoder;
 mod frames;
 pub mod fuzzing;
 pub mod guard;
+mod history;
 pub mod limits;
 mod media;
 mod metrics;
@@ -342,9 +344,11 @@ impl Gateway {
         BackendService::new(self.clone())
     }
 
-    /// Wakes streams to send pushed messages, until the node stops.
+    /// Wakes streams to send pushed messages, and ends them when the history generation changes,
+    /// until the node stops.
     pub async fn run(self: Arc<Self>) {
-        self.pushes.clone().run().await;
+        let pushes = self.pushes.clone().run();
+        futures_util::future::join(pushes, self.disconnect_on_history_change()).await;
     }
 
     /// The number of streams and of waiting `Sync` calls.
@@ -555,7 +559,7 @@ impl Gateway {
             },
             _ => (Envelope::default(), &subject[..]),
         };
-        let mut users = 0;
+        let (mut users, mut queued) = (0, 0);
         let mut wakers = Vec::with_capacity(targets.size_hint().0);
         for target in targets {
             let entry = Entry {
@@ -568,6 +572,7 @@ impl Gateway {
             let result = self.registry.push(target.user, &entry, &mut wakers);
             let is_here = result != PushResult::NoListener;
             users += usize::from(is_here);
+            queued += u64::from(result == PushResult::Queued);
             // `Sync` reports the messages that it returns.
             if result == PushResult::Queued
                 && envelope.is_watched
@@ -588,6 +593,13 @@ impl Gateway {
             }
         }
         self.pushes.add(wakers);
+        if queued > 0 && envelope != Envelope::default() {
+            // The id has the time of the log entry, also for an imported message. The estimates of
+            // the cluster time differ a little between nodes, so the age can be negative.
+            let age_ms = u64::try_from(now_ms() - envelope.message_id.at().0).unwrap_or(0);
+            let age = Duration::from_millis(age_ms);
+            self.metrics.delivery_duration.observe(age, queued);
+        }
         if let Some((tracer, began)) = began
             && envelope != Envelope::default()
         {

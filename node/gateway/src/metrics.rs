@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use carillon_proto::errors::code_name;
+use carillon_base::disk;
+use carillon_base::metrics::DurationHistogram;
+use carillon_proto::errors::{Reason, code_name};
+use carillon_proto::v1::RequestError;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -13,25 +16,45 @@ use tonic::Code;
 
 /// Timeouts of calls with a shorter deadline than this do not count as server errors.
 const FAIR_TIMEOUT: Duration = Duration::from_secs(1);
+/// The unary call that also counts as a send.
+const SEND_METHOD: &str = "SendMessage";
+/// The call that may wait for new entries. It reports its own duration, without the wait.
+pub(super) const SYNC_METHOD: &str = "Sync";
+/// The limits that protect a shard or a disk. Unlike the limits of a user, a client cannot avoid
+/// them.
+const CAPACITY_LIMITS: [&str; 5] = [
+    disk::RESERVE_LIMIT,
+    "proposals_waiting_max",
+    "searches_waiting_max",
+    "shard_bytes_in_flight_max",
+    "shard_operations_in_flight_max",
+];
 
 /// The gateway's metrics.
 #[derive(Debug)]
 pub struct GatewayMetrics {
     pub(super) sessions: Gauge,
     pub(super) deliveries: Counter,
+    pub(super) delivery_duration: DurationHistogram,
     /// Room messages that newer ones replaced in a stream's queue.
     pub(super) skipped: Counter,
     pub(super) bytes_out: Counter,
     /// The outcomes of sends. They are looked up once, because they are counted for each message.
-    pub(super) sends_stored: Counter,
-    pub(super) sends_duplicate: Counter,
-    pub(super) sends_failed: Counter,
+    sends_stored: Counter,
+    sends_duplicate: Counter,
+    sends_rejected: Counter,
+    sends_failed: Counter,
     sends: Family<SendLabels, Counter>,
+    pub(super) send_duration: DurationHistogram,
     resyncs: Family<ResyncLabels, Counter>,
     disconnects: Family<DisconnectLabels, Counter>,
     calls: Family<CallLabels, Counter>,
+    calls_failed: Counter,
+    call_duration: Family<MethodLabels, DurationHistogram>,
+    /// Calls other than sends.
     calls_answered: Counter,
-    /// Sends and calls that failed because of the server, not the client.
+    /// The failed sends and calls that suggest a defect, not overload or the failure of another
+    /// service. The operator judges a new release by them.
     server_errors: Counter,
 }
 
@@ -75,6 +98,7 @@ pub(super) enum DisconnectReason {
     ProtocolError,
     CredentialInvalid,
     DeviceRemoved,
+    HistoryChanged,
 }
 
 impl DisconnectReason {
@@ -86,6 +110,7 @@ impl DisconnectReason {
             Self::ProtocolError => "protocol_error",
             Self::CredentialInvalid => "credential_invalid",
             Self::DeviceRemoved => "device_removed",
+            Self::HistoryChanged => "history_changed",
         }
     }
 }
@@ -96,23 +121,33 @@ struct CallLabels {
     code: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct MethodLabels {
+    method: &'static str,
+}
+
 impl Default for GatewayMetrics {
     fn default() -> Self {
         let sends = Family::<SendLabels, Counter>::default();
+        let with_outcome =
+            |outcome: &'static str| sends.get_or_create_owned(&SendLabels { outcome });
         Self {
             sessions: Gauge::default(),
             deliveries: Counter::default(),
+            delivery_duration: DurationHistogram::default(),
             skipped: Counter::default(),
             bytes_out: Counter::default(),
-            sends_stored: sends.get_or_create_owned(&SendLabels { outcome: "stored" }),
-            sends_duplicate: sends.get_or_create_owned(&SendLabels {
-                outcome: "duplicate",
-            }),
-            sends_failed: sends.get_or_create_owned(&SendLabels { outcome: "failed" }),
+            sends_stored: with_outcome("stored"),
+            sends_duplicate: with_outcome("duplicate"),
+            sends_rejected: with_outcome("rejected"),
+            sends_failed: with_outcome("failed"),
             sends,
+            send_duration: DurationHistogram::default(),
             resyncs: Family::default(),
             disconnects: Family::default(),
             calls: Family::default(),
+            calls_failed: Counter::default(),
+            call_duration: Family::default(),
             calls_answered: Counter::default(),
             server_errors: Counter::default(),
         }
@@ -126,13 +161,25 @@ impl GatewayMetrics {
         registry.register("sessions", "Open Connect streams", self.sessions.clone());
         registry.register(
             "sends",
-            "Messages sent on streams, by outcome",
+            "Messages sent on streams or with SendMessage, by outcome",
             self.sends.clone(),
+        );
+        registry.register_with_unit(
+            "send_duration",
+            "Time from the receipt of a message to its acknowledgement, in seconds",
+            Unit::Seconds,
+            self.send_duration.clone(),
         );
         registry.register(
             "deliveries",
             "Inbox entries queued to streams",
             self.deliveries.clone(),
+        );
+        registry.register_with_unit(
+            "delivery_duration",
+            "Time from the proposal of a message until it is queued to a recipient's streams, in seconds",
+            Unit::Seconds,
+            self.delivery_duration.clone(),
         );
         registry.register(
             "room_messages_skipped",
@@ -154,6 +201,17 @@ impl GatewayMetrics {
             "Unary calls, by method and status code",
             self.calls.clone(),
         );
+        registry.register(
+            "calls_failed",
+            "Unary calls that the cluster could not serve",
+            self.calls_failed.clone(),
+        );
+        registry.register_with_unit(
+            "call_duration",
+            "Duration of a successful unary call without the wait of Sync, by method, in seconds",
+            Unit::Seconds,
+            self.call_duration.clone(),
+        );
         registry.register_with_unit(
             "out",
             "Data written to streams, in bytes",
@@ -167,7 +225,7 @@ impl GatewayMetrics {
         );
     }
 
-    /// The number of messages sent on this node's streams and stored.
+    /// The number of messages that were sent to this node and stored.
     pub fn sends_stored(&self) -> u64 {
         self.sends_stored.get()
     }
@@ -182,6 +240,7 @@ impl GatewayMetrics {
         let sends = [
             &self.sends_stored,
             &self.sends_duplicate,
+            &self.sends_rejected,
             &self.sends_failed,
         ];
         sends.map(Counter::get).iter().sum::<u64>() + self.calls_answered.get()
@@ -192,17 +251,27 @@ impl GatewayMetrics {
         self.server_errors.get()
     }
 
-    /// Counts a failed send or call.
-    pub(super) fn failed(&self, code: Code) {
-        if is_server_error(code) {
-            self.server_errors.inc();
-        }
+    /// Counts an acknowledged send.
+    pub(super) fn send_acknowledged(&self, is_duplicate: bool) {
+        match is_duplicate {
+            true => self.sends_duplicate.inc(),
+            false => self.sends_stored.inc(),
+        };
     }
 
-    /// Counts a request that was rejected because its shard does not answer. Its status code
-    /// alone does not count as a server error.
-    pub(super) fn shard_unreachable(&self) {
-        self.server_errors.inc();
+    /// Counts a send that gets an error. `timeout` is the caller's deadline.
+    pub(super) fn send_error(&self, error: &RequestError, timeout: Option<Duration>) {
+        match is_failure(error, timeout) {
+            true => self.sends_failed.inc(),
+            false => self.sends_rejected.inc(),
+        };
+        self.count_server_error(error, timeout);
+    }
+
+    fn count_server_error(&self, error: &RequestError, timeout: Option<Duration>) {
+        if is_server_error(error, timeout) {
+            self.server_errors.inc();
+        }
     }
 
     pub(super) fn resync(&self, reason: ResyncReason) {
@@ -217,45 +286,96 @@ impl GatewayMetrics {
             .inc();
     }
 
-    /// Counts a call. `method` is a method of the service, `timeout` the caller's deadline.
-    pub(super) fn call(&self, method: &'static str, code: Code, timeout: Option<Duration>) {
-        self.calls_answered.inc();
-        let was_hurried = timeout.is_some_and(|timeout| timeout < FAIR_TIMEOUT);
-        if code != Code::DeadlineExceeded || !was_hurried {
-            self.failed(code);
+    /// Counts a successful call. The handler of a send counts its outcome, which only it knows.
+    pub(super) fn call_succeeded(&self, method: &'static str, took: Duration) {
+        self.count_call(method, Code::Ok);
+        if method == SEND_METHOD {
+            self.send_duration.observe(took, 1);
         }
-        self.calls
-            .get_or_create(&CallLabels {
-                method,
-                code: code_name(code),
-            })
-            .inc();
+        if method != SYNC_METHOD {
+            self.call_took(method, took);
+        }
+    }
+
+    /// Records the duration of a successful call.
+    pub(super) fn call_took(&self, method: &'static str, took: Duration) {
+        let labels = MethodLabels { method };
+        self.call_duration.get_or_create(&labels).observe(took, 1);
+    }
+
+    /// Counts a call that gets an error. `timeout` is the caller's deadline.
+    pub(super) fn call_error(
+        &self,
+        method: &'static str,
+        error: &RequestError,
+        timeout: Option<Duration>,
+    ) {
+        self.count_call(method, Code::from_i32(error.code));
+        if is_failure(error, timeout) {
+            self.calls_failed.inc();
+        }
+        match method {
+            SEND_METHOD => self.send_error(error, timeout),
+            _ => self.count_server_error(error, timeout),
+        }
+    }
+
+    fn count_call(&self, method: &'static str, code: Code) {
+        if method != SEND_METHOD {
+            self.calls_answered.inc();
+        }
+        let code = code_name(code);
+        self.calls.get_or_create(&CallLabels { method, code }).inc();
     }
 }
 
-/// Whether a status code means that this node or a shard failed. `UNAVAILABLE` does not: a node
-/// that is shutting down returns it too.
-const fn is_server_error(code: Code) -> bool {
-    matches!(
-        code,
-        Code::Internal | Code::Unknown | Code::DataLoss | Code::DeadlineExceeded
-    )
+/// Whether an error means that this node or a shard failed.
+fn is_server_error(error: &RequestError, timeout: Option<Duration>) -> bool {
+    match Code::from_i32(error.code) {
+        Code::Internal | Code::Unknown | Code::DataLoss => true,
+        Code::DeadlineExceeded => timeout.is_none_or(|timeout| timeout >= FAIR_TIMEOUT),
+        _ => error.reason == Reason::NoLeader.name(),
+    }
+}
+
+/// Whether the cluster could not serve a valid request. Such errors use up the error budget. A
+/// drain, a standby or a split only sends the client elsewhere.
+fn is_failure(error: &RequestError, timeout: Option<Duration>) -> bool {
+    let unavailable = [
+        Reason::Overloaded,
+        Reason::ReviewUnavailable,
+        Reason::MediaUnavailable,
+        Reason::ColdTierUnavailable,
+    ];
+    let limit = error.metadata.get("limit");
+    is_server_error(error, timeout)
+        || unavailable
+            .map(Reason::name)
+            .contains(&error.reason.as_str())
+        || limit.is_some_and(|limit| CAPACITY_LIMITS.contains(&limit.as_str()))
 }
 
 #[cfg(test)]
 mod tests {
+    use carillon_base::error::Failure;
+
     use super::*;
+
+    fn error(reason: Reason) -> RequestError {
+        Failure::new(reason, "").into_request_error(0)
+    }
 
     #[test]
     fn metrics_are_exported_by_name() {
         let metrics = GatewayMetrics::default();
         let mut registry = Registry::default();
         metrics.register(&mut registry);
-        metrics.sends_stored.inc();
+        metrics.send_acknowledged(false);
+        metrics.call_succeeded("SendMessage", Duration::from_millis(30));
         metrics.resync(ResyncReason::SlowConsumer);
         metrics.disconnect(DisconnectReason::Replaced);
-        metrics.call("SendMessage", Code::NotFound, None);
-        metrics.call("Sync", Code::Internal, None);
+        metrics.call_error("SendMessage", &error(Reason::ConversationNotFound), None);
+        metrics.call_error("Sync", &error(Reason::Internal), None);
         assert_eq!((metrics.requests(), metrics.server_errors()), (3, 1));
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry)
@@ -266,6 +386,11 @@ mod tests {
             "gateway_resyncs_total{reason=\"slow_consumer\"} 1",
             "gateway_disconnects_total{reason=\"replaced\"} 1",
             "gateway_calls_total{method=\"SendMessage\",code=\"NOT_FOUND\"} 1",
+            "gateway_sends_total{outcome=\"rejected\"} 1",
+            "gateway_calls_failed_total 1",
+            "gateway_send_duration_seconds_bucket{le=\"0.05\"} 1",
+            "gateway_call_duration_seconds_count{method=\"SendMessage\"} 1",
+            "gateway_delivery_duration_seconds_count 0",
             "gateway_out_bytes_total 0",
             "gateway_server_errors_total 1",
         ] {
@@ -274,11 +399,35 @@ mod tests {
     }
 
     #[test]
+    fn only_errors_of_the_cluster_are_failures() {
+        let limited = |limit| Failure::rate_limited(limit, 1, 2).into_request_error(0);
+        assert!(is_failure(&error(Reason::NoLeader), None));
+        assert!(is_failure(&error(Reason::Overloaded), None));
+        assert!(is_failure(&limited(disk::RESERVE_LIMIT), None));
+        assert!(!is_failure(&limited("sends_in_flight_max"), None));
+        assert!(!is_failure(&error(Reason::Draining), None));
+        assert!(!is_failure(&error(Reason::Muted), None));
+    }
+
+    #[test]
+    fn wait_of_sync_is_not_measured() {
+        let metrics = GatewayMetrics::default();
+        metrics.call_succeeded(SYNC_METHOD, Duration::from_secs(30));
+        let method = SYNC_METHOD;
+        assert!(
+            metrics
+                .call_duration
+                .get(&MethodLabels { method })
+                .is_none()
+        );
+    }
+
+    #[test]
     fn short_deadline_is_not_a_server_error() {
         let metrics = GatewayMetrics::default();
         for (timeout_ms, errors) in [(Some(5), 0), (Some(3_000), 1), (None, 2)] {
             let timeout = timeout_ms.map(Duration::from_millis);
-            metrics.call("Sync", Code::DeadlineExceeded, timeout);
+            metrics.call_error("Sync", &error(Reason::Timeout), timeout);
             assert_eq!(metrics.server_errors(), errors, "{timeout:?}");
         }
     }

@@ -233,7 +233,14 @@ impl Service<Request<Body>> for ChatService {
         });
         let (caller, meter) = match admitted {
             Ok(admitted) => admitted,
-            Err(failure) => return Box::pin(ready(Ok(failure.into_status().into_http()))),
+            Err(failure) => {
+                let status = failure.into_status();
+                if let Some(method) = method.filter(|_| !is_connect(method)) {
+                    let error = error::stream_error(&status);
+                    self.gateway.metrics.call_error(method.name(), &error, None);
+                }
+                return Box::pin(ready(Ok(status.into_http())));
+            }
         };
         if is_connect(method) {
             let response = connect(&self.gateway, caller, request);
@@ -301,18 +308,18 @@ pub(super) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     parse_timeout(timeout.to_str().ok()?)
 }
 
-/// Runs a call, adds a reason to its error, and counts its outcome.
+/// Runs a call, adds a reason to its error, and records its outcome and duration.
 pub(super) async fn counted(
     metrics: Arc<GatewayMetrics>,
     (method, timeout): (Option<&'static str>, Option<Duration>),
     call: impl Future<Output = Result<Response<Body>, Infallible>>,
 ) -> Result<Response<Body>, Infallible> {
+    let began = Instant::now();
     let response = with_reason(call.await?);
     if let Some(method) = method {
-        let code = code(&response);
-        metrics.call(method, code, timeout);
-        if code == Code::Unavailable && reason(&response) == Reason::NoLeader.name() {
-            metrics.shard_unreachable();
+        match response.extensions().get::<Status>() {
+            Some(status) => metrics.call_error(method, &error::stream_error(status), timeout),
+            None => metrics.call_succeeded(method, began.elapsed()),
         }
     }
     Ok(response)
@@ -362,12 +369,6 @@ pub fn unknown_call() -> Response<Body> {
         .into_http()
 }
 
-/// The `ErrorInfo` reason of a failed call; empty if it has none.
-fn reason(response: &Response<Body>) -> String {
-    let status = response.extensions().get::<Status>();
-    status.map(error::reason).unwrap_or_default()
-}
-
 /// The status code of a response that has only headers; OK if it has a body.
 pub fn code(response: &Response<Body>) -> Code {
     let status = response.headers().get(Status::GRPC_STATUS);
@@ -377,6 +378,12 @@ pub fn code(response: &Response<Body>) -> Code {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The `ErrorInfo` reason of a failed call; empty if it has none.
+    fn reason(response: &Response<Body>) -> String {
+        let status = response.extensions().get::<Status>();
+        status.map(error::reason).unwrap_or_default()
+    }
 
     #[test]
     fn response_contains_reason_of_failure() {

@@ -27,7 +27,7 @@ use crate::budget::{Charge, Permit};
 use crate::frames::Entry;
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
 use crate::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
-use carillon_base::error::{Failure, Reason};
+use carillon_base::error::Failure;
 use carillon_base::trace::Tracer;
 use carillon_routing::operation::{
     CommandResult, CommandSink, OperationError, RequestContext, typed_reply,
@@ -268,21 +268,16 @@ impl Session {
 
     /// Queues the answer to a send that was counted.
     pub fn finish_send(&self, request_id: u64, result: Result<SendAck, Failure>) {
-        let counter = match &result {
-            Ok(sent) if sent.duplicate => &self.metrics.sends_duplicate,
-            Ok(_) => &self.metrics.sends_stored,
-            Err(failure) => {
-                self.metrics.failed(failure.code());
-                if failure.reason == Reason::NoLeader {
-                    self.metrics.shard_unreachable();
-                }
-                &self.metrics.sends_failed
-            }
-        };
-        counter.inc();
         let frame = match result {
-            Ok(sent) => Frame::SendAck(sent),
-            Err(failure) => Frame::Error(failure.into_request_error(request_id)),
+            Ok(sent) => {
+                self.metrics.send_acknowledged(sent.duplicate);
+                Frame::SendAck(sent)
+            }
+            Err(failure) => {
+                let error = failure.into_request_error(request_id);
+                self.metrics.send_error(&error, None);
+                Frame::Error(error)
+            }
         };
         let closed = self.change(|queue| {
             queue.finish_send(frame);
@@ -352,6 +347,18 @@ impl Session {
             ..End::orderly()
         };
         self.disconnect(DisconnectReason::DeviceRemoved, end, false);
+    }
+
+    /// Ends the stream because the history generation has changed. The client repeats its
+    /// unanswered sends.
+    pub fn history_changed(&self, reconnect_after_ms: u32) {
+        let reason = DisconnectReason::HistoryChanged;
+        let message = "the history generation has changed; connect again";
+        let end = End {
+            disconnect: Some(disconnect_frame(reason, message, reconnect_after_ms)),
+            ..End::orderly()
+        };
+        self.disconnect(reason, end, false);
     }
 
     /// Ends the stream because the client sent nothing for too long. Queued frames are discarded.
@@ -470,6 +477,9 @@ impl CommandSink for Session {
         if let Some(tracer) = &self.tracer {
             trace_send(tracer, context.at, &result);
         }
+        if result.is_ok() {
+            self.metrics.send_duration.observe(context.at.elapsed(), 1);
+        }
         let ack = |sent: MessageSent| SendAck {
             request_id: context.request,
             seq: sent.seq.0,
@@ -512,6 +522,7 @@ fn disconnect_frame(
         DisconnectReason::ProtocolError => disconnect::Reason::ProtocolError,
         DisconnectReason::CredentialInvalid => disconnect::Reason::CredentialInvalid,
         DisconnectReason::DeviceRemoved => disconnect::Reason::DeviceRemoved,
+        DisconnectReason::HistoryChanged => disconnect::Reason::HistoryChanged,
     };
     let message = if reason == disconnect::Reason::Draining {
         "this node is draining or shutting down; connect to another node"

@@ -213,6 +213,13 @@ impl Subscriptions {
         }
     }
 
+    /// Removes the ends of timelines, which may have moved back.
+    pub fn history_changed(&self) {
+        for id in self.timelines.rewind() {
+            self.mark(Topic::Timeline(id));
+        }
+    }
+
     /// Marks a user whose listeners have changed.
     pub fn listeners_changed(&self, user: UserId) {
         self.mark(Topic::Inbox(user));

@@ -241,6 +241,17 @@ impl Timelines {
         reset
     }
 
+    /// Starts over with all groups, and removes their ends: a group would drop new entries with
+    /// positions that it has seen. Returns the groups: they must be refreshed.
+    pub fn rewind(&self) -> Vec<ConversationId> {
+        let mut state = self.state.lock();
+        for group in state.groups.values_mut() {
+            group.reset();
+            group.last_seq = Seq(0);
+        }
+        state.groups.keys().cloned().collect()
+    }
+
     /// Passes the next entry of a group to the streams of its subscribers.
     pub fn on_update(&self, update: &TimelineUpdate) -> StaleSubscriptions {
         let mut state = self.state.lock();

@@ -38,6 +38,8 @@ pub struct JobContext {
     pub identity: Arc<Identity>,
     /// The cold tier, if one is configured.
     pub cold: Option<Arc<ColdTier>>,
+    /// Whether clients can upload files.
+    pub has_uploads: bool,
     /// The log archive's progress for the shards of this node.
     pub archive: Arc<Archive>,
     /// The gateway, for queries to several shards.

@@ -158,7 +158,7 @@ impl<E: LogEntry> LogEngine<E> {
         scrub.step(&self.owner.shared.segments, bytes_max)
     }
 
-    /// Returns the current counters.
+    /// Returns the current counters. Does not block while the disk hangs.
     pub fn stats(&self) -> LogStats {
         let shared = &self.owner.shared;
         let (queue_bytes, queue_requests) = shared.queue.depth();

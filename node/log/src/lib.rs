@@ -26,6 +26,7 @@ pub mod failpoint;
 mod format;
 mod group;
 mod group_log;
+pub mod histogram;
 mod index;
 mod options;
 mod poison;

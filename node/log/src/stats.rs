@@ -1,17 +1,20 @@
 //! Counters of the log. The writer thread and the groups update them, the metrics read them.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::histogram::{Histogram, HistogramCounts};
 
 /// The log's counters at one time. Totals count from the opening of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogStats {
-    /// `fdatasync` calls on segments.
-    pub syncs: u64,
-    /// Time spent in `fdatasync` calls, in microseconds.
-    pub sync_micros: u64,
-    /// Duration of the longest `fdatasync` call, in microseconds.
-    pub sync_micros_max: u64,
+    /// Durations of the `fdatasync` calls on segments.
+    pub syncs: HistogramCounts,
+    /// How long the writer has worked on its current batch, including a switch of the segment. Zero
+    /// while it is idle. It grows while the disk hangs.
+    pub write_pending_for: Duration,
     /// Requests of groups that became durable.
     pub requests: u64,
     /// Appended entries that became durable.
@@ -38,9 +41,9 @@ pub struct LogStats {
 
 #[derive(Default)]
 pub(crate) struct Counters {
-    pub(crate) syncs: AtomicU64,
-    pub(crate) sync_micros: AtomicU64,
-    pub(crate) sync_micros_max: AtomicU64,
+    pub(crate) syncs: Histogram,
+    /// When the writer started its current batch. Never locked during I/O.
+    writing_since: Mutex<Option<Instant>>,
     pub(crate) requests: AtomicU64,
     pub(crate) entries: AtomicU64,
     pub(crate) bytes: AtomicU64,
@@ -54,18 +57,19 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    pub(crate) fn synced(&self, took: Duration) {
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        self.syncs.fetch_add(1, Relaxed);
-        self.sync_micros.fetch_add(micros, Relaxed);
-        self.sync_micros_max.fetch_max(micros, Relaxed);
+    pub(crate) fn write_started(&self) {
+        *self.writing_since.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn writer_idle(&self) {
+        *self.writing_since.lock() = None;
     }
 
     pub(crate) fn read(&self, queue_bytes: u64, queue_requests: u64) -> LogStats {
+        let writing_since = *self.writing_since.lock();
         LogStats {
-            syncs: self.syncs.load(Relaxed),
-            sync_micros: self.sync_micros.load(Relaxed),
-            sync_micros_max: self.sync_micros_max.load(Relaxed),
+            syncs: self.syncs.counts(),
+            write_pending_for: writing_since.map_or(Duration::ZERO, |since| since.elapsed()),
             requests: self.requests.load(Relaxed),
             entries: self.entries.load(Relaxed),
             bytes: self.bytes.load(Relaxed),

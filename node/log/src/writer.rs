@@ -136,6 +136,7 @@ impl<E: LogEntry> Writer<E> {
                 .iter_mut()
                 .for_each(|request| request.complete(Err(self.shared.closed_error())));
         }
+        self.shared.counters.writer_idle();
         self.allocator.stop();
     }
 
@@ -146,6 +147,7 @@ impl<E: LogEntry> Writer<E> {
     ) -> Result<(), LogError> {
         let mut committed = Vec::new();
         loop {
+            self.shared.counters.writer_idle();
             let queue_state =
                 self.shared
                     .queue
@@ -186,6 +188,7 @@ impl<E: LogEntry> Writer<E> {
         requests: &mut Vec<Request<E>>,
         committed: Vec<CommittedValue<E>>,
     ) -> Result<(), LogError> {
+        self.shared.counters.write_started();
         if self.is_full() {
             self.rotate()?;
         } else if !self.hurried && self.offset >= self.options.segment_bytes / 2 {
@@ -336,7 +339,7 @@ impl<E: LogEntry> Writer<E> {
         point("log.before_sync")?;
         let begun = Instant::now();
         file.sync()?;
-        self.shared.counters.synced(begun.elapsed());
+        self.shared.counters.syncs.observe(begun.elapsed(), 1);
         point("log.after_sync")?;
         self.shared
             .counters

@@ -1,7 +1,7 @@
 //! What other nodes ask of this node as a whole. `carillon-node` implements it.
 
 use carillon_control::map::{Merge, SupportedVersions};
-use carillon_core::ids::{ReplicaId, ShardId};
+use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_proto::admin::{ClockState, GetDrainRequest, GetDrainResponse};
 use carillon_proto::internal::StatusResponse;
 use carillon_raft::LogEnd;
@@ -43,6 +43,13 @@ pub trait NodeControl: Send + Sync + 'static {
         &self,
         shard: ShardId,
     ) -> BoxFuture<'_, anyhow::Result<Option<(ReplicaId, LogEnd)>>>;
+
+    /// Makes this node the only voter of the meta group, without the `lost` nodes. Continues
+    /// if the result is dropped, and after a restart.
+    ///
+    /// # Errors
+    /// When the request cannot be stored.
+    fn recover_meta_group(&self, lost: Vec<NodeId>) -> BoxFuture<'_, anyhow::Result<()>>;
 
     /// Stops this process for a restart. Returns false if `boot_id` names another process.
     fn request_restart(&self, boot_id: u64) -> bool;

@@ -22,16 +22,15 @@ use carillon_proto::internal::{
     BackupCommand, BackupEvent, ChangeReplicasRequest, ChangeReplicasResponse, ChecksumRequest,
     ChecksumResponse, FlushRequest, FlushResponse, GetLastLogPositionRequest,
     GetLastLogPositionResponse, IdentifyRequest, IdentifyResponse, InstallSnapshotResponse,
-    JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse, Packet, RestartRequest,
-    RestartResponse, SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest,
-    StatusResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest,
-    UpdateAccountResponse,
+    JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse, Packet,
+    RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
+    SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
 use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::convert::{
     log_position_from_proto, log_position_to_proto, replica_from_proto,
 };
-use carillon_routing::join::REPLACEMENT_KEY;
 use carillon_shard::Replica;
 use carillon_shard::merge::MergeStepError;
 use futures_util::{Stream, StreamExt};
@@ -347,6 +346,17 @@ impl Peer for PeerService {
         }))
     }
 
+    async fn recover_meta_group(
+        &self,
+        request: Request<RecoverMetaGroupRequest>,
+    ) -> Result<Response<RecoverMetaGroupResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        let lost = request.lost_node_ids.into_iter().map(NodeId).collect();
+        let recovered = self.node.recover_meta_group(lost).await;
+        recovered.map_err(|error| Status::unavailable(format!("{error:#}")))?;
+        Ok(Response::new(RecoverMetaGroupResponse {}))
+    }
+
     async fn restart(
         &self,
         request: Request<RestartRequest>,
@@ -358,7 +368,6 @@ impl Peer for PeerService {
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let is_replacement = request.metadata().contains_key(REPLACEMENT_KEY);
         let request = request.into_inner();
         let meta = self.peers.cluster.meta();
         if !meta.exists() {
@@ -376,7 +385,7 @@ impl Peer for PeerService {
         {
             return Err(Status::failed_precondition(why));
         }
-        let token = if is_replacement {
+        let token = if !request.damage.is_empty() {
             let mut statuses = self.jobs.calls.statuses().await;
             statuses.insert(self.peers.cluster.me(), Some(self.node.status()));
             replacement::check(&request, &meta, &statuses)?;
@@ -395,6 +404,7 @@ impl Peer for PeerService {
                 capacity_bytes: request.capacity_bytes,
             },
             token,
+            damage: request.damage,
             at: clock::now(),
         };
         let deadline = tokio::time::Instant::now() + JOIN_TIMEOUT;

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use crate::admin::{
-    DrainPhase, MergePhase, MergeReason, MovePhase, MoveReason, NodeState, SplitReason,
+    DrainPhase, Health, MergePhase, MergeReason, MovePhase, MoveReason, NodeState, Problem,
+    ProblemKind, Severity, SplitReason,
 };
 
 macro_rules! display_without_prefix {
@@ -22,12 +23,36 @@ macro_rules! display_without_prefix {
 
 display_without_prefix! {
     DrainPhase: "DRAIN_PHASE_",
+    Health: "HEALTH_",
     MergePhase: "MERGE_PHASE_",
     MergeReason: "MERGE_REASON_",
     MovePhase: "MOVE_PHASE_",
     MoveReason: "MOVE_REASON_",
     NodeState: "NODE_STATE_",
+    Severity: "SEVERITY_",
     SplitReason: "SPLIT_REASON_",
+}
+
+impl ProblemKind {
+    /// The name in metrics, such as `NodeDown`. Alerts and runbooks put `Carillon` before it.
+    pub fn name(self) -> String {
+        format!("{self:?}")
+    }
+}
+
+impl Problem {
+    /// Creates a problem with the runbook of its kind, and without nodes and shards.
+    pub fn new(kind: ProblemKind, severity: Severity, message: String, action: &str) -> Self {
+        Self {
+            kind: kind.into(),
+            severity: severity.into(),
+            node_ids: Vec::new(),
+            shard_ids: Vec::new(),
+            message,
+            action: action.to_owned(),
+            runbook: format!("docs/runbooks/Carillon{}.md", kind.name()),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -38,5 +63,14 @@ mod tests {
     fn enum_value_is_shown_in_words() {
         assert_eq!(MovePhase::CatchingUp.to_string(), "catching up");
         assert_eq!(format!("{:>7}", NodeState::Lost), "   lost");
+    }
+
+    #[test]
+    fn each_kind_of_problem_has_a_runbook() {
+        for kind in (1..).map_while(|number| ProblemKind::try_from(number).ok()) {
+            let runbook = Problem::new(kind, Severity::Info, String::new(), "").runbook;
+            let path = std::path::Path::new("../..").join(&runbook);
+            assert!(path.exists(), "{runbook} is missing");
+        }
     }
 }

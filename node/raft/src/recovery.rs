@@ -148,7 +148,12 @@ async fn recover_log(
     let Some(last) = stored.max(applied) else {
         return Ok(None);
     };
-    if last.leader_id.node_id == replica {
+    // The meta group's replica keeps its id, so the last leader alone shows no earlier call.
+    let end = log.try_get_log_entries(last.index..last.index + 1).await?;
+    if let Some(EntryPayload::Membership(membership)) = end.first().map(|entry| &entry.payload)
+        && membership.voter_ids().eq([replica])
+        && last.leader_id.node_id == replica
+    {
         return Ok(Some(position_of(&last)));
     }
     let voted = log.read_vote().await?;

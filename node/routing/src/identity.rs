@@ -87,6 +87,12 @@ pub enum IdentityError {
         /// The cluster id.
         cluster: String,
     },
+    /// The meta group was recovered without this node.
+    #[error("the cluster was recovered without node {node}, and does not accept its data")]
+    Revoked {
+        /// The node id.
+        node: u64,
+    },
     /// The node's data is older than what a peer has seen of it.
     #[error("node {peer} rejects this node: {conflict}")]
     Rollback {
@@ -151,7 +157,7 @@ impl IdentityError {
     /// Whether the node has lost data that the cluster relies on.
     pub fn is_damage(&self) -> bool {
         match self {
-            Self::LostDisk { .. } | Self::Rollback { .. } => true,
+            Self::LostDisk { .. } | Self::Revoked { .. } | Self::Rollback { .. } => true,
             Self::Store(error) => error.is_damage(),
             _ => false,
         }
@@ -534,6 +540,10 @@ impl Identity {
         if answer.removed {
             let directory = config.data_dir.display().to_string();
             return Err(IdentityError::Removed { node, directory });
+        }
+        let known = &answer.known_identity;
+        if answer.cluster_id == cluster && !known.is_empty() && *known != self.own.identity {
+            return Err(IdentityError::Revoked { node });
         }
         let handshake = Handshake::of(response.metadata()).filter(|_| answer.cluster_id == cluster);
         match handshake.map_or(Ok(()), |one| watermarks.check_own(self.own.node_id, &one)) {

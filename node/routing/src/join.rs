@@ -9,12 +9,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use carillon_base::damage::Damage;
+use carillon_control::map::NODE_TEXT_BYTES_MAX;
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{JoinRequest, JoinResponse};
 use carillon_store::Store;
-use tonic::metadata::MetadataValue;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 use crate::dial::Dialer;
 use crate::identity::{
@@ -23,8 +24,6 @@ use crate::identity::{
 };
 use carillon_config::{Config, Join};
 
-/// The metadata key of a request to replace the node at the caller's address.
-pub const REPLACEMENT_KEY: &str = "carillon-replacement";
 /// Interval between rounds of asking the configured peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of each call, in which the meta group commits the new node.
@@ -93,7 +92,11 @@ impl Admission {
 ///
 /// # Errors
 /// When the cluster rejects this node, or has no other.
-pub async fn join_as_replacement(config: &Config, dialer: &Dialer) -> Result<Admission, JoinError> {
+pub async fn join_as_replacement(
+    config: &Config,
+    dialer: &Dialer,
+    damage: &Damage,
+) -> Result<Admission, JoinError> {
     let initial = config.initial_peers.iter();
     let initial = initial.filter(|peer| peer.node_id != config.node_id);
     let mut peers: Vec<_> = initial.map(|peer| peer.peer_address.clone()).collect();
@@ -102,11 +105,18 @@ pub async fn join_as_replacement(config: &Config, dialer: &Dialer) -> Result<Adm
         return Err(JoinError::NoPeers);
     }
     let identity = random_id();
-    let answer = ask_all(dialer, &peers, &join_request(config, &identity)).await?;
+    let request = JoinRequest {
+        damage: match damage.0.floor_char_boundary(NODE_TEXT_BYTES_MAX) {
+            0 => "unknown damage".to_owned(),
+            end => damage.0[..end].to_owned(),
+        },
+        ..join_request(config, &identity)
+    };
+    let answer = ask_all(dialer, &peers, &request).await?;
     Ok(Admission { identity, answer })
 }
 
-/// A request without a token, as a replacement sends it.
+/// A request without a token and without damage.
 fn join_request(config: &Config, identity: &str) -> JoinRequest {
     let (own, supported) = (config.node_info(identity), config.supported());
     JoinRequest {
@@ -114,6 +124,7 @@ fn join_request(config: &Config, identity: &str) -> JoinRequest {
         cluster_version_max: supported.max.0,
         cluster_name: config.cluster_name.clone(),
         join_token: String::new(),
+        damage: String::new(),
         identity: own.identity,
         client_address: own.client_address,
         peer_address: own.peer_address,
@@ -173,12 +184,7 @@ async fn ask(dialer: &Dialer, peer: &str, request: &JoinRequest) -> Result<JoinR
     };
     let response = async {
         let channel = dialer.connect(peer).await.map_err(unreachable)?;
-        let mut call = Request::new(request.clone());
-        if request.join_token.is_empty() {
-            let value = MetadataValue::from_static("true");
-            call.metadata_mut().insert(REPLACEMENT_KEY, value);
-        }
-        let answer = PeerClient::new(channel).join(call).await?;
+        let answer = PeerClient::new(channel).join(request.clone()).await?;
         Ok(answer.into_inner())
     };
     let answered = tokio::time::timeout(IDENTIFY_TIMEOUT, response).await;

@@ -201,6 +201,7 @@ impl Router {
         let query = internal::RehydrateQuery {
             conversation_id: conversation.as_str().to_owned(),
             last_seq: last.0,
+            ..Default::default()
         };
         let answer = self.query(conversation.slot(), query, deadline).await?;
         Ok(answer.is_ok())

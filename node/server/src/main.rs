@@ -38,6 +38,9 @@ struct Arguments {
     /// Check the configuration, certificates and keys, and exit
     #[arg(long)]
     check: bool,
+    /// Like --check, and try each object store
+    #[arg(long)]
+    check_stores: bool,
     /// Like --check, and look for the backup of [restore]
     #[arg(long)]
     check_restore: bool,
@@ -82,9 +85,12 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         Mode::Production
     };
-    if arguments.check || arguments.check_restore {
+    if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
         carillon_base::security::Security::load(&config)?;
+        if arguments.check_stores {
+            check_stores(&config)?;
+        }
         if arguments.check_restore {
             check_restore(&config, arguments.disk_bytes)?;
         }
@@ -121,6 +127,15 @@ fn main() -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+fn check_stores(config: &Config) -> anyhow::Result<()> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build()?;
+    let checked = runtime.block_on(carillon_base::objects::check_stores(config));
+    // Dropping the runtime would wait for a DNS query that hangs.
+    runtime.shutdown_background();
+    checked
 }
 
 fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()> {

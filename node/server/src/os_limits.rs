@@ -1,5 +1,5 @@
 //! The limits of the operating system under which a node cannot run. It would fail later, and with
-//! an error that does not name the limit, so it refuses to start.
+//! an error that does not name the limit, so it does not start.
 //!
 //! Has no state.
 
@@ -30,7 +30,7 @@ const LIMITS: [Limit; 6] = [
     ),
     limit(Resource::Nproc, "threads", 'u', "NPROC", Some(THREADS_MIN)),
     // The kernel ends the process when it reaches one of these. A node cannot plan for them: it
-    // runs for ever, receives files of any size, and reserves far more memory than it uses.
+    // runs permanently, receives files of any size, and reserves far more memory than it uses.
     limit(Resource::Cpu, "CPU time", 't', "CPU", None),
     limit(Resource::Fsize, "file size", 'f', "FSIZE", None),
     limit(Resource::As, "virtual memory", 'v', "AS", None),

@@ -1,4 +1,4 @@
-//! A single node on an unfriendly machine: it serves, or it refuses to start and says what to do.
+//! A single node on an unfriendly machine: it serves, or it does not start and says what to do.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -44,7 +44,7 @@ impl Machine {
         Self { directory, http }
     }
 
-    /// Starts the node after a shell command. Nobody reads its standard error.
+    /// Starts the node after a shell command. No process reads its standard error.
     fn start(&self, before: &str) -> Process {
         let script = format!("{before} && exec \"$0\" --dev --config node.toml");
         let mut command = Command::new("bash");
@@ -54,7 +54,7 @@ impl Machine {
     }
 
     /// Starts the node, and returns its log once it has failed.
-    fn refusal(&self, before: &str) -> String {
+    fn start_error(&self, before: &str) -> String {
         let (mut node, mut log) = (self.start(before), String::new());
         until("the node exits", || node.0.try_wait().unwrap().is_some());
         assert!(!node.0.wait().unwrap().success());
@@ -111,7 +111,7 @@ fn node_serves_and_counts_lines_when_standard_error_is_full_or_closed() {
 fn node_raises_soft_limits_and_names_the_hard_ones_that_are_too_low() {
     let machine = Machine::new();
     for limit in ["n 64", "u 64", "t 600", "f 1024", "v 8000000", "d 8000000"] {
-        let log = machine.refusal(&format!("ulimit -{limit}"));
+        let log = machine.start_error(&format!("ulimit -{limit}"));
         assert!(log.contains(&format!("`ulimit -{}`", &limit[..1])), "{log}");
     }
     let _node = machine.start("ulimit -n 512 && ulimit -S -n 64 -f 1 -t 1");
@@ -131,7 +131,7 @@ fn single_node_with_truncated_log_starts_only_if_the_loss_is_accepted() {
     // The process may have been killed during its last write, which then counts as torn.
     bytes[last - 1024..].fill(0);
     fs::write(&segment, &bytes).unwrap();
-    let log = machine.refusal("true");
+    let log = machine.start_error("true");
     assert!(log.contains("Damaged data"), "{log}");
     assert!(fs::read(&segment).unwrap() == bytes);
     for before in ["export CARILLON_ACCEPT_DATA_LOSS=true", "true"] {

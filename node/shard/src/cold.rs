@@ -5,12 +5,15 @@
 
 use std::sync::Arc;
 
+use carillon_base::clock;
 use carillon_core::command::Rehydrate;
-use carillon_core::read::{RehydratedRanges, TieredView, offloaded_range_at};
+use carillon_core::offloading::{MessageRangeValue, OffloadedRange};
+use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at};
+use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::internal::{
     self, Answer, OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery,
-    RewriteSegmentsAnswer, answer,
+    RewriteSegmentsAnswer, answer, query,
 };
 use carillon_store::ShardReader;
 use tokio::time::Instant;
@@ -39,8 +42,14 @@ pub async fn tiered_answer(
     cold: Option<&Arc<ColdTier>>,
     query: &Arc<internal::Query>,
 ) -> Result<Answer, AttemptError> {
-    let mut rehydrated = RehydratedRanges::default();
-    for _ in 0..ROUNDS_MAX {
+    // These queries serve many conversations at once, so they leave out lost messages.
+    let skips_lost = matches!(
+        query.kind,
+        Some(query::Kind::MessagesByRef(_) | query::Kind::MessagesBySender(_))
+    );
+    let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
+    let mut rounds = 0;
+    while rounds < ROUNDS_MAX {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
         let read = move || {
             let view = TieredView::new(&reader, &rehydrated);
@@ -48,8 +57,11 @@ pub async fn tiered_answer(
             let missing = view.missing();
             (answer, missing, rehydrated)
         };
-        let (answer, missing, had) = tokio::task::spawn_blocking(read).await.map_err(failed)?;
+        let (mut answer, missing, had) = tokio::task::spawn_blocking(read).await.map_err(failed)?;
         let Some(first) = missing.first() else {
+            if let Some(answer::Kind::MessagesBySender(page)) = &mut answer.kind {
+                page.ranges_lost = ranges_lost;
+            }
             return Ok(answer);
         };
         rehydrated = had;
@@ -60,17 +72,50 @@ pub async fn tiered_answer(
         let Some(cold) = cold else {
             return Ok(rejected(rejection));
         };
-        match cold.read(missing).await {
-            Ok(ranges) => ranges
-                .into_iter()
-                .for_each(|(range, values)| rehydrated.add(range, values)),
-            // The cold tier has logged the reason.
-            Err(_) => return Ok(rejected(rejection)),
+        // Lost ranges do not fill a page, so a round that skips one does not count.
+        let lost_before = ranges_lost;
+        for (index, (range, values)) in cold.read(missing).await.into_iter().enumerate() {
+            match values {
+                Ok(values) => rehydrated.add(range, values),
+                Err(error) if error.is_loss() && skips_lost => {
+                    ranges_lost += 1;
+                    rehydrated.add(range, Vec::new());
+                }
+                // It may only have been read ahead. If not, it is the first of a later round.
+                Err(_) if index > 0 => {}
+                // The cold tier has logged the reason.
+                Err(_) => return Ok(rejected(rejection)),
+            }
         }
+        rounds += usize::from(ranges_lost == lost_before);
     }
     Err(AttemptError::Failed(
         "the query needs too many ranges from the cold tier".to_owned(),
     ))
+}
+
+/// Deleted messages that replace those of a lost range. Each has the time of the next message that
+/// is known, because times never decrease. `None` if the object store does not answer.
+async fn tombstones(
+    reader: &ShardReader,
+    cold: &ColdTier,
+    lost: &OffloadedRange,
+) -> Option<Vec<MessageRangeValue>> {
+    let conversation = &lost.conversation;
+    let mut next = lost.last.next();
+    // The newest message of a conversation is never offloaded.
+    let next_at = loop {
+        if let Some(message) = read::message(reader, conversation, next) {
+            break message.at;
+        }
+        let range = offloaded_range_at(reader, conversation, next)?;
+        match cold.read_range(&range).await {
+            Ok(values) => break MessageRecord::decode(&values.first()?.value).ok()?.at,
+            Err(error) if error.is_loss() => next = range.last.next(),
+            Err(_) => return None,
+        }
+    };
+    Some(read::tombstones(reader, lost, next_at, clock::now()))
 }
 
 impl Replica {
@@ -86,19 +131,29 @@ impl Replica {
     /// Loads an offloaded range back into the shard's state.
     pub(super) async fn rehydrate(&self, query: &RehydrateQuery) -> Result<Answer, AttemptError> {
         let conversation = ConversationId::copied(&query.conversation_id).map_err(failed)?;
-        let back = || answered(answer::Kind::Rehydrate(RehydrateAnswer {}));
+        let back =
+            |messages_lost| answered(answer::Kind::Rehydrate(RehydrateAnswer { messages_lost }));
         let Some(range) = offloaded_range_at(&self.reader, &conversation, Seq(query.last_seq))
         else {
-            return Ok(back());
+            return Ok(back(0));
         };
         let last = range.last;
-        let values = match &self.services.cold {
-            Some(cold) => cold.read(vec![range]).await.ok(),
-            None => None,
+        let read = async {
+            let cold = self.services.cold.as_ref()?;
+            match cold.read_range(&range).await {
+                Err(error) if error.is_loss() && query.abandon_if_lost => {
+                    let values = tombstones(&self.reader, cold, &range).await?;
+                    Some((values.len() as u64, values))
+                }
+                values => Some((0, values.ok()?)),
+            }
         };
-        let Some((_, values)) = values.and_then(|mut values| values.pop()) else {
+        let Some((messages_lost, values)) = read.await else {
             return Ok(rejected(CommandError::Offloaded { conversation, last }));
         };
+        if query.dry_run {
+            return Ok(back(messages_lost));
+        }
         let command = Rehydrate {
             conversation,
             last,
@@ -106,7 +161,7 @@ impl Replica {
         };
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
         let done = self.services.router.command(&command, deadline);
-        done.await.map(|_| back()).map_err(failed)
+        done.await.map(|_| back(messages_lost)).map_err(failed)
     }
 
     /// Requests the compaction of segments with deleted messages. The answer says whether it is

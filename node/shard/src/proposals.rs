@@ -299,7 +299,9 @@ impl Replica {
         self.services.batcher.entry_ended();
         match outcome {
             ProposalOutcome::Applied(effects) => {
-                self.services.batcher.applied_after(proposed.elapsed());
+                let took = proposed.elapsed();
+                self.services.batcher.applied_after(took);
+                self.services.metrics.entry_applied(took);
                 let merge_pending = effects
                     .iter()
                     .any(|effect| effect.reply == Reply::MergePending);

@@ -238,6 +238,7 @@ mod tests {
         let event = v1::WebhookEvent {
             id: "message_created/team/1".to_owned(),
             event: Some(v1::webhook_event::Event::MessageCreated(Box::new(message))),
+            ..Default::default()
         };
         let outcome = client.post("id", &[event]).await;
         assert!(

@@ -29,6 +29,7 @@ pub fn message_created(
         event: Some(v1::webhook_event::Event::MessageCreated(Box::new(
             convert::message(conversation, seq, record),
         ))),
+        ..Default::default()
     }
 }
 
@@ -45,7 +46,27 @@ pub fn message_missed(
     v1::WebhookEvent {
         id: id.to_string(),
         event: Some(v1::webhook_event::Event::MessageMissed(Box::new(missed))),
+        ..Default::default()
     }
+}
+
+/// Gives an event its history generation, also at the end of its id. After a rewind, new events
+/// have the positions of lost ones, and the backend would drop them as duplicates.
+pub fn set_generation(event: &mut v1::WebhookEvent, generation: &str) {
+    if !generation.is_empty() {
+        event.id.push('/');
+        event.id.push_str(generation);
+        generation.clone_into(&mut event.history_generation);
+    }
+}
+
+/// Parses the id of a stored event. Returns it with its history generation, which may be empty.
+pub fn parse_id(id: &str) -> Option<(EventId, &str)> {
+    if let Some(event) = EventId::parse(id) {
+        return Some((event, ""));
+    }
+    let (event, generation) = id.rsplit_once('/')?;
+    Some((EventId::parse(event)?, generation))
 }
 
 /// Encodes the body of a request.
@@ -66,6 +87,22 @@ pub(super) fn json(kind: &MessageDescriptor, message: &impl Message) -> anyhow::
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn events_at_the_same_position_have_other_ids_in_other_generations() {
+        let bob = UserId::copied("bob").expect("an id");
+        for (generation, id) in [
+            ("a-1", "message_missed/bob/9/a-1"),
+            ("2", "message_missed/bob/9/2"),
+            ("", "message_missed/bob/9"),
+        ] {
+            let mut event = message_missed(&bob, InboxSeq(9), v1::MissedMessage::default());
+            let stored = EventId::parse(&event.id).expect("an id");
+            set_generation(&mut event, generation);
+            assert_eq!((&*event.id, &*event.history_generation), (id, generation));
+            assert_eq!(parse_id(id), Some((stored, generation)));
+        }
+    }
 
     #[test]
     fn events_are_encoded_as_json_with_plain_numbers() {

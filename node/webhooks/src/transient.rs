@@ -12,6 +12,7 @@ use prometheus_client::registry::Registry;
 use tokio::sync::mpsc;
 
 use crate::client::{PostOutcome, WebhookClient};
+use crate::events::set_generation;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 
 /// Maximum number of waiting events; further ones are dropped.
@@ -73,40 +74,42 @@ impl TransientEvents {
         }))
     }
 
-    /// Sends a user's new read position.
-    pub fn read(&self, read: v1::ReadPosition) {
+    /// Sends a user's new read position. `generation` is the cluster's history generation.
+    pub fn read(&self, read: v1::ReadPosition, generation: &str) {
         if self.reads {
             let (user, conversation, seq) = (&read.user_id, &read.conversation_id, read.read_seq);
             let id = format!("message_read/{user}/{conversation}/{seq}");
-            self.add(id, Event::MessageRead(read));
+            self.add(id, Event::MessageRead(read), generation);
         }
     }
 
     /// Sends that a device has connected or disconnected.
-    pub fn presence(&self, device: v1::DevicePresence) {
+    pub fn presence(&self, device: v1::DevicePresence, generation: &str) {
         if self.presence {
             let (user, id, at_ms) = (&device.user_id, &device.device_id, device.occurred_at_ms);
             let id = format!("presence_changed/{user}/{id}/{at_ms}");
-            self.add(id, Event::PresenceChanged(device));
+            self.add(id, Event::PresenceChanged(device), generation);
         }
     }
 
     /// Sends a changed reaction or pin.
-    pub fn annotation(&self, change: v1::AnnotationChange) {
+    pub fn annotation(&self, change: v1::AnnotationChange, generation: &str) {
         if self.annotations {
             let id = format!(
                 "message_annotated/{}/{}",
                 change.conversation_id, change.revision
             );
-            self.add(id, Event::MessageAnnotated(change));
+            self.add(id, Event::MessageAnnotated(change), generation);
         }
     }
 
-    fn add(&self, id: String, event: Event) {
-        let event = WebhookEvent {
+    fn add(&self, id: String, event: Event, generation: &str) {
+        let mut event = WebhookEvent {
             id,
             event: Some(event),
+            ..Default::default()
         };
+        set_generation(&mut event, generation);
         if self.queue.try_send(event).is_err() {
             self.dropped.inc();
         }

@@ -46,7 +46,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
         let short = !lacking.is_empty()
             || shard.replicas.len() < answers.cluster.replication_factor as usize;
         behind.extend(lacking);
-        let led = shard.leader_node_id != 0;
+        let led = shard.available;
         leaderless += u32::from(!led);
         // The status does not count the meta group.
         if shard.shard_id != 0 {
@@ -211,6 +211,7 @@ mod tests {
         let shard = proto::ShardStatus {
             shard_id: 1,
             leader_node_id: 1,
+            available: true,
             replicas: vec![
                 replica(1, Role::Leader, 1_000, 1_000),
                 replica(2, Role::Follower, 1_000, 900),

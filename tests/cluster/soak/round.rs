@@ -12,6 +12,8 @@ use carillon_tests::harness::{Cluster, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::rpc::{self, Chat};
 use carillon_tests::times::{TimedMessages, check_dates};
+use futures_util::FutureExt as _;
+use futures_util::future::select_ok;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -28,6 +30,8 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 const TIMERS_AFTER_S: u32 = 3;
 /// Time after the faults in which a node may still reach its failpoint.
 const CRASH_WAIT: Duration = Duration::from_secs(3);
+/// Maximum time for which clients may fail without a problem.
+const FAILING_TIME_MAX: Duration = Duration::from_secs(30);
 const BACKUPS: &str = "s3://chat/backups";
 
 /// The parts of a run that can fail on purpose, and the backups that are running.
@@ -71,9 +75,11 @@ impl<'a> Injector<'a> {
         }
         sleep(round.duration).await;
         self.bucket.recover();
+        check_diagnosis(cluster, load, round).await?;
         heal(cluster, round).await?;
         recover(cluster, round).await?;
         load.wait_progress().await?;
+        cluster.wait_no_problems().await?;
         timers.wait_done(&chat(cluster)?, 0).await?;
         check_dates(&chat(cluster)?, load).await?;
         self.check_backups(cluster).await
@@ -125,6 +131,35 @@ impl<'a> Injector<'a> {
 
 fn chat(cluster: &Cluster) -> Result<Chat> {
     rpc::chat(&cluster.client_addresses()[0])
+}
+
+/// Holds the faults of a round until the problems explain them. Clients must not fail without a
+/// problem, and a single fault of a node with replicas must be named.
+async fn check_diagnosis(cluster: &Cluster, load: &Load, round: &Round) -> Result<()> {
+    let is_hit = |node: &u64| round.faults.iter().any(|(hit, _)| hit == node);
+    let crashed = cluster.crashed_ids();
+    let witness = cluster
+        .up_ids()
+        .into_iter()
+        .find(|node| !is_hit(node) && !crashed.contains(node));
+    let Some(witness) = witness.filter(|_| round.is_diagnosed && round.crash.is_none()) else {
+        return Ok(());
+    };
+    if let [(node, fault)] = round.faults[..] {
+        let shards = cluster.shards_seen_by(witness).await?;
+        let mut replicas = shards.iter().skip(1).flat_map(|shard| &shard.replicas);
+        // A node that is being emptied may have nothing to write.
+        if round.operations.is_empty() && replicas.any(|replica| replica.node_id == node) {
+            fault.wait_diagnosed(cluster, node).await?;
+            count("DiagnosedFault", 1);
+        }
+    }
+    let progress = async { load.wait_progress_within(FAILING_TIME_MAX).await };
+    let explained = async { cluster.wait_problem(|_| true).await.map(drop) };
+    let either = select_ok([progress.boxed_local(), explained.boxed_local()]).await;
+    either
+        .map(drop)
+        .context("clients fail, and the cluster reports no problem")
 }
 
 /// A fault may fail on a node that has crashed at its failpoint.

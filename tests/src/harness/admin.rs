@@ -2,6 +2,7 @@
 
 mod leaders;
 mod moves;
+mod problems;
 mod replicas;
 mod splits_and_merges;
 

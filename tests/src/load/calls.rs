@@ -115,7 +115,7 @@ pub(super) async fn sync(
         inbox_cursor: after.0,
         page_size: SYNC_LIMIT,
         wait_ms: 0,
-        large_groups: false,
+        ..Default::default()
     };
     let answer = chat.sync(rpc::as_user(&user, request)).await;
     let outcome = answer.map(|answer| {

@@ -67,10 +67,8 @@ impl OpenStream {
             Some(server_frame::Frame::Welcome(welcome)) => {
                 Ok((Self { outbound, inbound }, welcome))
             }
-            Some(server_frame::Frame::Disconnect(disconnect))
-                if disconnect.reason() == v1::disconnect::Reason::Draining =>
-            {
-                Err(OpenError::Transient("the node is draining".to_owned()))
+            Some(server_frame::Frame::Disconnect(disconnect)) if asks_to_reconnect(&disconnect) => {
+                Err(OpenError::Transient(disconnect.message))
             }
             None => Err(OpenError::Transient("the stream ended at once".to_owned())),
             Some(other) => Err(OpenError::Protocol(format!(
@@ -96,4 +94,11 @@ fn failed(status: tonic::Status) -> OpenError {
     } else {
         OpenError::Protocol(status.to_string())
     }
+}
+
+/// Whether a correct cluster sends this. Devices keep their data after a change of the history
+/// generation, so the checker still notices each message that a recovery loses.
+pub(super) fn asks_to_reconnect(disconnect: &v1::Disconnect) -> bool {
+    use v1::disconnect::Reason::{Draining, HistoryChanged};
+    matches!(disconnect.reason(), Draining | HistoryChanged)
 }

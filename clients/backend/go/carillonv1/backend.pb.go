@@ -1382,9 +1382,9 @@ func (x *ListDeadLettersResponse) GetNextPageToken() string {
 
 type DeadLetter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// `message_created` or `message_missed`, with its original id. The message is in its present
-	// form, and has no `content` if it was deleted. `mentions_user`, `badge` and `quiet` of
-	// `message_missed` are left out.
+	// `message_created` or `message_missed`, with its id in the present history generation. The
+	// message is in its present form, and has no `content` if it was deleted. `mentions_user`, `badge`
+	// and `quiet` of `message_missed` are left out.
 	Event *WebhookEvent `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
 	// The HTTP status that the application backend answered, or 0 if the event has no JSON form.
 	Status uint32 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`

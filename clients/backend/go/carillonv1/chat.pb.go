@@ -1056,6 +1056,8 @@ const (
 	// (`clients.concurrent_devices`); or the application backend banned, deleted or signed out the
 	// user. Do not reconnect automatically.
 	Disconnect_DEVICE_REMOVED Disconnect_Reason = 6
+	// The history generation has changed. Connect again: Welcome has the new one.
+	Disconnect_HISTORY_CHANGED Disconnect_Reason = 7
 )
 
 // Enum value maps for Disconnect_Reason.
@@ -1068,6 +1070,7 @@ var (
 		4: "PROTOCOL_ERROR",
 		5: "CREDENTIAL_INVALID",
 		6: "DEVICE_REMOVED",
+		7: "HISTORY_CHANGED",
 	}
 	Disconnect_Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED": 0,
@@ -1077,6 +1080,7 @@ var (
 		"PROTOCOL_ERROR":     4,
 		"CREDENTIAL_INVALID": 5,
 		"DEVICE_REMOVED":     6,
+		"HISTORY_CHANGED":    7,
 	}
 )
 
@@ -5138,7 +5142,7 @@ func (x *WebhookBatch) GetEvents() []*WebhookEvent {
 
 type WebhookEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unique for this event, and the same each time it is posted.
+	// Unique for this event, and the same each time it is posted in one history generation.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Types that are valid to be assigned to Event:
 	//
@@ -5147,9 +5151,12 @@ type WebhookEvent struct {
 	//	*WebhookEvent_MessageRead
 	//	*WebhookEvent_PresenceChanged
 	//	*WebhookEvent_MessageAnnotated
-	Event         isWebhookEvent_Event `protobuf_oneof:"event"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Event isWebhookEvent_Event `protobuf_oneof:"event"`
+	// The history generation, as in Welcome. After a change, earlier events may be undone, and their
+	// positions and revisions may be used again.
+	HistoryGeneration string `protobuf:"bytes,7,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *WebhookEvent) Reset() {
@@ -5239,6 +5246,13 @@ func (x *WebhookEvent) GetMessageAnnotated() *AnnotationChange {
 		}
 	}
 	return nil
+}
+
+func (x *WebhookEvent) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
+	}
+	return ""
 }
 
 type isWebhookEvent_Event interface {
@@ -6060,9 +6074,12 @@ type Hello struct {
 	// The application and its SDK with their versions, such as "acme-chat/2.1 carillon-js/0.3.0"; may
 	// be empty. The user's list of devices shows it. At most 128 bytes (INVALID_ARGUMENT, reason
 	// TOO_LARGE, limit client_bytes_max).
-	Client        string `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Client string `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`
+	// The history generation of `inbox_cursor`; empty: not known. If the cluster has another one, the
+	// node ignores `inbox_cursor`.
+	HistoryGeneration string `protobuf:"bytes,6,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -6126,6 +6143,13 @@ func (x *Hello) GetInboxCursor() uint64 {
 func (x *Hello) GetClient() string {
 	if x != nil {
 		return x.Client
+	}
+	return ""
+}
+
+func (x *Hello) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
 	}
 	return ""
 }
@@ -7024,9 +7048,14 @@ type Welcome struct {
 	// come on this stream.
 	InboxHead uint64 `protobuf:"varint,6,opt,name=inbox_head,json=inboxHead,proto3" json:"inbox_head,omitempty"`
 	// As in GetServerInfoResponse.
-	Features      []string `protobuf:"bytes,7,rep,name=features,proto3" json:"features,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Features []string `protobuf:"bytes,7,rep,name=features,proto3" json:"features,omitempty"`
+	// An opaque text of at most 64 bytes. It changes with each event that can rewind history, such as
+	// a restore from a backup. Store it with your data. If it differs from the stored one, drop all
+	// messages, rows, cursors, revisions and tokens, and read again. Empty: not known; neither store
+	// nor compare it.
+	HistoryGeneration string `protobuf:"bytes,8,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -7106,6 +7135,13 @@ func (x *Welcome) GetFeatures() []string {
 		return x.Features
 	}
 	return nil
+}
+
+func (x *Welcome) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
+	}
+	return ""
 }
 
 type Limits struct {
@@ -7421,7 +7457,8 @@ type Disconnect struct {
 	Reason Disconnect_Reason `protobuf:"varint,1,opt,name=reason,proto3,enum=carillon.v1.Disconnect_Reason" json:"reason,omitempty"`
 	// A human-readable text.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// Wait this long before you reconnect, milliseconds: 0 to 500.
+	// Wait this long before you reconnect, milliseconds: 0 to 500, or up to 30,000 after
+	// HISTORY_CHANGED.
 	ReconnectAfterMs uint32 `protobuf:"varint,3,opt,name=reconnect_after_ms,json=reconnectAfterMs,proto3" json:"reconnect_after_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -9558,9 +9595,11 @@ type ListMessagesResponse struct {
 	Reset_ bool `protobuf:"varint,8,opt,name=reset,proto3" json:"reset,omitempty"`
 	// The profiles of the senders, without attributes. One is missing if its shard does not respond
 	// within a second.
-	Profiles      []*Profile `protobuf:"bytes,9,rep,name=profiles,proto3" json:"profiles,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Profiles []*Profile `protobuf:"bytes,9,rep,name=profiles,proto3" json:"profiles,omitempty"`
+	// The history generation of the messages and the revision, as in Welcome.
+	HistoryGeneration string `protobuf:"bytes,10,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListMessagesResponse) Reset() {
@@ -9656,6 +9695,13 @@ func (x *ListMessagesResponse) GetProfiles() []*Profile {
 	return nil
 }
 
+func (x *ListMessagesResponse) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
+	}
+	return ""
+}
+
 type SyncRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Returns the entries after this one; 0: from the beginning. Must not be beyond the end
@@ -9667,9 +9713,12 @@ type SyncRequest struct {
 	// (INVALID_ARGUMENT, reason TOO_LARGE, limit sync_wait_ms_max). 0: responds at once.
 	WaitMs uint32 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// Also returns the state of the caller's large groups.
-	LargeGroups   bool `protobuf:"varint,4,opt,name=large_groups,json=largeGroups,proto3" json:"large_groups,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LargeGroups bool `protobuf:"varint,4,opt,name=large_groups,json=largeGroups,proto3" json:"large_groups,omitempty"`
+	// The history generation of `inbox_cursor`; empty: not known. If the cluster has another one, the
+	// node responds at once, from the beginning of the inbox.
+	HistoryGeneration string `protobuf:"bytes,5,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SyncRequest) Reset() {
@@ -9730,6 +9779,13 @@ func (x *SyncRequest) GetLargeGroups() bool {
 	return false
 }
 
+func (x *SyncRequest) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
+	}
+	return ""
+}
+
 type SyncResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In inbox order, without gaps, from `inbox_cursor` + 1 on, or from `expired_through` + 1 if that
@@ -9745,8 +9801,10 @@ type SyncResponse struct {
 	// cursor has missed some. Call ListConversations to get the changed conversations, and
 	// ListMessages to read them.
 	ExpiredThrough uint64 `protobuf:"varint,5,opt,name=expired_through,json=expiredThrough,proto3" json:"expired_through,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The history generation of the entries and the cursor, as in Welcome.
+	HistoryGeneration string `protobuf:"bytes,6,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SyncResponse) Reset() {
@@ -9812,6 +9870,13 @@ func (x *SyncResponse) GetExpiredThrough() uint64 {
 		return x.ExpiredThrough
 	}
 	return 0
+}
+
+func (x *SyncResponse) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
+	}
+	return ""
 }
 
 type ListConversationsRequest struct {
@@ -10069,9 +10134,11 @@ type ListConversationsResponse struct {
 	ChangeToken string `protobuf:"bytes,5,opt,name=change_token,json=changeToken,proto3" json:"change_token,omitempty"`
 	// The list has all changes of the caller's inbox through this entry. A new device gives it as
 	// `Hello.inbox_cursor`. With several pages, use that of the first.
-	InboxHead     uint64 `protobuf:"varint,6,opt,name=inbox_head,json=inboxHead,proto3" json:"inbox_head,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	InboxHead uint64 `protobuf:"varint,6,opt,name=inbox_head,json=inboxHead,proto3" json:"inbox_head,omitempty"`
+	// The history generation of the rows, the tokens and `inbox_head`, as in Welcome.
+	HistoryGeneration string `protobuf:"bytes,7,opt,name=history_generation,json=historyGeneration,proto3" json:"history_generation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListConversationsResponse) Reset() {
@@ -10144,6 +10211,13 @@ func (x *ListConversationsResponse) GetInboxHead() uint64 {
 		return x.InboxHead
 	}
 	return 0
+}
+
+func (x *ListConversationsResponse) GetHistoryGeneration() string {
+	if x != nil {
+		return x.HistoryGeneration
+	}
+	return ""
 }
 
 type SearchConversationsRequest struct {
@@ -16139,14 +16213,15 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"joined_seq\x18\x03 \x01(\x04R\tjoinedSeq\x12$\n" +
 	"\x0emuted_until_ms\x18\x04 \x01(\x03R\fmutedUntilMs\"A\n" +
 	"\fWebhookBatch\x121\n" +
-	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\x85\x03\n" +
+	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\xb4\x03\n" +
 	"\fWebhookEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12?\n" +
 	"\x0fmessage_created\x18\x02 \x01(\v2\x14.carillon.v1.MessageH\x00R\x0emessageCreated\x12C\n" +
 	"\x0emessage_missed\x18\x03 \x01(\v2\x1a.carillon.v1.MissedMessageH\x00R\rmessageMissed\x12>\n" +
 	"\fmessage_read\x18\x04 \x01(\v2\x19.carillon.v1.ReadPositionH\x00R\vmessageRead\x12H\n" +
 	"\x10presence_changed\x18\x05 \x01(\v2\x1b.carillon.v1.DevicePresenceH\x00R\x0fpresenceChanged\x12L\n" +
-	"\x11message_annotated\x18\x06 \x01(\v2\x1d.carillon.v1.AnnotationChangeH\x00R\x10messageAnnotatedB\a\n" +
+	"\x11message_annotated\x18\x06 \x01(\v2\x1d.carillon.v1.AnnotationChangeH\x00R\x10messageAnnotated\x12-\n" +
+	"\x12history_generation\x18\a \x01(\tR\x11historyGenerationB\a\n" +
 	"\x05event\"\xfc\x01\n" +
 	"\x10AnnotationChange\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12'\n" +
@@ -16199,13 +16274,14 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x05frame\"M\n" +
 	"\x05Watch\x12)\n" +
 	"\x10conversation_ids\x18\x01 \x03(\tR\x0fconversationIds\x12\x19\n" +
-	"\buser_ids\x18\x02 \x03(\tR\auserIds\"\xaa\x01\n" +
+	"\buser_ids\x18\x02 \x03(\tR\auserIds\"\xd9\x01\n" +
 	"\x05Hello\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x1a\n" +
 	"\bplatform\x18\x03 \x01(\tR\bplatform\x12&\n" +
 	"\finbox_cursor\x18\x04 \x01(\x04H\x00R\vinboxCursor\x88\x01\x01\x12\x16\n" +
-	"\x06client\x18\x05 \x01(\tR\x06clientB\x0f\n" +
+	"\x06client\x18\x05 \x01(\tR\x06client\x12-\n" +
+	"\x12history_generation\x18\x06 \x01(\tR\x11historyGenerationB\x0f\n" +
 	"\r_inbox_cursor\"S\n" +
 	"\x06Expiry\x12#\n" +
 	"\rafter_seconds\x18\x01 \x01(\rR\fafterSeconds\x12$\n" +
@@ -16259,7 +16335,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\rdelivered_seq\x18\x06 \x01(\x04H\x00R\fdeliveredSeqB\x06\n" +
 	"\x04kind\"\"\n" +
 	"\x06Typing\x12\x18\n" +
-	"\astopped\x18\x01 \x01(\bR\astopped\"\x8d\x02\n" +
+	"\astopped\x18\x01 \x01(\bR\astopped\"\xbc\x02\n" +
 	"\aWelcome\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x12$\n" +
@@ -16269,7 +16345,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\finbox_cursor\x18\x05 \x01(\x04R\vinboxCursor\x12\x1d\n" +
 	"\n" +
 	"inbox_head\x18\x06 \x01(\x04R\tinboxHead\x12\x1a\n" +
-	"\bfeatures\x18\a \x03(\tR\bfeatures\"\xcc\x02\n" +
+	"\bfeatures\x18\a \x03(\tR\bfeatures\x12-\n" +
+	"\x12history_generation\x18\b \x01(\tR\x11historyGeneration\"\xcc\x02\n" +
 	"\x06Limits\x12-\n" +
 	"\x13sends_in_flight_max\x18\x01 \x01(\rR\x10sendsInFlightMax\x12*\n" +
 	"\x11content_bytes_max\x18\x02 \x01(\rR\x0fcontentBytesMax\x12(\n" +
@@ -16301,12 +16378,12 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSLOW_CONSUMER\x10\x01\x12\a\n" +
-	"\x03GAP\x10\x02\"\xa2\x02\n" +
+	"\x03GAP\x10\x02\"\xb7\x02\n" +
 	"\n" +
 	"Disconnect\x126\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1e.carillon.v1.Disconnect.ReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12,\n" +
-	"\x12reconnect_after_ms\x18\x03 \x01(\rR\x10reconnectAfterMs\"\x93\x01\n" +
+	"\x12reconnect_after_ms\x18\x03 \x01(\rR\x10reconnectAfterMs\"\xa8\x01\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bREPLACED\x10\x01\x12\f\n" +
@@ -16314,7 +16391,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x11HEARTBEAT_TIMEOUT\x10\x03\x12\x12\n" +
 	"\x0ePROTOCOL_ERROR\x10\x04\x12\x16\n" +
 	"\x12CREDENTIAL_INVALID\x10\x05\x12\x12\n" +
-	"\x0eDEVICE_REMOVED\x10\x06\"\xb3\x02\n" +
+	"\x0eDEVICE_REMOVED\x10\x06\x12\x13\n" +
+	"\x0fHISTORY_CHANGED\x10\a\"\xb3\x02\n" +
 	"\fRequestError\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x12\x12\n" +
@@ -16451,7 +16529,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	" \x01(\bR\x0ewithoutDeletedB\a\n" +
 	"\x05start\"\x1a\n" +
 	"\x04Seqs\x12\x12\n" +
-	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\"\xce\x02\n" +
+	"\x04seqs\x18\x01 \x03(\x04R\x04seqs\"\xfd\x02\n" +
 	"\x14ListMessagesResponse\x120\n" +
 	"\bmessages\x18\x01 \x03(\v2\x14.carillon.v1.MessageR\bmessages\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12!\n" +
@@ -16462,19 +16540,23 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\blast_seq\x18\x06 \x01(\x04R\alastSeq\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x04R\brevision\x12\x14\n" +
 	"\x05reset\x18\b \x01(\bR\x05reset\x120\n" +
-	"\bprofiles\x18\t \x03(\v2\x14.carillon.v1.ProfileR\bprofiles\"\x89\x01\n" +
+	"\bprofiles\x18\t \x03(\v2\x14.carillon.v1.ProfileR\bprofiles\x12-\n" +
+	"\x12history_generation\x18\n" +
+	" \x01(\tR\x11historyGeneration\"\xb8\x01\n" +
 	"\vSyncRequest\x12!\n" +
 	"\finbox_cursor\x18\x01 \x01(\x04R\vinboxCursor\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x17\n" +
 	"\await_ms\x18\x03 \x01(\rR\x06waitMs\x12!\n" +
-	"\flarge_groups\x18\x04 \x01(\bR\vlargeGroups\"\xef\x01\n" +
+	"\flarge_groups\x18\x04 \x01(\bR\vlargeGroups\x12-\n" +
+	"\x12history_generation\x18\x05 \x01(\tR\x11historyGeneration\"\x9e\x02\n" +
 	"\fSyncResponse\x121\n" +
 	"\aentries\x18\x01 \x03(\v2\x17.carillon.v1.InboxEntryR\aentries\x12!\n" +
 	"\finbox_cursor\x18\x02 \x01(\x04R\vinboxCursor\x12\x1d\n" +
 	"\n" +
 	"inbox_head\x18\x03 \x01(\x04R\tinboxHead\x12A\n" +
 	"\flarge_groups\x18\x04 \x03(\v2\x1e.carillon.v1.ConversationStateR\vlargeGroups\x12'\n" +
-	"\x0fexpired_through\x18\x05 \x01(\x04R\x0eexpiredThrough\"\xc1\x01\n" +
+	"\x0fexpired_through\x18\x05 \x01(\x04R\x0eexpiredThrough\x12-\n" +
+	"\x12history_generation\x18\x06 \x01(\tR\x11historyGeneration\"\xc1\x01\n" +
 	"\x18ListConversationsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -16497,7 +16579,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"activeAtMs\x124\n" +
 	"\x05state\x18\t \x01(\v2\x1e.carillon.v1.ConversationStateR\x05state\x12.\n" +
 	"\ainviter\x18\n" +
-	" \x01(\v2\x14.carillon.v1.ProfileR\ainviter\"\x86\x02\n" +
+	" \x01(\v2\x14.carillon.v1.ProfileR\ainviter\"\xb5\x02\n" +
 	"\x19ListConversationsResponse\x12F\n" +
 	"\rconversations\x18\x01 \x03(\v2 .carillon.v1.ConversationSummaryR\rconversations\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12!\n" +
@@ -16505,7 +16587,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x05badge\x18\x04 \x01(\x04R\x05badge\x12!\n" +
 	"\fchange_token\x18\x05 \x01(\tR\vchangeToken\x12\x1d\n" +
 	"\n" +
-	"inbox_head\x18\x06 \x01(\x04R\tinboxHead\"n\n" +
+	"inbox_head\x18\x06 \x01(\x04R\tinboxHead\x12-\n" +
+	"\x12history_generation\x18\a \x01(\tR\x11historyGeneration\"n\n" +
 	"\x1aSearchConversationsRequest\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +

@@ -16,6 +16,7 @@ pub(crate) enum Effect {
     Connect {
         session: CallId,
         inbox_cursor: u64,
+        history_generation: String,
     },
     /// Ends the session.
     Disconnect,

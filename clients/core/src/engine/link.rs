@@ -77,6 +77,7 @@ impl Engine {
         self.effects.push(Effect::Connect {
             session,
             inbox_cursor,
+            history_generation: self.account.history_generation.clone(),
         });
     }
 
@@ -106,7 +107,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Logs in again, because the store is of another cluster, or is ahead of a restored one.
+    /// Logs in again, because the store is of another cluster or history generation. The login
+    /// stores the new generation with its first rows, so a killed app never mixes two of them.
     pub(super) fn start_over(&mut self) -> Result<()> {
         tracing::warn!("the store does not match the cluster; reading everything again");
         self.stop_session(Link::Idle);
@@ -118,12 +120,19 @@ impl Engine {
             device: std::mem::take(&mut self.account.device),
             ..Account::default()
         };
+        self.forget_positions();
+        Ok(())
+    }
+
+    /// Resets what the list and the timelines know beyond the store.
+    pub(super) fn forget_positions(&mut self) {
         self.list_sync = Default::default();
         self.conversations
             .values_mut()
             .for_each(|open| open.start_over());
         self.touch_all();
-        Ok(())
+        // A command on an old window would name an old position.
+        self.refresh_at_ms = 0;
     }
 
     /// Moves the cursor over entries that the device will not read.
@@ -149,9 +158,15 @@ impl Engine {
             return Ok(());
         };
         match event {
+            Event::HistoryChanged { .. } => self.start_over()?,
             Event::Connected {
-                clock_offset_ms, ..
+                clock_offset_ms,
+                history_generation,
+                ..
             } => {
+                if self.account.history_generation.is_empty() {
+                    self.account.history_generation = history_generation;
+                }
                 (self.account.clock_offset_ms, self.clock.offset_ms) =
                     (clock_offset_ms, clock_offset_ms);
                 self.touch_all();

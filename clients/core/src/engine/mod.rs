@@ -137,6 +137,9 @@ impl Engine {
     fn load(&mut self) -> Result<()> {
         self.store.open()?;
         self.account = self.store.account()?;
+        if self.account.history_generation != self.saved_account.history_generation {
+            self.forget_positions();
+        }
         self.saved_account = self.account.clone();
         let entries = self.store.outbox()?.into_iter();
         self.outbox = entries

@@ -309,11 +309,20 @@ impl Engine {
     }
 
     /// Removes the entries that name a message, because its position may mean another one now.
+    /// For the same reason an unsent reply becomes an ordinary message.
     pub(super) fn drop_entries_with_positions(&mut self) -> Result<()> {
         for position in self.outbox.keys().copied().collect::<Vec<_>>() {
             match self.outbox[&position].entry.action {
                 Action::Send(_) => {
-                    self.update_outgoing(position, |outgoing| outgoing.after_seq = 0)?
+                    self.outbox
+                        .entry(position)
+                        .and_modify(|pending| pending.searched_seq = None);
+                    self.update_outgoing(position, |outgoing| {
+                        outgoing.after_seq = 0;
+                        if let Some(content) = &mut outgoing.request.content {
+                            content.reply_to_seq = 0;
+                        }
+                    })?;
                 }
                 Action::Draft { .. } => {}
                 _ => self.remove_entry(position)?,

@@ -178,6 +178,7 @@ impl Engine {
         let Some(cursor) = self.account.inbox_cursor else {
             self.account.inbox_cursor = Some(inbox_head);
             self.account.change_token = change_token;
+            self.account.history_generation = page.history_generation;
             self.list_sync.has_first_page = true;
             return Ok(());
         };

@@ -79,9 +79,11 @@ impl Network {
             Effect::Connect {
                 session,
                 inbox_cursor,
+                history_generation,
             } => {
+                let cursor = MemoryCursor::in_generation(history_generation, inbox_cursor);
                 let task = self.runtime.spawn(async move {
-                    let error = match context.run_session(session, inbox_cursor).await {
+                    let error = match context.run_session(session, cursor).await {
                         Ok(()) => ClientError::Closed.into(),
                         Err(error) => error,
                     };
@@ -128,9 +130,8 @@ impl Network {
 
 impl Context {
     /// Delivers the events of a session until it ends.
-    async fn run_session(&self, session: CallId, inbox_cursor: u64) -> Result<()> {
+    async fn run_session(&self, session: CallId, cursor: MemoryCursor) -> Result<()> {
         self.cluster.ensure_token().await?;
-        let cursor = MemoryCursor::starting_at(inbox_cursor);
         let client = self.cluster.builder().cursor_store(cursor).start()?;
         let mut events = client.events().ok_or(ClientError::Closed)?;
         self.cluster.set_api(Some(client.api().clone()));

@@ -15,7 +15,12 @@ pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
 use crate::error::{Error, Result};
 
 /// The version of `schema.sql`.
-const SCHEMA_VERSION: u32 = 1;
+const SCHEMA_VERSION: u32 = 2;
+/// Upgrades a database of version 1.
+const UPGRADE_TO_2: &str = "BEGIN;
+    ALTER TABLE account ADD COLUMN history_generation TEXT NOT NULL DEFAULT '';
+    PRAGMA user_version = 2;
+    COMMIT";
 /// Prepared statements that a connection keeps: more than the store has.
 const STATEMENTS_MAX: usize = 64;
 
@@ -33,6 +38,8 @@ pub(crate) struct Account {
     pub(crate) inbox_skips: u64,
     /// How far the cluster's clock was ahead of the device's at the last connection.
     pub(crate) clock_offset_ms: i64,
+    /// The history generation of all that came from the cluster; empty if it is not known.
+    pub(crate) history_generation: String,
 }
 
 /// The database, which is open or released.
@@ -74,6 +81,7 @@ impl Store {
                 creation.pragma_update(None, "user_version", SCHEMA_VERSION)?;
                 creation.commit()?;
             }
+            1 => database.execute_batch(UPGRADE_TO_2)?,
             SCHEMA_VERSION => {}
             newer => {
                 return Err(Error::store(format!(
@@ -128,7 +136,7 @@ impl Store {
 
     pub(crate) fn account(&self) -> Result<Account> {
         let select = "SELECT device, inbox_cursor, change_token, is_list_complete, inbox_skips,
-            clock_offset_ms FROM account";
+            clock_offset_ms, history_generation FROM account";
         let account = self.first(select, [], |row| {
             Ok(Account {
                 device: row.get(0)?,
@@ -137,6 +145,7 @@ impl Store {
                 is_list_complete: row.get(3)?,
                 inbox_skips: row.get(4)?,
                 clock_offset_ms: row.get(5)?,
+                history_generation: row.get(6)?,
             })
         })?;
         account.ok_or_else(|| Error::store("it has no account"))
@@ -145,13 +154,14 @@ impl Store {
     pub(crate) fn save_account(&self, account: &Account) -> Result<()> {
         self.execute(
             "UPDATE account SET inbox_cursor = ?, change_token = ?, is_list_complete = ?,
-                inbox_skips = ?, clock_offset_ms = ?",
+                inbox_skips = ?, clock_offset_ms = ?, history_generation = ?",
             params![
                 account.inbox_cursor,
                 account.change_token,
                 account.is_list_complete,
                 account.inbox_skips,
-                account.clock_offset_ms
+                account.clock_offset_ms,
+                account.history_generation
             ],
         )
     }

@@ -9,7 +9,8 @@ CREATE TABLE account (
     is_list_complete INTEGER NOT NULL DEFAULT 0,
     inbox_skips INTEGER NOT NULL DEFAULT 0,
     clock_offset_ms INTEGER NOT NULL DEFAULT 0,
-    unread_total INTEGER NOT NULL DEFAULT 0
+    unread_total INTEGER NOT NULL DEFAULT 0,
+    history_generation TEXT NOT NULL DEFAULT ''
 );
 
 CREATE TABLE conversation (

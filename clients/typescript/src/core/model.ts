@@ -7,6 +7,8 @@ import type { Span } from "./spans.ts";
 export interface DeviceRecord {
   user: string;
   device: string;
+  /** The history generation of all that came from the cluster; unset if it is not known. */
+  historyGeneration?: string;
   /** The last inbox entry that the store has. */
   cursor?: number;
   /** No stored row is older than this `change_token`; unset before the first page. */

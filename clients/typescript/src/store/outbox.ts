@@ -62,3 +62,17 @@ export async function discard(records: Records, conversation: string, id: string
   const entry = await findSend(records, conversation, id);
   if (entry) records.deleteOutboxEntry(entry);
 }
+
+/**
+ * Removes all positions from the outbox, because they may name other messages now. Changes of messages and
+ * read positions are dropped, and replies become ordinary messages.
+ */
+export async function dropPositions(records: Records) {
+  for (const entry of await records.outbox()) {
+    records.deleteOutboxEntry(entry, true);
+    if ("seq" in entry) continue;
+    delete (entry.kind === "send" ? entry.content : entry.update.draft)?.reply_to_seq;
+    // In its new place, no late response from the old history finds the entry.
+    records.putOutboxEntry(entry, true);
+  }
+}

@@ -182,6 +182,11 @@ export class Records {
     });
   }
 
+  /** Whether the store may take data of this history generation. The first known one becomes the store's. */
+  acceptsGeneration(generation: string | undefined) {
+    return !generation || (this.device.historyGeneration ??= generation) === generation;
+  }
+
   /** Deletes all that came from the cluster. The outbox and the device's id stay. */
   clearCache() {
     for (const letter of "crtmu") this.#transaction.delete(under(letter));

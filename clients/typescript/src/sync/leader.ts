@@ -9,6 +9,7 @@ import {
 import type { Context, PlainStatus, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { changeHistory, KEPT_MESSAGES, prune, sizeOf, storeDelivery, storeUpdate } from "../store/history.ts";
+import { dropPositions } from "../store/outbox.ts";
 import { noChanges, type Records } from "../store/records.ts";
 import { isRejection, pause, serial } from "../tasks.ts";
 import {
@@ -97,19 +98,31 @@ export class Leader {
     unlisten();
   }
 
-  #clearCache() {
-    return this.#inTurn(() => this.#context.write(async records => records.clearCache()));
+  /** Drops all that came from the cluster, and stores a new history generation in the same transaction. */
+  #clearCache(generation?: string) {
+    return this.#inTurn(async () => {
+      // The next leader may have filled the store again.
+      if (this.#signal.aborted) return;
+      await this.#context.write(async records => {
+        records.clearCache();
+        await dropPositions(records);
+        if (generation) records.device.historyGeneration = generation;
+      });
+    });
   }
 
   async #connect() {
     const context = this.#context;
-    const { cursor, isListComplete, listHead } = await context.read(async records => records.device);
+    const { cursor, historyGeneration, isListComplete, listHead } = await context.read(
+      async records => records.device,
+    );
     if (this.#signal.aborted) return;
     this.#needsNames = Boolean(isListComplete);
     this.#firstPage = listHead === undefined ? readFirstPage(context, this.#signal) : undefined;
     const connection = (this.#connection = new Connection({
       ...this.#options,
       cursor: cursor ?? "now",
+      historyGeneration,
       catchUpEntriesMax: context.limits.syncEntriesMax,
       onEphemeralEvent: event => context.post({ type: "ephemeral", event }),
     }));
@@ -124,6 +137,19 @@ export class Leader {
     try {
       for await (const event of connection) {
         if (this.#signal.aborted) break;
+        if (event.type === "history_changed" || (event.type === "connected" && !historyGeneration)) {
+          // The first page of the list may have given the store a generation that the stream does not know.
+          const generation = event.data.history_generation;
+          const isKept =
+            event.type === "connected" &&
+            (await context.write(async records => records.acceptsGeneration(generation)));
+          if (!isKept) {
+            stop();
+            this.#setStatus("connecting");
+            // The next stream starts like that of a new device.
+            return await this.#clearCache(generation);
+          }
+        }
         await this.#onEvent(event);
       }
     } finally {

@@ -1,4 +1,5 @@
 // Keeps the stored conversation list current.
+import { CarillonError } from "../connection.ts";
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
 import type { Summary } from "../core/model.ts";
@@ -11,6 +12,9 @@ const PAGE_ROWS = 500;
 const ALL_ROWS = { filter: "CONVERSATION_FILTER_ALL" } as const;
 
 async function storeRows(records: Records, page: contract.ListConversationsResponse) {
+  // The stream decides when the store changes its generation.
+  if (!records.acceptsGeneration(page.history_generation))
+    throw new CarillonError("unavailable", "the list is of another history generation", "", {}, 0);
   const rows = (page.conversations ?? []) as Summary[];
   const stored = await Promise.all(rows.map(row => records.row(row.conversation_id)));
   rows.forEach((row, index) => records.putRow(row, stored[index]));

@@ -51,7 +51,9 @@ const EMPTY: TimelineSnapshot = {
 export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline {
   readonly id: string;
   readonly #pages: PageLoader;
-  readonly #members: MemberActivity;
+  #members: MemberActivity;
+  /** The history generation of the last snapshot. */
+  #generation: string | undefined;
   /** Keeps the order of writes, although files take time to read. */
   readonly #inOrder = serial();
   #position: Position;
@@ -242,6 +244,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const missingSeqs = outside.filter(seq => !bySeq.get(seq));
     return {
       epoch: records.device.epoch,
+      generation: records.device.historyGeneration,
       clockOffsetMs: records.device.clockOffsetMs ?? 0,
       history,
       summary,
@@ -276,6 +279,12 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const nowMs = Date.now();
     this.#position = window.position;
     this.#lastSeq = stored.lastSeq;
+    if (this.#generation && this.#generation !== stored.generation) {
+      // Receipts only grow, so those of the old history would stay.
+      this.#members = new MemberActivity(context, this.id);
+      this.#onBreak();
+    }
+    this.#generation = stored.generation;
     const isListed = Boolean(summary && !summary.state?.hidden);
     if (isListed && !this.#isListed && this.#pages.error) this.#pages.onBreak();
     this.#isListed = isListed;

@@ -16,7 +16,6 @@ mod split;
 mod status;
 mod tiers;
 mod top;
-mod warnings;
 
 use std::process::ExitCode;
 
@@ -124,6 +123,11 @@ pub enum AdminCommand {
     ///
     /// Without --unsafe it only shows the remaining replicas and what could be lost.
     RecoverShard(recover::RecoverArguments),
+    /// Recover a cluster that lost a majority of its disks
+    ///
+    /// It marks the nodes that do not answer as lost, and recovers the meta group and the shards from the
+    /// others. Without --unsafe it only shows what remains.
+    RecoverCluster(recover::RecoverClusterArguments),
     /// Compare replica checksums
     ///
     /// The exit code is 1 if they differ.
@@ -134,6 +138,11 @@ pub enum AdminCommand {
     Tiers,
     /// Offload a conversation to the cold tier
     Offload(tiers::OffloadArguments),
+    /// Abandon the messages of a lost cold-tier segment
+    ///
+    /// They become deleted messages. Without --confirm it only lists them. Try `carillon admin backup
+    /// repair` first.
+    AbandonSegment(tiers::AbandonArguments),
     /// Create, verify and delete backups
     Backup(backup::BackupArguments),
     /// Erase a user's messages, files and profile
@@ -237,6 +246,12 @@ pub async fn run(
         AdminCommand::Check => return check::run(&admin, output).await,
         AdminCommand::Top(arguments) => top::run(&admin, &arguments, output).await?,
         AdminCommand::RecoverShard(arguments) => recover::run(&admin, &arguments, output).await?,
+        AdminCommand::RecoverCluster(arguments) => {
+            recover::cluster(&admin, &arguments, output).await?
+        }
+        AdminCommand::AbandonSegment(arguments) => {
+            tiers::abandon(&admin, arguments, output).await?
+        }
         AdminCommand::Checksum(arguments) => return checksum(&admin, &arguments, output).await,
         AdminCommand::Flush(arguments) => flush(&admin, &arguments, output).await?,
         AdminCommand::Tiers => tiers::show(&admin, output).await?,

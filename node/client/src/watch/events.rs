@@ -78,6 +78,12 @@ impl WatchEvents {
         true
     }
 
+    /// Drops the waiting messages and their changes, which belong to an earlier history generation.
+    pub(crate) fn drop_messages(&mut self) {
+        self.ready.clear();
+        self.updates.clear();
+    }
+
     /// Whether the stream is in this room.
     pub(crate) fn is_room(&self, id: &str) -> bool {
         self.rooms.contains_key(id)

@@ -60,6 +60,8 @@ pub struct RecordedCalls {
 
 #[derive(Default)]
 struct State {
+    /// The history generation.
+    generation: u32,
     timelines: HashMap<String, Vec<v1::Message>>,
     answers: HashMap<(String, String, String), v1::SendMessageResponse>,
     inboxes: HashMap<String, Vec<v1::InboxEntry>>,
@@ -164,6 +166,15 @@ impl FakeCluster {
             }
             !hit
         });
+    }
+
+    /// Loses all messages, as a restore from an empty backup does.
+    pub fn rewind(&self) {
+        let mut state = self.state.lock();
+        state.generation += 1;
+        state.timelines.clear();
+        state.answers.clear();
+        state.inboxes.clear();
     }
 
     /// Sends a frame on all streams of a user.

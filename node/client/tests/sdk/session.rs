@@ -11,6 +11,7 @@ use carillon_client::proto as v1;
 use carillon_client::{
     Client, ClientBuilder, ClientError, CursorStore, Event, Events, MemoryCursor, text,
 };
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::net::TcpListener;
@@ -296,7 +297,7 @@ async fn slow_application_loses_no_messages_and_can_send() {
 
 /// A cursor store to which the test keeps a handle.
 #[derive(Clone, Default)]
-struct Shared(Arc<AtomicU64>);
+struct Shared(Arc<AtomicU64>, Arc<Mutex<String>>);
 
 impl CursorStore for Shared {
     fn load(&self) -> io::Result<Option<u64>> {
@@ -306,6 +307,15 @@ impl CursorStore for Shared {
     fn save(&self, cursor: u64) -> io::Result<()> {
         self.0.store(cursor, Ordering::SeqCst);
         Ok(())
+    }
+
+    fn load_generation(&self) -> io::Result<String> {
+        Ok(self.1.lock().clone())
+    }
+
+    fn save_generation(&self, generation: &str, cursor: u64) -> io::Result<()> {
+        *self.1.lock() = generation.to_owned();
+        self.save(cursor)
     }
 }
 
@@ -347,6 +357,41 @@ async fn cursor_advances_after_application_processed_message() {
     bob.close().await;
     events.commit();
     assert!(cluster.recorded(|s| s.cursors.len()) <= 3, "coalesced");
+}
+
+#[tokio::test]
+async fn history_change_is_reported_until_application_has_processed_it() {
+    let cluster = FakeCluster::start(1).await;
+    let post = |ids: Vec<String>| {
+        for id in ids {
+            cluster.post("alice", CONVERSATION, &id);
+        }
+    };
+    let store = Shared::default();
+    let saved = || (store.1.lock().clone(), store.0.load(Ordering::SeqCst));
+    let open = || {
+        builder(&cluster, "bob")
+            .cursor_store(store.clone())
+            .connect()
+    };
+    post(names(0..3));
+    let bob = open().await.expect("connected");
+    let mut events = bob.events().expect("taken once");
+    assert_eq!(messages(&mut events, 3).await, names(0..3));
+    cluster.rewind();
+    cluster.disconnect("bob", v1::disconnect::Reason::HistoryChanged, 0);
+    while !matches!(next(&mut events).await, Event::HistoryChanged { .. }) {}
+    bob.close().await;
+    assert_eq!(saved(), ("0".to_owned(), 3));
+
+    post(names(10..20));
+    let bob = open().await.expect("connected again");
+    let mut events = bob.events().expect("taken once");
+    let first = next(&mut events).await;
+    assert!(matches!(first, Event::HistoryChanged { .. }), "{first:?}");
+    events.commit();
+    assert_eq!(saved(), ("1".to_owned(), 0));
+    assert_eq!(messages(&mut events, 10).await, names(10..20));
 }
 
 #[tokio::test]

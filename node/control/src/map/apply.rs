@@ -100,6 +100,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::FinishMerge(command) => execute(state, command, merges::finish),
         MetaCommand::RecoverShard(command) => execute(state, command, recovery::recover),
         MetaCommand::FinishRecovery(command) => execute(state, command, recovery::finish),
+        MetaCommand::RecordRewind(command) => execute(state, command, recovery::record_rewind),
         MetaCommand::UpdateStandby(command) => execute(state, command, update_standby),
         MetaCommand::Promote(command) => execute(state, command, promote),
         MetaCommand::FinalizeUpgrade(command) => execute(state, command, finalize_upgrade),
@@ -245,6 +246,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         merges: BTreeMap::new(),
         last_split_at: TimestampMs(0),
         recoveries: BTreeMap::new(),
+        rewound_at: TimestampMs(0),
         events: VecDeque::new(),
     })
 }

@@ -7,7 +7,8 @@ mod shards;
 use carillon_codec::{Decode, Encode, Record};
 
 pub use self::cluster::{
-    CreateCluster, FinalizeUpgrade, Promote, RotateJoinToken, UpdateClusterSettings, UpdateStandby,
+    CreateCluster, FinalizeUpgrade, Promote, RecordRewind, RotateJoinToken, UpdateClusterSettings,
+    UpdateStandby,
 };
 pub use self::nodes::{JoinNode, RemoveNode, SetNodeState, UpdateNode};
 pub use self::shards::{
@@ -113,6 +114,9 @@ pub enum MetaCommand {
     /// See [`WithActor`].
     #[codec(tag = 28)]
     WithActor(WithActor),
+    /// See [`RecordRewind`].
+    #[codec(tag = 29)]
+    RecordRewind(RecordRewind),
 }
 
 /// A command that an operator requested. Its events record the operator's name.
@@ -193,6 +197,7 @@ replies! {
     UpdateStandby -> MetaStateUpdated;
     Promote -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
+    RecordRewind -> MetaStateUpdated;
 }
 
 impl Record for MetaCommand {

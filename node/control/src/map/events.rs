@@ -192,6 +192,22 @@ pub enum ClusterEventKind {
         /// The new id of the surviving replica.
         replica_id: ReplicaId,
     },
+    /// A node found its data damaged, and joins under a new id.
+    #[codec(tag = 18)]
+    NodeDamaged {
+        /// Its old id.
+        node_id: NodeId,
+        /// What was wrong.
+        damage: String,
+    },
+    /// A node recovered the meta group, or accepted the loss of data.
+    #[codec(tag = 19)]
+    HistoryRewound {
+        /// The node.
+        node_id: NodeId,
+        /// The nodes without which it recovered the meta group; else empty.
+        lost: Vec<NodeId>,
+    },
 }
 
 impl ClusterEventKind {
@@ -317,6 +333,22 @@ impl fmt::Display for ClusterEventKind {
                 "shard {shard_id} was recovered and has a leader again, replica \
                 {replica_id}"
             ),
+            ClusterEventKind::NodeDamaged { node_id, damage } => {
+                write!(
+                    f,
+                    "node {node_id} has damaged data and is rebuilt: {damage}"
+                )
+            }
+            ClusterEventKind::HistoryRewound { node_id, lost } if lost.is_empty() => {
+                write!(f, "node {node_id} started with --accept-data-loss")
+            }
+            ClusterEventKind::HistoryRewound { node_id, lost } => {
+                write!(
+                    f,
+                    "the meta group was recovered from node {node_id}; lost nodes"
+                )?;
+                lost.iter().try_for_each(|node| write!(f, " {node}"))
+            }
         }
     }
 }

@@ -17,6 +17,10 @@ use super::splits::Split;
 use super::versions::ClusterVersion;
 use super::{NodeInfo, ShardDescriptor, ShardMap};
 
+/// The identity of the nodes without which the meta group was recovered. They may be a majority of
+/// its old voters, so no node talks to them again.
+pub(super) const REVOKED_IDENTITY: &str = "revoked";
+
 /// The backup from which a cluster was restored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct RestoredFrom {
@@ -87,6 +91,8 @@ pub struct MetaState {
     pub last_split_at: TimestampMs,
     /// The running recoveries, by shard.
     pub recoveries: BTreeMap<ShardId, Recovery>,
+    /// Identifies the last event that may have lost acknowledged data, by its time; 0: none.
+    pub rewound_at: TimestampMs,
     /// The cluster events, oldest first; at most [`EVENTS_MAX`](super::EVENTS_MAX).
     pub events: VecDeque<ClusterEvent>,
 }
@@ -99,6 +105,15 @@ impl MetaState {
     /// True once the cluster is created.
     pub fn exists(&self) -> bool {
         !self.cluster_id.is_empty()
+    }
+
+    /// An opaque value that differs after each event that can rewind history: a restore, a
+    /// promotion, a recovery, or accepted data loss. Empty before the cluster is created.
+    pub fn history_generation(&self) -> String {
+        match self.exists() {
+            true => format!("{:.16}-{}", self.cluster_id, self.rewound_at.0),
+            false => String::new(),
+        }
     }
 
     fn check(&self) -> Result<(), &'static str> {
@@ -133,14 +148,14 @@ impl MetaState {
         successor.map(|other| other.node_id)
     }
 
-    /// Whether the node is lost and another node has replaced it at its address. Connections to
-    /// this address reach the new node.
+    /// Whether the node is lost and must not be contacted: another node has replaced it at its
+    /// address, or its identity is revoked.
     pub fn is_superseded(&self, node_id: NodeId) -> bool {
+        let is_gone = |node: &NodeInfo| {
+            node.identity == REVOKED_IDENTITY || self.successor_of(node).is_some()
+        };
         self.node_state(node_id) == Some(NodeState::Lost)
-            && self
-                .map
-                .node(node_id)
-                .is_some_and(|node| self.successor_of(node).is_some())
+            && self.map.node(node_id).is_some_and(is_gone)
     }
 
     /// The number of lost nodes on which the map still has replicas.

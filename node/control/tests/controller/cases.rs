@@ -70,6 +70,7 @@ fn join(state: &mut MetaState, node: NodeInfo) -> MetaReply {
     apply_meta(
         state,
         MetaCommand::JoinNode(JoinNode {
+            damage: String::new(),
             node,
             token,
             at: AT,

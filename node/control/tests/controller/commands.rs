@@ -65,7 +65,7 @@ fn any_command() -> impl Strategy<Value = MetaCommand> {
     prop_oneof![
         2 => (4u64..9, 1u64..8, any::<bool>()).prop_map(move |(id, address, knows)| {
             let token = if knows { "secret" } else { "" };
-            MetaCommand::JoinNode(JoinNode { node: node(id, address), token: JoinToken(token.to_owned()), at })
+            MetaCommand::JoinNode(JoinNode { damage: String::new(), node: node(id, address), token: JoinToken(token.to_owned()), at })
         }),
         1 => (1u64..8, 1u64..8).prop_map(|(id, address)| MetaCommand::UpdateNode(UpdateNode { node: node(id, address) })),
         4 => (node_id(), any_node_state(), any::<bool>()).prop_map(move |(node_id, node_state, forced)| {

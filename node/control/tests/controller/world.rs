@@ -305,6 +305,7 @@ impl World {
             return;
         }
         let command = MetaCommand::JoinNode(JoinNode {
+            damage: String::new(),
             node: node_info(&self.hosts[at], NodeId(0)),
             token: JoinToken(TOKEN.to_owned()),
             at: self.timestamp(),

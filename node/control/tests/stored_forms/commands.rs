@@ -5,9 +5,9 @@ use carillon_control::map::{
     ClusterVersion, CommitMerge, CreateCluster, FinalizeUpgrade, FinishMerge, FinishMergeCancel,
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, JoinNode, JoinToken, MergeReason,
     MetaCommand, MetaCommandError, MetaReply, MetaStateUpdated, MoveId, MoveReason, MoveStarted,
-    NodeJoined, NodeState, PrepareMerge, Promote, RecoverShard, RemoveNode, RestartVoterChange,
-    RotateJoinToken, SetNodeState, SetPreferredLeaders, SplitReason, StartMerge, StartMove,
-    StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
+    NodeJoined, NodeState, PrepareMerge, Promote, RecordRewind, RecoverShard, RemoveNode,
+    RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, SplitReason,
+    StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -79,6 +79,7 @@ fn commands() -> Vec<MetaCommand> {
         }),
         MetaCommand::UpdateNode(UpdateNode { node: node() }),
         MetaCommand::JoinNode(JoinNode {
+            damage: "torn".to_owned(),
             node: node(),
             token: token.clone(),
             at,
@@ -159,6 +160,11 @@ fn commands() -> Vec<MetaCommand> {
         MetaCommand::Promote(Promote),
         MetaCommand::FinalizeUpgrade(FinalizeUpgrade {
             to: ClusterVersion(2),
+            at,
+        }),
+        MetaCommand::RecordRewind(RecordRewind {
+            node_id: NodeId(3),
+            lost: vec![NodeId(4)],
             at,
         }),
         MetaCommand::WithActor(WithActor {

@@ -136,6 +136,7 @@ fn state(map: ShardMap) -> MetaState {
         kind: ClusterEventKind::ClusterCreated,
     };
     MetaState {
+        rewound_at: TimestampMs(777),
         cluster_version: ClusterVersion(2),
         cluster_id: "c1".to_owned(),
         cluster_name: "demo".to_owned(),
@@ -193,6 +194,14 @@ fn events() -> Vec<ClusterEventKind> {
     vec![
         ClusterEventKind::ClusterCreated,
         ClusterEventKind::NodeJoined { node_id },
+        ClusterEventKind::NodeDamaged {
+            node_id,
+            damage: "torn".to_owned(),
+        },
+        ClusterEventKind::HistoryRewound {
+            node_id,
+            lost: vec![NodeId(44)],
+        },
         ClusterEventKind::NodeStateChanged {
             node_id,
             from: NodeState::Draining,

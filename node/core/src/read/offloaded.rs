@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::used_slots;
-use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs};
+use crate::ids::{ConversationId, MessageId, Seq, SlotRange, TimestampMs, UserId};
 use crate::keys::{
     ConversationKeys, EDIT_RECORD, MESSAGE, heads_of_slot, kind_of, offloaded_of_slot, parse_head,
     parse_message, parse_message_position,
@@ -17,7 +17,8 @@ use crate::offloading::{
     OffloadedRange, SegmentId,
 };
 use crate::records::{
-    ConversationHead, MessageRecord, OffloadedRangeRecord, OutboxRecord, Record as _, WebhookRecord,
+    ConversationHead, Deletion, MessageChanges, MessageRecord, OffloadedRangeRecord, OutboxRecord,
+    Record as _, WebhookRecord,
 };
 use crate::view::{ReadView, ScanCallback, intact, load_plain};
 
@@ -262,6 +263,52 @@ pub fn offloaded_range_at(
     seq: Seq,
 ) -> Option<OffloadedRange> {
     one_of(view, conversation, (seq, seq), false)
+}
+
+/// The sender of the messages that replace lost ones, whose senders are lost, too.
+const UNKNOWN_SENDER: &str = "unknown";
+
+/// Messages that were deleted at `now`, in place of those of a range that the cold tier has lost.
+/// `next_at` is the time of the message after the range.
+pub fn tombstones(
+    view: &impl ReadView,
+    lost: &OffloadedRange,
+    mut next_at: TimestampMs,
+    now: TimestampMs,
+) -> Vec<MessageRangeValue> {
+    let first = lost
+        .first
+        .max(trimmed_through(view, &lost.conversation).next());
+    let mut values = Vec::new();
+    for seq in (first.0..=lost.last.0).rev().map(Seq) {
+        if let Some(kept) = super::message(view, &lost.conversation, seq) {
+            next_at = kept.at;
+            continue;
+        }
+        let record = MessageRecord {
+            message_id: MessageId(0),
+            sender: UserId::copied(UNKNOWN_SENDER).expect("the id is valid"),
+            client_message_id: None,
+            at: next_at,
+            countable: true,
+            content: Bytes::new(),
+            changes: Some(Box::new(MessageChanges {
+                deleted: Some(Deletion { by: None, at: now }),
+                ..MessageChanges::default()
+            })),
+            deletes: None,
+            is_withheld: false,
+            expires: None,
+            reads: None,
+            is_unlisted: false,
+            changed: None,
+            last_message: None,
+        };
+        let (part, value) = (0, record.encoded());
+        values.push(MessageRangeValue { seq, part, value });
+    }
+    values.reverse();
+    values
 }
 
 /// The first offloaded range that ends at `first` or later.

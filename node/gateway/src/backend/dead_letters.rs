@@ -9,12 +9,13 @@ use carillon_core::webhooks::{DeadLetterChange, EventId};
 use carillon_core::{SlotRange, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1::{self, webhook_event::Event};
+use carillon_webhooks::events::{parse_id, set_generation};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
-use crate::Reader;
 use crate::backend::Call;
 use crate::unary::{DeadLettersPageToken, page_entries};
+use crate::{Reader, history};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX};
 use carillon_base::security::denied;
@@ -44,6 +45,7 @@ impl Call {
             };
             self.gateway.query(slots.first, query, self.deadline)
         };
+        let generation = self.gateway.history_generation();
         let parts = self.gateway.ask_all(self.deadline, ask).await?;
         let (events, mut more) = merge(parts, limit as usize);
         let events = events.into_iter().map(|event| self.with_message(event));
@@ -60,6 +62,13 @@ impl Call {
         }
         let last = page.events.last().filter(|_| more).and_then(page_token_of);
         page.next_page_token = last.map_or_else(String::new, |last| last.token());
+        for event in page
+            .events
+            .iter_mut()
+            .filter_map(|letter| letter.event.as_mut())
+        {
+            set_generation(event, &generation);
+        }
         Ok(page)
     }
 
@@ -90,12 +99,19 @@ impl Call {
     pub(super) async fn delete_dead_letters(&self, ids: Vec<String>) -> Result<(), Failure> {
         Failure::check_list("ids", ids.len(), "dead_letters_max", REMOVED_MAX)?;
         let events = ids.iter().map(|id| {
-            EventId::parse(id).ok_or_else(|| {
+            parse_id(id).ok_or_else(|| {
                 let message = format!("{id:?} is not the id of a dead letter");
                 Failure::new(Reason::InvalidId, message).with("field", "event id")
             })
         });
-        let events: Vec<EventId> = events.collect::<Result<_, _>>()?;
+        let events: Vec<(EventId, &str)> = events.collect::<Result<_, _>>()?;
+        // The position in an id of another generation may belong to another event now.
+        let generation = self.gateway.history_generation();
+        let events: Vec<EventId> = events
+            .into_iter()
+            .filter(|(_, of_id)| !history::is_other(of_id.as_bytes(), &generation))
+            .map(|(event, _)| event)
+            .collect();
         let removed = events.into_iter().map(|event| async move {
             let change = DeadLetterChange::Remove;
             let command = ChangeDeadLetter { event, change };
@@ -143,7 +159,7 @@ mod tests {
         let event = |at_ms: &i64| v1::DeadLetter {
             event: Some(v1::WebhookEvent {
                 id: format!("message_missed/bob/{at_ms}"),
-                event: None,
+                ..Default::default()
             }),
             rejected_at_ms: *at_ms,
             ..Default::default()

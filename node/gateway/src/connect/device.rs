@@ -34,14 +34,15 @@ impl Reader {
     /// Tells the application backend that the device has connected or disconnected.
     pub(super) fn notify_presence(&self, identity: &Identity, online: bool) {
         if let Some(transient_events) = &self.gateway.transient_events {
-            transient_events.presence(v1::DevicePresence {
+            let presence = v1::DevicePresence {
                 user_id: identity.user.as_str().to_owned(),
                 device_id: identity.device.as_str().to_owned(),
                 platform: String::from_utf8_lossy(&identity.platform).into_owned(),
                 online,
                 occurred_at_ms: now_ms(),
                 client: String::from_utf8_lossy(&identity.client).into_owned(),
-            });
+            };
+            transient_events.presence(presence, &identity.history_generation);
         }
     }
 

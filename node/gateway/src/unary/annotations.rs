@@ -73,13 +73,14 @@ impl Call {
                 (Annotation::Pin, pinned) => Change::Pinned(pinned),
             };
             let user = command.reactor.as_ref().unwrap_or(&command.actor);
-            events.annotation(v1::AnnotationChange {
+            let change = v1::AnnotationChange {
                 user_id: user.as_str().to_owned(),
                 conversation_id: command.conversation.as_str().to_owned(),
                 seq: command.seq.0,
                 revision: changed.revision.0,
                 change: Some(change),
-            });
+            };
+            events.annotation(change, &self.gateway.history_generation());
         }
         Ok(changed.revision.0)
     }

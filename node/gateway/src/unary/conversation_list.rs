@@ -38,6 +38,7 @@ impl Call {
                 .unwrap_or_default(),
             large_group_summaries: Vec::new(),
         };
+        let history_generation = self.gateway.history_generation();
         let (list, token) = self.rows(query, earlier.as_ref()).await?;
         if let Some(earlier) = earlier.filter(|earlier| earlier.inbox_head > token.inbox_head) {
             return Err(Failure::cursor_beyond_head(
@@ -59,6 +60,7 @@ impl Call {
             badge: list.badge,
             change_token: token.token(),
             inbox_head: token.inbox_head,
+            history_generation,
         })
     }
 

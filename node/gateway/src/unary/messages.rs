@@ -56,6 +56,7 @@ impl Call {
             trace_send(tracer, asked_at, &sent);
         }
         let sent = sent?;
+        self.gateway.metrics.send_acknowledged(sent.duplicate);
         if !sent.duplicate {
             self.gateway.message_stored(&self.caller, &conversation);
         }
@@ -76,8 +77,10 @@ impl Call {
             user_id: self.user_id(),
             request: Some(request),
         };
+        let generation = self.gateway.history_generation();
         let answer = self.query(conversation.slot(), query).await?;
         let mut page = answer.page.unwrap_or_default();
+        page.history_generation = generation;
         page.next_page_token = answer
             .next
             .map_or_else(String::new, |next| order.token(next));

@@ -58,12 +58,13 @@ impl Call {
         let state = self.complete_row(&conversation, &marked.state).await?;
         let read_seq = state.read_seq;
         if let Some(transient_events) = &self.gateway.transient_events {
-            transient_events.read(v1::ReadPosition {
+            let read = v1::ReadPosition {
                 user_id: self.user_id(),
                 conversation_id: conversation.as_str().to_owned(),
                 read_seq,
                 unread: state.unread,
-            });
+            };
+            transient_events.read(read, &self.gateway.history_generation());
         }
         Ok(v1::MarkReadResponse {
             read_seq,

@@ -14,6 +14,8 @@ use tonic::Code;
 
 use crate::Gateway;
 use crate::ephemeral::is_direct_message_to;
+use crate::history;
+use crate::metrics::SYNC_METHOD;
 use crate::registry::{InboxWaiter, Listener};
 use crate::session::SessionPermit;
 use crate::unary::{Call, page_entries};
@@ -63,15 +65,16 @@ impl InboxSubscription {
         Ok(())
     }
 
-    /// Waits for entries after `cursor`.
+    /// Waits for entries after `cursor`, or for the end of its history generation.
     ///
     /// # Errors
     /// UNAVAILABLE when this node is draining or shutting down; UNAUTHENTICATED when the caller's
     /// credentials have become invalid.
-    async fn beyond(&self, cursor: u64) -> Result<(), Failure> {
+    async fn beyond(&self, cursor: u64, generation: &str) -> Result<(), Failure> {
         // All branches are cancel-safe.
         tokio::select! {
             () = self.waiter.beyond(cursor) => Ok(()),
+            () = self.gateway.wait_for_history_change(generation) => Ok(()),
             () = self.gateway.wait_for_disconnect_turn() => Err(Failure::draining()),
             failure = self.gateway.wait_until_revoked(&self.caller) => Err(failure),
         }
@@ -95,19 +98,23 @@ impl Call {
             let (max, actual) = (u64::from(SYNC_WAIT_MS_MAX), u64::from(request.wait_ms));
             return Err(Failure::argument_limit("sync_wait_ms_max", max, actual));
         }
-        let cursor = request.inbox_cursor;
-        let mut page = self.inbox_page(cursor, limit).await?;
+        let began = Instant::now();
+        let mut page = self.inbox_page(&request, limit).await?;
         if request.large_groups {
             page.large_groups = self.large_groups().await?;
         }
-        if !page.entries.is_empty() || request.wait_ms == 0 {
+        self.gateway.metrics.call_took(SYNC_METHOD, began.elapsed());
+        let is_stale = is_stale(&request, &page.history_generation);
+        if !page.entries.is_empty() || request.wait_ms == 0 || is_stale {
             return Ok(page);
         }
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
         let subscription = InboxSubscription::new(&self, self.gateway.admit()?)?;
         crate::work::end_turn();
         subscription.start(self.deadline).await?;
-        match tokio::time::timeout_at(wait_until, subscription.beyond(cursor)).await {
+        let generation = page.history_generation.clone();
+        let news = subscription.beyond(request.inbox_cursor, &generation);
+        match tokio::time::timeout_at(wait_until, news).await {
             Ok(Ok(())) => {}
             Ok(Err(failure)) if failure.code() == Code::Unauthenticated => return Err(failure),
             // No entry arrived in time, or the node stops: the page is empty.
@@ -118,7 +125,7 @@ impl Call {
         }
         // The caller's credentials may have become invalid during the wait.
         self.gateway.security.revalidate(&self.caller)?;
-        self.inbox_page(cursor, limit).await
+        self.inbox_page(&request, limit).await
     }
 
     /// When the wait must end, so that time remains for the answer.
@@ -131,8 +138,17 @@ impl Call {
         now + wait.min(remaining - (remaining / 4).min(ANSWER_TIME_MAX))
     }
 
-    /// Reads the entries after a cursor, with their messages.
-    async fn inbox_page(&self, cursor: u64, limit: u32) -> Result<v1::SyncResponse, Failure> {
+    /// Reads the entries after the request's cursor, with their messages.
+    async fn inbox_page(
+        &self,
+        request: &v1::SyncRequest,
+        limit: u32,
+    ) -> Result<v1::SyncResponse, Failure> {
+        let history_generation = self.gateway.history_generation();
+        let cursor = match is_stale(request, &history_generation) {
+            true => 0,
+            false => request.inbox_cursor,
+        };
         let query = internal::InboxQuery {
             user_id: self.user_id(),
             after_inbox_seq: cursor,
@@ -193,8 +209,14 @@ impl Call {
             inbox_head: inbox.inbox_head,
             large_groups: Vec::new(),
             expired_through: inbox.expired_through,
+            history_generation,
         })
     }
+}
+
+/// Whether the request's cursor belongs to another history generation.
+fn is_stale(request: &v1::SyncRequest, generation: &str) -> bool {
+    history::is_other(request.history_generation.as_bytes(), generation)
 }
 
 /// The entry of a message that the conversation no longer stores. It keeps the inbox without gaps.

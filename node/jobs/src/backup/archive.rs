@@ -7,9 +7,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_backup::{Chunk, Cutter, entry_key};
+use carillon_base::clock::now;
+use carillon_base::failing::FailureStreak;
 use carillon_core::command::offloaded;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
@@ -47,6 +50,11 @@ pub struct Archive {
     pub(super) standby_lag_s: Gauge,
     /// See the metric `standby_segments_missing`.
     pub(super) standby_segments: Gauge,
+    /// When the archive was last complete, in milliseconds since 1970, while this node writes it.
+    pub(super) complete_at_ms: Mutex<Option<i64>>,
+    pub(super) checkpoints: FailureStreak,
+    pub(super) base_backups: FailureStreak,
+    pub(super) replication: FailureStreak,
 }
 
 impl Archive {
@@ -77,7 +85,32 @@ impl Archive {
             archived_through: Mutex::default(),
             backup_store: Mutex::default(),
             lag_s,
+            complete_at_ms: Mutex::default(),
+            checkpoints: FailureStreak::default(),
+            base_backups: FailureStreak::default(),
+            replication: FailureStreak::default(),
         })
+    }
+
+    /// The age of the last checkpoint, if this node writes the archive.
+    pub fn lag(&self) -> Option<Duration> {
+        let lag_ms = now().0.saturating_sub((*self.complete_at_ms.lock())?);
+        Some(Duration::from_millis(lag_ms.max(0) as u64))
+    }
+
+    /// The last error, if checkpoints or base backups keep failing.
+    pub fn error(&self) -> Option<String> {
+        let of_backups = || {
+            self.base_backups
+                .error()
+                .map(|error| format!("base backup: {error}"))
+        };
+        self.checkpoints.error().or_else(of_backups)
+    }
+
+    /// The last error, if this node replicates for a standby and keeps failing.
+    pub fn standby_error(&self) -> Option<String> {
+        self.replication.error()
     }
 
     fn set_archived(&self, archived: &[ShardLogIndex]) {
@@ -199,9 +232,11 @@ impl LogCopier {
         let cold = cold.context(
             "the log refers to the cold tier, but [cold] is not configured on this node",
         )?;
-        self.backup_store
-            .write(&path, cold.whole(segment).await?)
-            .await
+        match cold.whole(segment).await {
+            // All later entries must not wait for a segment that is gone.
+            Err(error) if error.is_loss() => Ok(()),
+            whole => self.backup_store.write(&path, whole?).await,
+        }
     }
 }
 

@@ -1,19 +1,19 @@
-//! Lists, verifies and deletes backups.
+//! Lists and deletes backups.
 
 use std::collections::HashSet;
 
-use anyhow::{Context as _, bail};
-use carillon_backup::{ChunkError, ChunkName, Content, Manifest};
+use anyhow::Context as _;
+use bytes::Bytes;
+use carillon_backup::Manifest;
 use carillon_base::clock::now;
-use carillon_core::SlotRange;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 
-use crate::backup::{BackupStore, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, SEGMENTS, STATE};
-
-/// Maximum number of files that are read at the same time.
-const READS_CONCURRENT_MAX: usize = 4;
+use crate::backup::verifier::files_of;
+use crate::backup::{
+    BackupStore, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
+};
 
 /// A backup, which may be unfinished.
 #[derive(Debug, Clone)]
@@ -24,6 +24,8 @@ pub struct BackupInfo {
     pub name: String,
     /// The manifest; `None` while the backup is unfinished.
     pub manifest: Option<Manifest>,
+    /// When it was last found intact, in milliseconds since 1970.
+    pub verified_at_ms: Option<i64>,
 }
 
 /// The result of a deletion.
@@ -33,12 +35,6 @@ pub struct DeletionResult {
     pub files: u64,
     /// Whether unneeded files remain because a backup is running.
     pub cleanup_deferred: bool,
-}
-
-/// The kind of a backup file.
-enum Kind {
-    Chunk { keys: u64 },
-    Segment,
 }
 
 impl BackupStore {
@@ -53,6 +49,7 @@ impl BackupStore {
                 let manifest = self.manifest(&cluster, &name).await?;
                 if manifest.is_some() || self.is_in_progress(&cluster, &name).await?.is_some() {
                     backups.push(BackupInfo {
+                        verified_at_ms: self.verified_at_ms(&cluster, &name).await?,
                         cluster: cluster.clone(),
                         name,
                         manifest,
@@ -88,86 +85,20 @@ impl BackupStore {
     /// # Errors
     /// When the store does not answer.
     pub async fn abandon(&self, cluster: &str, name: &str) -> anyhow::Result<()> {
-        match self
-            .store
-            .delete(&self.path(&[cluster, name, IN_PROGRESS]))
-            .await
-        {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        self.remove(&self.path(&[cluster, name, IN_PROGRESS])).await
     }
 
-    /// Reads every file that a backup refers to, and returns their number. Reports the number of
-    /// files read, their total, and the problem of the last file, if any.
+    /// Whether a backup with this name was completed, even if it was deleted since.
     ///
     /// # Errors
-    /// When the store does not answer, or the backup's lists are damaged.
-    pub async fn verify(
-        &self,
-        manifest: &Manifest,
-        name: &str,
-        report: &mut (dyn FnMut(u64, u64, Option<String>) + Send),
-    ) -> anyhow::Result<u64> {
-        let cluster = manifest.cluster_id.as_str();
-        let (mut files, mut unique) = (Vec::new(), HashSet::new());
-        for &slots in &manifest.parts {
-            let part = self.part(manifest, name, slots).await?;
-            for chunk in part.chunks {
-                let keys = chunk.keys;
-                let path = self.path(&[cluster, &chunk.backup, STATE, &chunk.name]);
-                files.push((path, Kind::Chunk { keys }));
-            }
-            for segment in part.segments {
-                let path = self.path(&[cluster, &segment.backup, SEGMENTS, &segment.name]);
-                files.push((path, Kind::Segment));
-            }
-        }
-        files.retain(|(path, _)| unique.insert(path.clone()));
-        let total = files.len() as u64;
-        let read = stream::iter(files)
-            .map(async |(path, kind)| {
-                let problem = self.verify_file(&path, kind).await?;
-                anyhow::Ok(problem.map(|problem| format!("{path}: {problem}")))
-            })
-            .buffer_unordered(READS_CONCURRENT_MAX);
-        let mut read = std::pin::pin!(read);
-        let mut done = 0;
-        report(done, total, None);
-        while let Some(problem) = read.try_next().await? {
-            done += 1;
-            report(done, total, problem);
-        }
-        Ok(total)
-    }
-
-    /// What is wrong with a file, if anything.
-    async fn verify_file(&self, path: &Path, kind: Kind) -> anyhow::Result<Option<String>> {
-        let Some(bytes) = self.read(path).await? else {
-            return Ok(Some("the file is missing".to_owned()));
-        };
-        let name = path.filename().and_then(ChunkName::parse);
-        let check = move || match (kind, name) {
-            (Kind::Segment, _) => carillon_segment::check(&bytes)
-                .map(drop)
-                .map_err(|damaged| damaged.to_string()),
-            (Kind::Chunk { .. }, None) => Err("the file name is not that of a chunk".to_owned()),
-            (Kind::Chunk { keys }, Some(name)) => {
-                let mut found = 0;
-                let count = &mut |_: &[u8], _: &[u8]| {
-                    found += 1;
-                    Ok::<_, ChunkError>(())
-                };
-                let content = Content::read(&name, &bytes);
-                let read = content.and_then(|content| content.each(SlotRange::ALL, count));
-                match read {
-                    Ok(()) if found == keys => Ok(()),
-                    Ok(()) => Err(format!("the file has {found} keys, not {keys}")),
-                    Err(damaged) => Err(damaged.to_string()),
-                }
-            }
-        };
-        Ok(tokio::task::spawn_blocking(check).await?.err())
+    /// When the store does not answer.
+    pub async fn is_name_used(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
+        // A deletion writes the second file before it deletes the first.
+        Ok(self.manifest(cluster, name).await?.is_some()
+            || self
+                .read(&self.path(&[cluster, DELETED, name]))
+                .await?
+                .is_some())
     }
 
     /// Deletes backups of a cluster, and the files that no remaining backup refers to.
@@ -176,15 +107,13 @@ impl BackupStore {
     /// When the store does not answer. Some files may already be deleted. The call may be repeated.
     pub async fn delete(&self, cluster: &str, names: &[String]) -> anyhow::Result<DeletionResult> {
         for name in names {
-            // Delete the manifest first: without it the backup no longer exists.
-            match self
-                .store
-                .delete(&self.path(&[cluster, name, MANIFEST]))
-                .await
-            {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => bail!("cannot delete backup {name}: {error}"),
+            let manifest = self.path(&[cluster, name, MANIFEST]);
+            if self.read(&manifest).await?.is_some() {
+                self.write(&self.path(&[cluster, DELETED, name]), Bytes::new())
+                    .await?;
             }
+            // Delete the manifest first: without it the backup no longer exists.
+            self.remove(&manifest).await?;
             self.abandon(cluster, name).await?;
         }
         // A backup that starts after this uses only files that a manifest refers to.
@@ -204,17 +133,21 @@ impl BackupStore {
             if manifest.is_archive_base {
                 oldest_ms = oldest_ms.min(manifest.at_ms);
             }
-            needed.insert(self.path(&[cluster, &name, MANIFEST]));
+            needed.extend([MANIFEST, VERIFIED].map(|file| self.path(&[cluster, &name, file])));
             for &slots in &manifest.parts {
-                needed.insert(self.part_path(cluster, &name, manifest.at_ms, slots));
-                let part = self.part(&manifest, &name, slots).await?;
-                let chunks = part.chunks.iter();
-                let chunks = chunks.map(|one| [cluster, &one.backup, STATE, &one.name]);
-                let segments = part.segments.iter();
-                let segments = segments.map(|one| [cluster, &one.backup, SEGMENTS, &one.name]);
-                needed.extend(chunks.chain(segments).map(|file| self.path(&file)));
+                let path = self.part_path(cluster, &name, manifest.at_ms, slots);
+                // A backup that has lost this list must not keep all later ones from being deleted.
+                let part = self.read_json(&path).await?;
+                needed.insert(path);
+                for file in files_of(part.as_slice()) {
+                    needed.extend([
+                        self.file_path(cluster, &file),
+                        self.damage_path(cluster, &file),
+                    ]);
+                }
             }
         }
+        let tombstones = self.path(&[cluster, DELETED]);
         // Keep the log archive from the oldest remaining base backup on.
         let log = self.path(&[cluster, LOG]);
         let checkpoint_ms = |file: &ObjectMeta| {
@@ -235,6 +168,7 @@ impl BackupStore {
         let unneeded: Vec<_> = files
             .into_iter()
             .filter(|file| !needed.contains(&file.location) && !is_needed_by_archive(file))
+            .filter(|file| !file.location.prefix_matches(&tombstones))
             .map(|file| Ok(file.location))
             .collect();
         let deleted = self.store.delete_stream(stream::iter(unneeded).boxed());

@@ -1,5 +1,6 @@
 //! Copies snapshots of shards, and the segments that they refer to, to a backup store. Files that
-//! the store already has are not copied again.
+//! the store already has are not copied again. A segment that is lost stops no backup: the backup
+//! names it.
 //!
 //! Owner of the state: the progress, and the names of the existing files.
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_backup::{Chunk, ChunkLocation, Cutter, FORMAT, Part, Segment, ShardLogPosition};
+use carillon_base::clock::ago;
 use carillon_core::offloading::SegmentId;
 use carillon_core::read;
 use carillon_log::failpoint;
@@ -23,6 +25,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::backup::verifier::files_of;
 use crate::backup::{BackupStore, LOG, SEGMENTS, STATE};
 
 /// Maximum number of chunks that wait to be copied, each of a few megabytes.
@@ -39,8 +42,15 @@ pub(super) struct Source {
     pub backup_store: BackupStore,
     /// The id of the cluster.
     pub cluster: String,
-    /// The cold tier with the segments, unless the target store has them already.
-    pub cold: Option<Arc<ColdTier>>,
+    pub segments: SegmentSource,
+}
+
+/// Where the segments come from that the target store does not have.
+pub(super) enum SegmentSource {
+    /// The cold tier of this node, if it has one.
+    ColdTier(Option<Arc<ColdTier>>),
+    /// Nowhere: the state is replayed from the log archive, which had all that were not lost.
+    None,
 }
 
 pub(super) struct Copier {
@@ -48,7 +58,7 @@ pub(super) struct Copier {
     cluster: String,
     name: String,
     at_ms: i64,
-    cold: Option<Arc<ColdTier>>,
+    source: SegmentSource,
     chunks: KnownFiles,
     segments: Mutex<KnownFiles>,
     bytes_per_s: u64,
@@ -69,38 +79,47 @@ impl Copier {
         let Source {
             backup_store,
             cluster,
-            cold,
+            segments: source,
         } = from;
         let (mut chunks, mut segments) = (KnownFiles::new(), KnownFiles::new());
-        if !command.base.is_empty() {
-            let base = backup_store.manifest(&cluster, &command.base).await?;
-            let base =
-                base.with_context(|| format!("the base backup {} was deleted", command.base))?;
+        let mut know = |kind, name, owner: &str, bytes| {
+            let known = if kind == STATE {
+                &mut chunks
+            } else {
+                &mut segments
+            };
+            known.entry(name).or_insert((owner.to_owned(), bytes));
+        };
+        let base = match command.base.as_str() {
+            "" => None,
+            base => backup_store.manifest(&cluster, base).await?,
+        };
+        if let Some(base) = base {
             let is_here = |&(first, last): &(u16, u16)| {
                 let mut ours = snapshots.iter().map(ShardSnapshot::slots);
                 ours.any(|ours| first <= ours.last.0 && ours.first.0 <= last)
             };
+            let mut parts = Vec::new();
             for &slots in base.parts.iter().filter(|slots| is_here(slots)) {
-                let part = backup_store.part(&base, &command.base, slots).await?;
-                let known = |chunk: ChunkLocation| (chunk.name, (chunk.backup, chunk.bytes));
-                chunks.extend(part.chunks.into_iter().map(known));
-                let known = |segment: Segment| (segment.name, (segment.backup, segment.bytes));
-                segments.extend(part.segments.into_iter().map(known));
+                let path = backup_store.part_path(&cluster, &command.base, base.at_ms, slots);
+                // Without the list, its files are copied again.
+                let bytes = backup_store.read(&path).await?;
+                parts.extend(bytes.and_then(|bytes| serde_json::from_slice::<Part>(&bytes).ok()));
+            }
+            let files = files_of(&parts);
+            let unusable = backup_store.unusable(&cluster, &files).await?;
+            for file in files.difference(&unusable) {
+                know(file.kind, file.name.clone(), &file.owner, file.bytes);
             }
         }
         // Also use the files of an interrupted attempt, and those of the log archive.
-        for (by, kind) in [
+        for (owner, kind) in [
             (command.name.as_str(), STATE),
             (&command.name, SEGMENTS),
             (LOG, SEGMENTS),
         ] {
-            let known = match kind {
-                STATE => &mut chunks,
-                _ => &mut segments,
-            };
-            for file in backup_store.files(&[&cluster, by, kind]).await? {
-                let name = file.location.filename().unwrap_or_default().to_owned();
-                known.entry(name).or_insert((by.to_owned(), file.size));
+            for (name, bytes) in backup_store.usable_files(&cluster, owner, kind).await? {
+                know(kind, name, owner, bytes);
             }
         }
         Ok(Self {
@@ -108,7 +127,7 @@ impl Copier {
             cluster,
             name: command.name,
             at_ms: command.taken_at_ms,
-            cold,
+            source,
             chunks,
             segments: Mutex::new(segments),
             bytes_per_s: command.bytes_per_s.max(1),
@@ -143,10 +162,15 @@ impl Copier {
             .try_collect();
         // An error here also ends the other task.
         let chunks = chunks.await?;
-        let segments = stream::iter(cutting.await??)
+        let needed = cutting.await??;
+        let copies = stream::iter(needed.clone())
             .map(|segment| self.segment(segment))
-            .buffered(COPIES_CONCURRENT_MAX)
-            .try_collect();
+            .buffered(COPIES_CONCURRENT_MAX);
+        let copies: Vec<Option<Segment>> = copies.try_collect().await?;
+        let lost = needed
+            .iter()
+            .zip(&copies)
+            .filter(|(_, copy)| copy.is_none());
         let part = Part {
             format: FORMAT,
             first_slot: slots.first.0,
@@ -154,7 +178,8 @@ impl Copier {
             log,
             clock: clock.into(),
             chunks,
-            segments: segments.await?,
+            lost_segments: lost.map(|(segment, _)| segment.to_string()).collect(),
+            segments: copies.into_iter().flatten().collect(),
         };
         let range = (part.first_slot, part.last_slot);
         let path = self
@@ -188,16 +213,28 @@ impl Copier {
         })
     }
 
-    async fn segment(&self, segment: SegmentId) -> anyhow::Result<Segment> {
+    /// Returns `None` if the segment is lost.
+    async fn segment(&self, segment: SegmentId) -> anyhow::Result<Option<Segment>> {
         let name = segment.to_string();
         let known = self.segments.lock().get(&name).cloned();
         let (backup, bytes) = match known {
             Some(known) => known,
             None => {
-                let cold = self.cold.as_ref().context(
+                let SegmentSource::ColdTier(cold) = &self.source else {
+                    return Ok(None);
+                };
+                let cold = cold.as_ref().context(
                     "the shard refers to the cold tier, but [cold] is not configured on this node",
                 )?;
-                let whole = cold.whole(segment).await?;
+                let whole = match cold.whole(segment).await {
+                    // Later the segment may have been compacted and deleted, with nothing lost.
+                    Err(error)
+                        if error.is_loss() && ago(cold.config().orphan_ttl).0 < self.at_ms =>
+                    {
+                        return Ok(None);
+                    }
+                    whole => whole?,
+                };
                 let bytes = self.copy(SEGMENTS, &name, whole).await?;
                 let here = (self.name.clone(), bytes);
                 // Shards from a split have segments in common.
@@ -206,11 +243,11 @@ impl Copier {
             }
         };
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(Segment {
+        Ok(Some(Segment {
             name,
             backup,
             bytes,
-        })
+        }))
     }
 
     async fn copy(&self, kind: &str, name: &str, bytes: Bytes) -> anyhow::Result<u64> {

@@ -69,19 +69,28 @@ pub async fn run_log_archiver(context: JobContext, config: LogArchiveConfig) {
         if !is_leader || !context.cluster.meta().exists() {
             archiver = None;
             context.archive.lag_s.set(0);
+            *context.archive.complete_at_ms.lock() = None;
+            context.archive.checkpoints.end();
+            context.archive.base_backups.end();
             continue;
         }
         let archiver =
             archiver.get_or_insert_with(|| LogArchiver::new(context.clone(), config.clone()));
-        if let Err(error) = archiver.take_checkpoint().await {
-            let error = format!("{error:#}");
-            // The next attempt follows soon, and the lag metric shows repeated failures.
-            tracing::info!(error, "cannot write archive checkpoint; will retry");
+        context.archive.complete_at_ms.lock().get_or_insert(now().0);
+        let taken = archiver.take_checkpoint().await;
+        context.archive.checkpoints.record(&taken);
+        match taken {
+            Ok(at_ms) => *context.archive.complete_at_ms.lock() = Some(at_ms),
+            Err(error) => {
+                let error = format!("{error:#}");
+                // The next attempt follows soon, and a problem shows repeated failures.
+                tracing::info!(error, "cannot write archive checkpoint; will retry");
+            }
         }
-        let checkpoint_ms = archiver.last_checkpoint_ms;
-        let lag_ms = now().0.saturating_sub(checkpoint_ms);
-        context.archive.lag_s.set(lag_ms / 1000);
+        let lag = context.archive.lag().unwrap_or_default();
+        context.archive.lag_s.set(lag.as_secs() as i64);
         if let Err(error) = archiver.check_backups().await {
+            context.archive.base_backups.failed(&error);
             let error = format!("{error:#}");
             tracing::warn!(error, "cannot check the backups of the archive; will retry");
         }
@@ -94,8 +103,6 @@ struct LogArchiver {
     cluster: String,
     /// The last checkpoint; `None` until it was read.
     last: Option<Checkpoint>,
-    /// When the archive was last complete, in milliseconds since 1970.
-    last_checkpoint_ms: i64,
     /// When the base backups are checked next; `None` for now.
     next_check: Option<Instant>,
     backup_task: Option<JoinHandle<()>>,
@@ -116,7 +123,6 @@ impl LogArchiver {
             context,
             config,
             last: None,
-            last_checkpoint_ms: now().0,
             next_check: None,
             backup_task: None,
         }
@@ -126,7 +132,8 @@ impl LogArchiver {
         self.context.archive.backup_store(&self.config.store)
     }
 
-    async fn take_checkpoint(&mut self) -> anyhow::Result<()> {
+    /// Returns the time through which the archive is complete.
+    async fn take_checkpoint(&mut self) -> anyhow::Result<i64> {
         let backup_store = self.backup_store()?;
         let last = match &self.last {
             Some(last) => last,
@@ -177,9 +184,8 @@ impl LogArchiver {
             cluster_version: version.0,
             ..next_checkpoint(last, at_ms, shards, archived)
         };
-        self.last_checkpoint_ms = at_ms;
         if checkpoint.shards == last.shards && at_ms - last.at_ms < IDLE_MS {
-            return Ok(());
+            return Ok(at_ms);
         }
         failpoint::hit("archive.checkpoint");
         let directory = checkpoint_directory(&self.cluster, at_ms);
@@ -193,10 +199,11 @@ impl LogArchiver {
             self.next_check = None;
         }
         self.last = Some(checkpoint);
-        Ok(())
+        Ok(at_ms)
     }
 
-    /// Starts a base backup if none leads to the last checkpoint, or the newest one is too old.
+    /// Starts a base backup if none leads to the last checkpoint, or the newest one is too old or
+    /// has lost files.
     async fn check_backups(&mut self) -> anyhow::Result<()> {
         let Some(last) = self.last.as_ref().filter(|last| last.at_ms > 0) else {
             return Ok(());
@@ -211,10 +218,11 @@ impl LogArchiver {
         let young_ms = ago(self.config.backup_interval).0;
         let done = backup_store.done(&self.cluster).await?;
         let from_ms = last.complete_since_ms.max(young_ms);
-        let is_archive_base = done
-            .iter()
-            .any(|(_, backup)| backup.is_archive_base && backup.at_ms >= from_ms);
-        if is_archive_base {
+        let mut bases = done.iter().filter(|(_, backup)| backup.is_archive_base);
+        if let Some((name, base)) = bases.rfind(|(_, backup)| backup.at_ms >= from_ms)
+            && backup_store.check_files(base, name).await.is_ok()
+        {
+            self.context.archive.base_backups.end();
             self.next_check =
                 Some(Instant::now() + CHECK_INTERVAL.min(self.config.backup_interval));
             return Ok(());
@@ -224,8 +232,9 @@ impl LogArchiver {
         let (context, config) = (self.context.clone(), self.config.clone());
         let cluster = self.cluster.clone();
         self.backup_task = Some(tokio::spawn(async move {
-            if let Err(error) = create_base_backup(&context, &config, &backup_store, &cluster).await
-            {
+            let created = create_base_backup(&context, &config, &backup_store, &cluster).await;
+            context.archive.base_backups.record(&created);
+            if let Err(error) = created {
                 let error = format!("{error:#}");
                 tracing::warn!(
                     error,
@@ -298,11 +307,25 @@ async fn create_base_backup(
     };
     // Nothing reads the progress; the log reports the end.
     let (reporter, _) = mpsc::channel(1);
-    if let Err(error) = make(context, &request, &reporter).await {
-        backup_store.abandon(cluster, &request.name).await?;
-        return Err(error);
+    let manifest = match make(context, &request, &reporter).await {
+        Ok(manifest) => manifest,
+        Err(error) => {
+            backup_store.abandon(cluster, &request.name).await?;
+            return Err(error);
+        }
+    };
+    let done = backup_store.done(cluster).await?;
+    let old = old(done.clone(), ago(config.retention).0);
+    // A verified backup must remain. That costs one complete read for each `retention`.
+    let mut is_safe = old.is_empty();
+    for (name, _) in done.iter().filter(|(name, _)| !old.contains(name)) {
+        is_safe = is_safe || backup_store.verified_at_ms(cluster, name).await?.is_some();
     }
-    let old = old(backup_store.done(cluster).await?, ago(config.retention).0);
+    if !is_safe {
+        backup_store
+            .ensure_intact(&manifest, &request.name, &[])
+            .await?;
+    }
     let deleted = backup_store.delete(cluster, &old).await?;
     tracing::info!(
         backups = old.len(),

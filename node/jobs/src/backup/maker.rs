@@ -8,7 +8,6 @@
 //! Owner of the state: the running backup. It ends with the call. Copied files stay, and a backup
 //! with the same name uses them.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -24,7 +23,7 @@ use carillon_proto::internal::{
     BackupCommand, BackupCopy, BackupEvent, BackupProgress, PauseProposals, TakeSnapshot,
 };
 use futures_util::future::{join_all, try_join_all};
-use object_store::ObjectStoreExt as _;
+use object_store::{ObjectStoreExt as _, PutMode};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -32,7 +31,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::JobContext;
-use crate::backup::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, SEGMENTS, STATE};
+use crate::backup::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST};
 
 /// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
 const REACH_MAX: Duration = Duration::from_secs(2);
@@ -193,6 +192,7 @@ pub async fn make(
         done_ms: now().0,
         is_archive_base: true,
         is_automatic: request.is_automatic,
+        omits_uploads: context.has_uploads,
         ..Manifest::default()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;
@@ -321,25 +321,20 @@ impl BackupStore {
         }
         manifest.summarize(name, &parts);
         ensure!(manifest.is_complete(), "some slots were not copied");
-        let mut present = HashSet::new();
-        for kind in [STATE, SEGMENTS] {
-            let files = self.files(&[&cluster, name, kind]).await?;
-            present.extend(files.into_iter().map(|file| file.location));
-        }
-        for part in &parts {
-            let chunks = part.chunks.iter();
-            let chunks = chunks.map(|chunk| (STATE, &chunk.backup, &chunk.name));
-            let segments = part.segments.iter();
-            let segments = segments.map(|segment| (SEGMENTS, &segment.backup, &segment.name));
-            for (kind, _, file) in chunks.chain(segments).filter(|(_, of, _)| *of == name) {
-                let path = self.path(&[&cluster, name, kind, file]);
-                // The list may be slightly outdated.
-                let is_there = present.contains(&path) || self.store.head(&path).await.is_ok();
-                ensure!(is_there, "{path} was deleted during the backup");
-            }
-        }
+        self.check_files(&manifest, name).await?;
         let path = self.path(&[&cluster, name, MANIFEST]);
-        self.write_json(&path, &manifest).await?;
-        Ok(manifest)
+        let bytes = serde_json::to_vec_pretty(&manifest)?;
+        // Of two concurrent backups with one name, only the first gets it.
+        let once = PutMode::Create.into();
+        match self.store.put_opts(&path, bytes.into(), once).await {
+            Ok(_) => Ok(manifest),
+            // A retry of the write finds the file, too.
+            Err(object_store::Error::AlreadyExists { .. }) => {
+                let first = self.manifest(&cluster, name).await?;
+                let first = first.filter(|first| first.at_ms == manifest.at_ms);
+                first.with_context(|| format!("another backup has got the name {name} meanwhile"))
+            }
+            Err(error) => Err(error).with_context(|| format!("cannot write {path}")),
+        }
     }
 }

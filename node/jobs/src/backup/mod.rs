@@ -2,7 +2,8 @@
 //! files in an object store. `carillon_backup` defines the files.
 //!
 //! One node makes a backup ([`maker`]), and each node takes part with the shards that it leads
-//! ([`participant`], [`copier`]). Any node can list, verify and delete backups ([`catalog`]). A new
+//! ([`participant`], [`copier`]). Any node can list and delete backups ([`catalog`]), and verify
+//! them ([`verifier`]). A new
 //! cluster can start from a backup ([`resolver`], [`restorer`]), and the cold tier can get damaged
 //! segments back from one ([`repair`](mod@repair)).
 //!
@@ -12,7 +13,8 @@
 //! archive until an operator promotes it ([`standby`]). Clients can read from it ([`view`]).
 //!
 //! Has no state. Invariants: a backup gets a manifest only when all files that it refers to exist;
-//! files that a manifest refers to are not deleted, nor is any file during a backup.
+//! files that a manifest refers to are not deleted, nor is any file during a backup; the name of a
+//! completed backup is never used again.
 
 mod archive;
 mod catalog;
@@ -26,6 +28,7 @@ mod replay;
 mod resolver;
 mod restorer;
 mod standby;
+mod verifier;
 mod view;
 
 use std::sync::Arc;
@@ -53,6 +56,12 @@ pub use crate::backup::standby::run_standby;
 
 const MANIFEST: &str = "manifest.json";
 const IN_PROGRESS: &str = "making.json";
+/// The record of the last verification, if that found no damage.
+const VERIFIED: &str = "verified.json";
+/// The directory of a backup with an empty file for each of its files that was found damaged.
+const DAMAGED: &str = "damaged";
+/// The directory with an empty file for each deleted backup. No backup can have this name.
+const DELETED: &str = "_deleted";
 const SLOTS: &str = "slots";
 const STATE: &str = "state";
 const SEGMENTS: &str = "segments";
@@ -116,6 +125,14 @@ impl BackupStore {
         let written = self.store.put(path, bytes.into()).await;
         written.with_context(|| format!("cannot write {path}"))?;
         Ok(())
+    }
+
+    /// Deletes a file, if it exists.
+    async fn remove(&self, path: &Path) -> anyhow::Result<()> {
+        match self.store.delete(path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error).with_context(|| format!("cannot delete {path}")),
+        }
     }
 
     async fn write_json(&self, path: &Path, value: &impl Serialize) -> anyhow::Result<()> {

@@ -27,7 +27,7 @@ use tonic::{Status, Streaming};
 use crate::JobContext;
 use crate::backup::BackupStore;
 use crate::backup::archive::archive_logs;
-use crate::backup::copier::{Copier, Source};
+use crate::backup::copier::{Copier, SegmentSource, Source};
 
 /// Maximum pause of the shards in each of two steps. Clients that send wait meanwhile.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -88,7 +88,7 @@ pub async fn take_part(
     let from = Source {
         backup_store: BackupStore::open(&command.store)?,
         cluster: context.cluster.meta().cluster_id.clone(),
-        cold: context.cold.clone(),
+        segments: SegmentSource::ColdTier(context.cold.clone()),
     };
     let copier = Copier::new(from, command, &snapshots).await?;
     let copying = async {

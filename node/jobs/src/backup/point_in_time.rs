@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::backup::BackupStore;
-use crate::backup::copier::{Copier, Source};
+use crate::backup::copier::{Copier, SegmentSource, Source};
 use crate::backup::log_archiver::{checkpoint_directory, name_of};
 use crate::backup::replay::{Replay, ReplayPosition};
 use crate::backup::restorer::fetch_state;
@@ -91,6 +91,7 @@ pub async fn create_backup_at(
     scratch: &Path,
 ) -> anyhow::Result<String> {
     let (base_name, base, checkpoints) = find_base(backup_store, cluster, base, through_ms).await?;
+    backup_store.check_files(&base, &base_name).await?;
     let Some(last) = checkpoints.last() else {
         return Ok(base_name);
     };
@@ -285,7 +286,7 @@ pub(super) async fn write_backup(
     let from = Source {
         backup_store: backup_store.clone(),
         cluster: base.cluster_id.clone(),
-        cold: None,
+        segments: SegmentSource::None,
     };
     let copier = Copier::new(from, order, &snapshots).await?;
     let slots = snapshots.iter().map(ShardSnapshot::slots);

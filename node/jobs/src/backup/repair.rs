@@ -77,11 +77,10 @@ async fn check_segment(
     copies: &Copies,
     segment: SegmentId,
 ) -> anyhow::Result<Outcome> {
-    if let Ok(bytes) = cold.whole(segment).await {
-        let check = move || carillon_segment::check(&bytes).is_ok();
-        if tokio::task::spawn_blocking(check).await? {
-            return Ok(Outcome::Intact);
-        }
+    match cold.whole(segment).await {
+        Ok(_) => return Ok(Outcome::Intact),
+        Err(error) if error.is_loss() => {}
+        Err(error) => return Err(error.into()),
     }
     let copies = copies.get(&segment.to_string());
     for path in copies.into_iter().flatten() {

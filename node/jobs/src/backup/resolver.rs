@@ -37,6 +37,7 @@ pub async fn resolve_backup(
         manifest = reached.context("the backup for the point in time was deleted")?;
     }
     check(&name, &manifest, version, has_cold_tier)?;
+    backup_store.check_files(&manifest, &name).await?;
     Ok(RestoredFrom {
         store: config.store.clone(),
         backup: format!("{cluster}/{name}"),
@@ -45,7 +46,7 @@ pub async fn resolve_backup(
 
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
 /// configured point in time. With `disk_bytes`, also checks that one such disk is as large as the
-/// backup's state. Writes nothing, and does not read the data.
+/// backup's state. Then reads and verifies all files that the restore needs.
 ///
 /// # Errors
 /// As [`resolve_backup`].
@@ -57,9 +58,9 @@ pub async fn check_restore(
 ) -> anyhow::Result<()> {
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
+    let mut checkpoints = Vec::new();
     if let Some(at_ms) = target_ms(config)? {
         let base = configured_backup(config).map(|(_, name)| name);
-        let checkpoints;
         (name, manifest, checkpoints) = find_base(&backup_store, &cluster, base, at_ms).await?;
         let reached_ms = checkpoints.last().map_or(manifest.at_ms, |last| last.at_ms);
         ensure!(
@@ -76,7 +77,10 @@ pub async fn check_restore(
             disk_bytes >> 20
         );
     }
-    check(&name, &manifest, version, has_cold_tier)
+    check(&name, &manifest, version, has_cold_tier)?;
+    backup_store
+        .ensure_intact(&manifest, &name, &checkpoints)
+        .await
 }
 
 /// The cluster, the name and the manifest of the configured backup, or of the newest one.
@@ -137,6 +141,7 @@ impl BackupStore {
                  cluster,
                  name,
                  manifest,
+                 ..
              }| { Some((cluster, name, manifest?)) },
         );
         let mut done: Vec<_> = done.collect();

@@ -93,6 +93,7 @@ pub async fn run_standby(
         standby.show(None);
         drop(standby.read.write().await);
         context.archive.standby_segments.set(0);
+        context.archive.replication.record(&begins_with);
         match begins_with {
             Ok(Some(begins_with)) => break begins_with,
             Ok(None) => {}
@@ -181,7 +182,9 @@ impl Standby<'_> {
         loop {
             // Read this first: a promotion includes everything that is in the archive by then.
             let is_promoted = self.is_promoted();
-            match self.catch_up(&mut source).await {
+            let caught_up = self.catch_up(&mut source).await;
+            self.context.archive.replication.record(&caught_up);
+            match caught_up {
                 Ok(true) => {
                     let cluster = source.cluster.as_str();
                     tracing::info!(

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const COLLECTS_PER_TIME: u32 = 4;
 /// Timeout for the answers of all shards.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Deletes the segments that no shard refers to.
 pub struct SegmentCollector {
@@ -105,7 +105,7 @@ pub async fn referred_to(
     deadline: Instant,
 ) -> Result<BTreeSet<SegmentId>, Failure> {
     let mut needed = BTreeSet::new();
-    for (_, shard) in shards(gateway, deadline).await? {
+    for (_, shard) in shards(gateway, None, deadline).await? {
         for id in shard.segment_ids {
             let id = <[u8; 16]>::try_from(&id[..]).map(u128::from_be_bytes);
             let id = id.map_err(|_| Failure::internal("a segment id does not have 16 bytes"))?;
@@ -115,15 +115,18 @@ pub async fn referred_to(
     Ok(needed)
 }
 
-/// The content of the cold tier for each shard, with the shard's first slot.
+/// The content of the cold tier for each shard, with the shard's first slot. Lists the ranges
+/// in `segment`.
 pub async fn shards(
     gateway: &Gateway,
+    segment: Option<SegmentId>,
     deadline: Instant,
 ) -> Result<Vec<(Slot, ColdTierAnswer)>, Failure> {
     let ask = |slots: SlotRange| {
         let query = ColdTierQuery {
             first_slot: slots.first.0.into(),
             last_slot: slots.last.0.into(),
+            segment_id: segment.iter().flat_map(|id| id.0.to_be_bytes()).collect(),
         };
         async move {
             let answer = gateway.query(slots.first, query, deadline).await;

@@ -1,9 +1,11 @@
 //! Moves old messages to the cold tier ([`offloader`]), compacts their segments ([`compactor`]),
-//! and deletes those without references ([`collector`]).
+//! checks them ([`scrubber`]), and deletes those without references ([`collector`]).
 
 mod collector;
 mod compactor;
 mod offloader;
+mod scrubber;
 
 pub use crate::offload::collector::{SegmentCollector, referred_to, shards};
 pub use crate::offload::offloader::{Offloader, OffloaderContext};
+pub use crate::offload::scrubber::{find_damaged_segments, find_missing_segments, watch_cold_tier};

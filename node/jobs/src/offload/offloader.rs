@@ -85,6 +85,7 @@ impl Offloader {
             if compacts {
                 compacted_at = Instant::now();
             }
+            let mut scanned = Ok(());
             for replica in self.context.replicas.all() {
                 let moving = async {
                     if replica.shard() == META_SHARD || !replica.is_leader() {
@@ -106,9 +107,11 @@ impl Offloader {
                     let shard = replica.shard().0;
                     tracing::warn!(shard, error = %format!("{error:#}"), "cannot offload messages to the cold tier; will retry");
                     // The store may be unavailable: try the other shards at the next scan, too.
+                    scanned = Err(error);
                     break;
                 }
             }
+            self.cold.uploads().record(&scanned);
         }
     }
 

@@ -179,6 +179,8 @@ impl Webhooks {
             let Some(replica) = self.replicas.get(worker.shard) else {
                 return;
             };
+            // Read before the events, so that no lost event takes the id of a later one.
+            let generation = self.gateway.history_generation();
             let collect = {
                 let worker = worker.clone();
                 move || collect_round(worker.clone(), replica.clone())
@@ -187,6 +189,9 @@ impl Webhooks {
                 return;
             };
             self.resolve(&worker, &mut round).await;
+            for event in &mut round.events {
+                events::set_generation(event, &generation);
+            }
             if !round.events.is_empty() && !self.send(&worker, &round).await {
                 return;
             }
@@ -299,8 +304,8 @@ impl Webhooks {
                             "webhook event rejected; kept as a dead letter"
                         );
                         self.metrics.dead_letters.inc();
-                        let event = EventId::parse(&part[0].id);
-                        dead_letters.extend(event.map(|event| (event, status)));
+                        let event = events::parse_id(&part[0].id);
+                        dead_letters.extend(event.map(|(event, _)| (event, status)));
                         break;
                     }
                     PostOutcome::Retry(why) => {

@@ -25,6 +25,26 @@ fn indexes(entries: &[TestEntry]) -> Vec<u64> {
 }
 
 #[test]
+fn stats_show_pending_write_while_writer_is_blocked() {
+    let dir = scratch_dir();
+    let engine = open(small_options(dir.path()));
+    let log = engine.group(GroupId(1));
+    let barrier = Arc::new(std::sync::Barrier::new(2));
+    let of_writer = Arc::clone(&barrier);
+    let block = move |_: Result<(), LogError>| {
+        of_writer.wait();
+        of_writer.wait();
+    };
+    log.append(vec![entry(1)], block).unwrap();
+    barrier.wait();
+    let blocked = engine.stats();
+    barrier.wait();
+    assert!(!blocked.write_pending_for.is_zero());
+    engine.shutdown().unwrap();
+    assert!(engine.stats().write_pending_for.is_zero());
+}
+
+#[test]
 fn unknown_group_is_empty() {
     let dir = scratch_dir();
     let engine = open(small_options(dir.path()));
@@ -313,7 +333,7 @@ fn concurrent_groups_share_syncs_and_keep_order() {
     });
     let stats = engine.stats();
     assert_eq!(stats.entries, u64::from(THREADS) * APPENDS);
-    assert!(stats.syncs < stats.requests, "{stats:?}");
+    assert!(stats.syncs.count() < stats.requests, "{stats:?}");
     assert_eq!((stats.queue_bytes, stats.queue_requests), (0, 0));
     engine.shutdown().unwrap();
     drop(engine);

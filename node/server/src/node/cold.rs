@@ -1,15 +1,23 @@
-//! Starts the offloading of old messages, and deletes unreferenced segments on the meta group's
-//! leader.
+//! Starts the offloading of old messages. The meta group's leader also checks the segments, and
+//! deletes the unreferenced ones.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use carillon_jobs::offload::{Offloader, OffloaderContext, SegmentCollector};
+use carillon_jobs::offload::{
+    Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
+    watch_cold_tier,
+};
+use carillon_services::cold::ColdTier;
 use tokio::time::{Instant, interval_at};
 
 use crate::node::Node;
 
+/// Maximum interval between searches for missing segments, which only list the store.
+const LIST_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
+
 impl Node {
-    /// Starts both tasks, if a cold tier is configured.
+    /// Starts these tasks, if a cold tier is configured.
     pub(super) fn spawn_cold_tier(self: &Arc<Self>) {
         let Some(cold) = self.services.cold.clone() else {
             return;
@@ -22,8 +30,21 @@ impl Node {
             webhooks_enabled: observer.is_some_and(|webhooks| webhooks.policy().entries),
         };
         tokio::spawn(Offloader::new(cold.clone(), context).run());
+        tokio::spawn(watch_cold_tier(cold.clone(), self.gateway.clone()));
+        tokio::spawn(self.clone().scrub_segments(cold.clone()));
         let collector = SegmentCollector::new(cold, self.gateway.clone());
         tokio::spawn(self.clone().collect_segments(collector));
+    }
+
+    async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {
+        let (config, gateway) = (&self.config.store, &self.gateway);
+        let (interval, rate) = (config.scrub_interval, config.scrub_bytes_per_s.get());
+        let list = || find_missing_segments(&cold, gateway);
+        let read = || find_damaged_segments(&cold, gateway, rate);
+        tokio::join!(
+            self.scrub_as_leader(interval.min(LIST_INTERVAL_MAX), list),
+            self.scrub_as_leader(interval, read),
+        );
     }
 
     async fn collect_segments(self: Arc<Self>, collector: SegmentCollector) {

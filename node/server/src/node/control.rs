@@ -2,8 +2,8 @@
 //!
 //! Has no state. Where [`Node`] has a method of the same name, the trait's method calls it.
 
-use carillon_control::map::Merge;
-use carillon_core::ids::{ReplicaId, ShardId};
+use carillon_control::map::{META_SHARD, Merge};
+use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_log::GroupId;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::{GetDrainRequest, GetDrainResponse};
@@ -41,6 +41,14 @@ impl NodeControl for Node {
         shard: ShardId,
     ) -> BoxFuture<'_, anyhow::Result<Option<(ReplicaId, LogEnd)>>> {
         Box::pin(async move {
+            if shard == META_SHARD {
+                let Some(replica) = self.replicas().get(shard) else {
+                    return Ok(None);
+                };
+                // Its log is never empty where its state is not: a purge leaves the last position.
+                let end = carillon_raft::log_end(self.log.group(GroupId(shard.0)), None).await?;
+                return Ok(Some((replica.group().me().replica, end)));
+            }
             let Some(local) = self.local.all().get(&shard).copied() else {
                 return Ok(None);
             };
@@ -54,6 +62,14 @@ impl NodeControl for Node {
             let applied = self.store.applied()?.remove(&shard);
             let end = carillon_raft::log_end(log, applied).await?;
             Ok(Some((local.replica_id, end)))
+        })
+    }
+
+    fn recover_meta_group(&self, lost: Vec<NodeId>) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(async move {
+            self.begin_rewind(lost).await?;
+            self.rewind.subscribe().wait_for(Option::is_none).await?;
+            Ok(())
         })
     }
 

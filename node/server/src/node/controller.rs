@@ -557,6 +557,7 @@ fn observe_shard(leader: NodeId, replica: &ShardReplica) -> Option<(u64, ShardOb
         voters,
         learners,
         followers,
+        stalled_ms: _,
     } = replica.group.as_ref()?;
     let (config, status) = (config.as_ref()?, replica.status.as_ref()?);
     let placed = |replicas: &[internal::RaftReplica]| {

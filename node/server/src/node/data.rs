@@ -142,7 +142,7 @@ async fn open_checked(
 
 async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::Result<()> {
     tracing::error!(%damage, "the data of this node is damaged; asking the cluster to rebuild it");
-    let admission = join_as_replacement(config, dialer).await?;
+    let admission = join_as_replacement(config, dialer, damage).await?;
     let data = &config.data_dir;
     damage.write(data).context("cannot record the damage")?;
     if let Some(warm) = &config.store.warm_dir {

@@ -3,7 +3,8 @@
 //! merged replicas (`merge_cleanup`), serves clients (`serve`, `http`, `status`), and transfers
 //! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
-//! (`controller`). It checks its data in the background (`scrub`). It ends with a graceful stop (`shutdown`).
+//! (`controller`). It checks data in the background (`scrub`), reports what is wrong (`problems`),
+//! and records unsafe recoveries (`rewind`). It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -22,8 +23,10 @@ mod media;
 mod merge_cleanup;
 mod partial_partitions;
 mod preferred_leaders;
+mod problems;
 mod replicas;
 mod restore;
+mod rewind;
 mod scrub;
 mod serve;
 mod shutdown;
@@ -46,7 +49,7 @@ use carillon_base::trace::Tracer;
 use carillon_config::reserve::Reserve;
 use carillon_config::{Config, Mode};
 use carillon_control::controller::Blocker;
-use carillon_control::map::META_SHARD;
+use carillon_control::map::{META_SHARD, RecordRewind};
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
@@ -86,6 +89,7 @@ use crate::node::controller::NodeLiveness;
 pub use crate::node::data::DamagePolicy;
 use crate::node::data::NodeData;
 use crate::node::local::LocalReplicas;
+use crate::node::problems::ProblemState;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
 use crate::permissions;
 use crate::socket::Socket;
@@ -118,6 +122,9 @@ pub struct Node {
     snapshot_sends: Arc<SnapshotSends>,
     connection_metrics: Arc<ConnectionMetrics>,
     scrub_metrics: ScrubMetrics,
+    problems: ProblemState,
+    /// The rewind that this node has caused, until the meta group has recorded it.
+    rewind: watch::Sender<Option<RecordRewind>>,
     page: MetricsPage,
     started: Instant,
     stopping: AtomicBool,
@@ -161,6 +168,8 @@ carillon_base::shareable! {
         snapshot_sends,
         connection_metrics,
         scrub_metrics,
+        problems,
+        rewind,
         page,
         started,
         stopping,
@@ -267,6 +276,9 @@ async fn run_until(
         },
         () = &mut stop => return Ok(ExitReason::Stopped),
     }
+    if policy == DamagePolicy::AcceptDataLoss && node.rewind.borrow().is_none() {
+        node.begin_rewind(Vec::new()).await?;
+    }
     if let Err(error) = node.start_meta().await {
         data::die_of(&error);
     }
@@ -284,6 +296,10 @@ async fn run_until(
     tokio::spawn(node.clone().drain_clients());
     tokio::spawn(node.clone().collect_media());
     tokio::spawn(node.clone().run_scrub());
+    tokio::spawn(node.clone().compare_replicas());
+    tokio::spawn(node.clone().watch_progress());
+    tokio::spawn(node.clone().export_problems());
+    tokio::spawn(node.clone().record_rewinds());
     node.spawn_cold_tier();
     if let Some(archive) = node.config.log_archive.clone() {
         tokio::spawn(run_log_archiver(node.job_context(), archive));
@@ -333,6 +349,7 @@ impl Node {
             watermarks,
             local,
         } = data;
+        let rewind = rewind::read(&store)?;
         let data = &config.data_dir;
         let snapshots = prepare_directory(data).context("snapshots directory")?;
         let reserve = Reserve::new(&config.disk, &config.log, &config.store);
@@ -447,6 +464,8 @@ impl Node {
             snapshot_sends: Arc::default(),
             connection_metrics,
             scrub_metrics: ScrubMetrics::register(&mut metrics),
+            problems: ProblemState::register(&mut metrics),
+            rewind: watch::Sender::new(rewind),
             page: MetricsPage::new(metrics),
             started: Instant::now(),
             stopping: AtomicBool::new(false),
@@ -481,6 +500,7 @@ impl Node {
             calls: self.calls.clone(),
             identity: self.identity.clone(),
             cold: self.services.cold.clone(),
+            has_uploads: self.media.is_some(),
             archive: self.archive.clone(),
             gateway: self.gateway.clone(),
         }

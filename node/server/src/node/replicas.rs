@@ -43,7 +43,7 @@ const META_VOTERS_MAX: usize = 5;
 /// this time.
 const INITIALIZE_FALLBACK: Duration = Duration::from_secs(3);
 /// Timeout of one attempt to send a command to the meta group.
-const TRY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The meta group has no keys, so its range is beyond the slots.
 const META_SLOTS: SlotRange = SlotRange {
@@ -64,6 +64,7 @@ fn meta_voters(bootstrap_nodes: &[NodeInfo]) -> Vec<RaftReplica> {
 impl Node {
     pub(super) async fn start_meta(self: &Arc<Self>) -> anyhow::Result<()> {
         let state = self.store.shard(META_SHARD, META_SLOTS)?;
+        let me = meta_member(self.config.node());
         let reader = state.reader();
         let machine = MetaMachine::new(
             self.flusher.clone(),
@@ -71,7 +72,10 @@ impl Node {
             self.cluster().clone(),
             self.config.supported(),
         )?;
-        let me = meta_member(self.config.node());
+        if self.is_recovering_meta() {
+            let log = self.log.group(GroupId(META_SHARD.0));
+            carillon_raft::recover_from_survivor(META_SHARD, me, log, machine.applied()).await?;
+        }
         let group = self.start_group(META_SHARD, me, Box::new(machine)).await?;
         self.start_replica(group.clone(), reader, Shared::default(), None);
         // Use the voters from the creation of the cluster, not those of the current configuration.

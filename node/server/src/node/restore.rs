@@ -59,7 +59,9 @@ impl Node {
             "restoring shard from backup"
         );
         let RestoredState { files, clock } = loop {
-            match fetch(from, slots, &directory, cold, share).await {
+            let fetched = fetch(from, slots, &directory, cold, share).await;
+            self.problems.restore.record(&fetched);
+            match fetched {
                 Ok(begun) => break begun,
                 Err(error) if self.cluster().leader(shard).is_some() => {
                     let error = format!("{error:#}");
@@ -68,6 +70,7 @@ impl Node {
                         error,
                         "cannot restore shard from backup; waiting for a snapshot from its leader"
                     );
+                    self.problems.restore.end();
                     return Ok(state);
                 }
                 Err(error) => {

@@ -211,13 +211,18 @@ pub(super) async fn serve_local(node: Arc<Node>, listener: UnixListener) {
     }
 }
 
+impl Node {
+    pub(super) fn admin_service(self: &Arc<Self>) -> AdminService {
+        AdminService::new(AdminContext {
+            jobs: self.job_context(),
+            node: self.clone(),
+            mode: self.mode(),
+        })
+    }
+}
+
 fn admin(node: &Arc<Node>, transport: AdminTransport) -> GuardedAdmin {
-    let context = AdminContext {
-        jobs: node.job_context(),
-        node: node.clone(),
-        mode: node.mode(),
-    };
-    let admin = AdminServer::new(AdminService::new(context));
+    let admin = AdminServer::new(node.admin_service());
     let admin = ErrorDetailsService(admin.max_decoding_message_size(REQUEST_BYTES_MAX));
     GuardedAdmin::new(admin, node.security.clone(), transport)
 }

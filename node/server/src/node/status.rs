@@ -216,7 +216,6 @@ impl Node {
                 .sum(),
             raft_log_bytes: log.segments * self.config.log.segment_bytes,
             log_fsyncs: log.syncs,
-            log_fsync_microseconds: log.sync_micros,
             state_bytes: store.table_bytes,
             memtable_bytes: store.memtable_bytes,
             level0_files: store.level0_files,
@@ -295,6 +294,14 @@ impl Node {
         StatusResponse {
             node: Some(node),
             replicas,
+            problems: self.own_problems(),
+            meta_voter_node_ids: {
+                let meta = self.replicas().get(META_SHARD);
+                let voters = meta
+                    .into_iter()
+                    .flat_map(|meta| meta.group().status().voters);
+                voters.map(|voter| voter.node.0).collect()
+            },
             blockers: self.controller_blockers(),
             sending: self.snapshot_sends.progress(),
             unreachable_nodes: {
@@ -327,7 +334,8 @@ impl Node {
         let index = |position: Option<LogPosition>| position.map_or(0, |position| position.index);
         ShardReplica {
             shard_id: replica.shard().0,
-            group: (status.role == Role::Leader).then(|| group_status(&status)),
+            group: (status.role == Role::Leader)
+                .then(|| group_status(&status, self.problems.stalled(replica.shard()))),
             merge_state: merge_state_to_proto(replica.merges()),
             persisted_merge_id: self.persisted_merge_of(replica).unwrap_or_default().0,
             status: Some(ReplicaStatus {
@@ -352,7 +360,7 @@ fn is_being_merged(meta: &MetaState, shard: ShardId) -> bool {
     merges.any(|merge| merge.absorbed_shard_id == shard && merge.step == MergeStep::Committing)
 }
 
-fn group_status(status: &carillon_raft::GroupStatus) -> GroupStatus {
+fn group_status(status: &carillon_raft::GroupStatus, stalled: Duration) -> GroupStatus {
     let replicas = |list: &[RaftReplica]| list.iter().copied().map(replica_to_proto).collect();
     let followers = status.followers.iter().map(|follower| FollowerStatus {
         replica_id: follower.member.replica.0,
@@ -367,6 +375,7 @@ fn group_status(status: &carillon_raft::GroupStatus) -> GroupStatus {
         voters: replicas(&status.voters),
         learners: replicas(&status.learners),
         followers: followers.collect(),
+        stalled_ms: stalled.as_millis() as u64,
     }
 }
 

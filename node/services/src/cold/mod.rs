@@ -3,7 +3,7 @@
 //! The replicated state of a shard lists its blocks in the cold tier (`carillon_core::offloading`).
 //! This module reads blocks for clients that request old messages, and writes segments
 //! ([`upload`]). Background jobs in `carillon-jobs` select the messages to offload, compact segments
-//! ([`CompactionRequests`]), and delete unreferenced ones.
+//! ([`CompactionRequests`]), check them ([`lost`]), and delete unreferenced ones.
 //!
 //! Owner of the state: the block caches, in memory and on disk ([`block_cache`]). Invariants: a
 //! segment is written once, under a unique name; bytes with a wrong checksum are an error and never
@@ -11,6 +11,7 @@
 
 mod block_cache;
 mod compaction_requests;
+mod lost;
 mod segments;
 pub mod upload;
 
@@ -21,7 +22,7 @@ use anyhow::Context as _;
 use carillon_core::offloading::{MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation};
 use carillon_core::records::{EditRecord, MessageRecord, Record as _};
 use carillon_segment::{Block, Part};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use prometheus_client::metrics::counter::Counter;
@@ -32,6 +33,8 @@ use tokio::time::timeout;
 
 use crate::cold::block_cache::DiskBlockCache;
 pub use crate::cold::compaction_requests::CompactionRequests;
+use crate::cold::lost::LostSegments;
+use carillon_base::failing::FailureStreak;
 use carillon_base::objects;
 use carillon_config::ColdConfig;
 use carillon_routing::identity::Identity;
@@ -41,6 +44,8 @@ use carillon_routing::identity::Identity;
 pub const TIME_SHIFT: u32 = 80;
 /// The directory for segments in the store. It has a subdirectory for each cluster.
 const SEGMENTS: &str = "segments";
+/// The cause of the loss of a segment that the store does not have.
+const MISSING: &str = "the file is missing";
 /// Timeout for reading blocks, including the retries of the client library.
 const READ_LIMIT: Duration = Duration::from_secs(4);
 /// Maximum number of concurrent reads for one query.
@@ -61,7 +66,7 @@ pub enum ColdError {
         /// The cause.
         why: String,
     },
-    /// The stored data is not what was written.
+    /// The segment is missing, or is not what was written.
     #[error("segment {segment} is damaged at byte {at}: {why}")]
     Damaged {
         /// The segment.
@@ -74,6 +79,13 @@ pub enum ColdError {
     /// The node has not joined a cluster, so it has no directory for segments.
     #[error("this node does not belong to a cluster yet, so it has no cold tier")]
     NoCluster,
+}
+
+impl ColdError {
+    /// Whether the data is gone, so that another attempt would fail, too.
+    pub fn is_loss(&self) -> bool {
+        matches!(self, Self::Damaged { .. })
+    }
 }
 
 #[derive(Debug, Default)]
@@ -181,6 +193,9 @@ pub struct ColdTier {
     /// Limits the offloader to one segment in memory at a time.
     moving: tokio::sync::Mutex<()>,
     compaction_requests: CompactionRequests,
+    lost: LostSegments,
+    reads: FailureStreak,
+    uploads: FailureStreak,
 }
 
 impl ColdTier {
@@ -210,6 +225,9 @@ impl ColdTier {
             metrics: Metrics::register(registry),
             moving: tokio::sync::Mutex::default(),
             compaction_requests: CompactionRequests::default(),
+            lost: LostSegments::default(),
+            reads: FailureStreak::default(),
+            uploads: FailureStreak::default(),
             config,
         }))
     }
@@ -225,17 +243,6 @@ impl ColdTier {
         let folder = self.folder()?;
         let name = segment.to_string();
         Ok(folder.parts().chain([name.into()]).collect())
-    }
-
-    /// Reads a whole segment, for a backup.
-    ///
-    /// # Errors
-    /// When the store does not return it.
-    pub async fn whole(&self, segment: SegmentId) -> anyhow::Result<::bytes::Bytes> {
-        let path = self.path(segment)?;
-        let reading = async { self.store.get(&path).await?.bytes().await };
-        let whole = reading.await;
-        whole.with_context(|| format!("cannot read the segment {path}"))
     }
 
     /// Whether the store has a segment with this size.
@@ -262,28 +269,28 @@ impl ColdTier {
         checked.with_context(|| format!("segment {segment} of the backup is damaged"))?;
         let written = self.store.put(&path, bytes.into()).await;
         written.with_context(|| format!("cannot write {path}"))?;
+        self.lost.remove(segment);
         Ok(())
     }
 
-    /// Reads ranges with all their messages.
-    ///
-    /// # Errors
-    /// The first error.
+    /// Reads ranges with all their messages, in their order. One may fail without the others.
     pub async fn read(
         &self,
         ranges: Vec<OffloadedRange>,
-    ) -> Result<Vec<(OffloadedRange, Vec<MessageRangeValue>)>, ColdError> {
+    ) -> Vec<(OffloadedRange, Result<Vec<MessageRangeValue>, ColdError>)> {
         let reads = ranges.into_iter().map(async |range| {
-            let values = self.read_range(&range).await?;
-            Ok((range, values))
+            let values = self.read_range(&range).await;
+            (range, values)
         });
-        stream::iter(reads)
-            .buffer_unordered(READS_CONCURRENT_MAX)
-            .try_collect()
-            .await
+        let reads = stream::iter(reads).buffered(READS_CONCURRENT_MAX);
+        reads.collect().await
     }
 
-    async fn read_range(
+    /// Reads a range with all its messages.
+    ///
+    /// # Errors
+    /// [`ColdError`].
+    pub async fn read_range(
         &self,
         range: &OffloadedRange,
     ) -> Result<Vec<MessageRangeValue>, ColdError> {
@@ -332,6 +339,7 @@ impl ColdTier {
         let read = timeout(READ_LIMIT, self.store.get_range(&path, range)).await;
         let why = match read {
             Ok(Ok(bytes)) => {
+                self.reads.end();
                 self.metrics.blocks_read.inc_by(place.blocks.len() as u64);
                 let blocks = blocks_of(place, &bytes).map_err(|why| self.damaged(place, &why))?;
                 if let Some(disk_cache) = &self.disk_cache {
@@ -339,10 +347,23 @@ impl ColdTier {
                 }
                 return Ok(blocks);
             }
-            Ok(Err(error)) => error.to_string(),
+            Ok(Err(error)) => {
+                // Stores have no common error for a file that ends before the range.
+                let end = place.at + place.bytes();
+                match timeout(READ_LIMIT, self.store.head(&path)).await {
+                    Ok(Err(object_store::Error::NotFound { .. })) => {
+                        return Err(self.damaged(place, &MISSING));
+                    }
+                    Ok(Ok(file)) if file.size < end => {
+                        return Err(self.damaged(place, &"the file is too short"));
+                    }
+                    _ => error.to_string(),
+                }
+            }
             Err(_) => format!("no answer within {READ_LIMIT:?}"),
         };
         self.metrics.read_failures.inc();
+        self.reads.failed(&why);
         tracing::warn!(segment = %place.segment, error = why, "cannot read from the cold tier");
         Err(ColdError::Store {
             segment: place.segment,
@@ -350,14 +371,12 @@ impl ColdTier {
         })
     }
 
-    fn damaged(&self, place: &SegmentLocation, why: &dyn std::error::Error) -> ColdError {
+    fn damaged(&self, place: &SegmentLocation, why: &dyn std::fmt::Display) -> ColdError {
         self.metrics.damaged.inc();
-        let error = ColdError::Damaged {
+        self.record_loss(ColdError::Damaged {
             segment: place.segment,
             at: place.at,
             why: why.to_string(),
-        };
-        tracing::error!(%error, "cold tier segment is damaged; restore it from a backup");
-        error
+        })
     }
 }

@@ -10,7 +10,7 @@ use object_store::ObjectStoreExt as _;
 use tokio::sync::MutexGuard;
 
 use crate::cold::compaction_requests::CompactionRequests;
-use crate::cold::{ColdError, ColdTier};
+use crate::cold::{ColdError, ColdTier, MISSING};
 
 impl ColdTier {
     /// The configuration.
@@ -49,7 +49,7 @@ impl ColdTier {
             object_store::Error::NotFound { .. } => ColdError::Damaged {
                 segment,
                 at: 0,
-                why: "the file is missing".to_owned(),
+                why: MISSING.to_owned(),
             },
             error => ColdError::Store {
                 segment,

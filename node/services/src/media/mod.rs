@@ -23,18 +23,17 @@ use axum::Router;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Method};
-use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
-use object_store::{ObjectStore, ObjectStoreExt as _, ObjectStoreScheme};
+use object_store::{ObjectStore, ObjectStoreExt as _};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
 use crate::media::local::LocalFiles;
 use crate::media::s3::S3Signer;
-use carillon_base::clock;
 use carillon_base::uploads::MediaId;
+use carillon_base::{clock, objects};
 use carillon_config::MediaConfig;
 
 /// Maximum size of a MIME type, in bytes, as in messages.
@@ -132,7 +131,7 @@ impl Media {
     /// directory.
     ///
     /// # Errors
-    /// If the directory is not usable, or the S3 settings in the environment are invalid.
+    /// If the directory is not usable, or the S3 settings or credentials files are invalid.
     pub fn open(
         config: &MediaConfig,
         http: SocketAddr,
@@ -161,9 +160,8 @@ impl Media {
                 metrics,
             }));
         }
-        let (_, prefix) = ObjectStoreScheme::parse(&Url::parse(&config.store)?)?;
-        let s3 = AmazonS3Builder::from_env().with_url(&config.store);
-        let s3 = Arc::new(s3.build()?);
+        let (s3, prefix) = objects::open_s3(&config.store, &[objects::MEDIA_VARIABLES])?;
+        let s3 = Arc::new(s3);
         Ok(Arc::new(Self {
             files: s3.clone(),
             signer: Arc::new(S3Signer(s3)),

@@ -14,9 +14,11 @@ use object_store::aws::{AmazonS3, AwsCredential};
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 
+use carillon_base::objects::Reloading;
+
 /// Signs URLs of a bucket, with any headers.
 #[derive(Debug)]
-pub(super) struct S3Signer(pub Arc<AmazonS3>);
+pub(super) struct S3Signer(pub Arc<Reloading<AmazonS3>>);
 
 #[tonic::async_trait]
 impl Signer for S3Signer {
@@ -26,7 +28,7 @@ impl Signer for S3Signer {
         path: &Path,
         expires_in: Duration,
     ) -> object_store::Result<Url> {
-        self.0.signed_url(method, path, expires_in).await
+        self.0.current().signed_url(method, path, expires_in).await
     }
 
     async fn signed_url_opts(
@@ -36,8 +38,9 @@ impl Signer for S3Signer {
         expires_in: Duration,
         options: &SignedUrlOptions,
     ) -> object_store::Result<Url> {
-        let url = self.0.signed_url(method.clone(), path, expires_in).await?;
-        let credential = self.0.credentials().get_credential().await?;
+        let s3 = self.0.current();
+        let url = s3.signed_url(method.clone(), path, expires_in).await?;
+        let credential = s3.credentials().get_credential().await?;
         sign_again(url, &method, &options.signed_headers, &credential).ok_or_else(|| {
             object_store::Error::Generic {
                 store: "S3",

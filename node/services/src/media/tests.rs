@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use axum::body::{Body, to_bytes};
 use http::{Request, StatusCode};
 use object_store::PutPayload;
+use object_store::aws::AmazonS3Builder;
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use tempfile::TempDir;
@@ -277,6 +278,7 @@ async fn s3_upload_url_signs_the_type_and_the_length() {
         .with_access_key_id("id")
         .with_secret_access_key("secret");
     let s3 = Arc::new(s3.build().expect("a client without requests"));
+    let s3 = Arc::new(carillon_base::objects::Reloading::fixed(s3));
     let media = Media {
         config,
         files: s3.clone(),

@@ -472,7 +472,12 @@ impl Indexer {
             let cold =
                 cold.context("old messages are in the cold tier, but [cold] is not configured")?;
             let some = ranges.split_off(ranges.len().saturating_sub(RANGES_TOGETHER));
-            for (range, values) in runtime.block_on(cold.read(some))? {
+            for (range, values) in runtime.block_on(cold.read(some)) {
+                let values = match values {
+                    // No user could read these messages, and the others must not wait for them.
+                    Err(error) if error.is_loss() => continue,
+                    values => values?,
+                };
                 for value in values.into_iter().filter(|value| value.part == 0) {
                     let record = MessageRecord::decode(&value.value)?;
                     self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;

@@ -143,6 +143,11 @@ impl Search {
         &self.changes
     }
 
+    /// How far the index is behind the state.
+    pub fn lag(&self) -> Duration {
+        self.changes.lag()
+    }
+
     /// Whether the index is open. After a crash, opening it may take a while.
     pub fn is_open(&self) -> bool {
         self.index.get().is_some()

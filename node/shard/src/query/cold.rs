@@ -25,6 +25,13 @@ pub(super) fn cold_tier(
         answer.messages += u64::from(messages);
         answer.bytes += range.location.bytes();
         segments.insert(range.location.segment);
+        if query.segment_id[..] == range.location.segment.0.to_be_bytes() {
+            answer.ranges.push(internal::ColdRange {
+                conversation_id: range.conversation.as_str().to_owned(),
+                first_seq: range.first.0,
+                last_seq: range.last.0,
+            });
+        }
     });
     answer.segment_ids = segments
         .into_iter()

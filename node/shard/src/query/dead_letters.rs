@@ -86,6 +86,8 @@ fn dead_letter(reader: &impl ReadView, letter: &DeadLetter) -> v1::DeadLetter {
         event: Some(v1::WebhookEvent {
             id: letter.id.to_string(),
             event: Some(event),
+            // The gateway sets it.
+            history_generation: String::new(),
         }),
         status: letter.status.into(),
         rejected_at_ms: letter.at.0,

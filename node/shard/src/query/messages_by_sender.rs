@@ -73,6 +73,7 @@ pub(super) fn query_messages(
         entries: page.entries,
         next_conversation_id,
         next_seq,
+        ranges_lost: 0,
     })
 }
 

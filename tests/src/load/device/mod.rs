@@ -153,7 +153,7 @@ impl Device {
                 device_id: self.parts.name.clone(),
                 platform: "test".to_owned(),
                 inbox_cursor: Some(self.inbox.cursor().0),
-                client: String::new(),
+                ..Default::default()
             };
             match OpenStream::connect(target, hello).await {
                 Ok((open, welcome)) => {

@@ -36,7 +36,7 @@ impl Device {
                 }
             }
             Some(server_frame::Frame::Disconnect(disconnect)) => {
-                if disconnect.reason() != v1::disconnect::Reason::Draining {
+                if !crate::load::stream::asks_to_reconnect(&disconnect) {
                     self.anomaly(format!("disconnected: {disconnect:?}"));
                 }
                 return StreamDecision::Reconnect;

@@ -18,6 +18,7 @@ pub(super) const RETRY_AGE_MAX_MS: i64 = 7 * 24 * 3_600_000;
 
 #[derive(Default)]
 pub(super) struct Cluster {
+    pub(super) history_generation: String,
     pub(super) is_large: bool,
     pub(super) now_ms: i64,
     /// How far that is ahead of the device's clock.
@@ -187,6 +188,7 @@ impl Cluster {
         v1::ListConversationsResponse {
             conversations: (!is_unchanged).then_some(summary).into_iter().collect(),
             change_token,
+            history_generation: self.history_generation.clone(),
             inbox_head: self.inbox.len() as u64,
             ..Default::default()
         }

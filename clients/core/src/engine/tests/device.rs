@@ -21,6 +21,7 @@ const LIST: ViewId = 2;
 struct Session {
     id: CallId,
     inbox_cursor: u64,
+    history_generation: String,
     /// The state of the stream, while there is one.
     stream: Option<Stream>,
 }
@@ -80,10 +81,12 @@ impl Device {
                 Effect::Connect {
                     session: id,
                     inbox_cursor,
+                    history_generation,
                 } => {
                     self.session = Some(Session {
                         id,
                         inbox_cursor,
+                        history_generation,
                         stream: None,
                     });
                 }
@@ -225,6 +228,14 @@ impl Device {
 impl Session {
     fn next_event(&mut self, cluster: &Cluster, source: u8) -> Option<Event> {
         let Some(stream) = &mut self.stream else {
+            let history_generation = cluster.history_generation.clone();
+            let known = std::mem::replace(&mut self.history_generation, history_generation.clone());
+            if !known.is_empty() && known != history_generation {
+                return Some(Event::HistoryChanged {
+                    history_generation,
+                    inbox_cursor: 0,
+                });
+            }
             let synced_through = cluster.inbox.len() as u64;
             self.stream = Some(Stream {
                 synced_through,
@@ -237,6 +248,7 @@ impl Session {
                 session_id,
                 features,
                 clock_offset_ms: cluster.clock_offset_ms,
+                history_generation,
             });
         };
         let conversation_id = TEAM.to_owned();

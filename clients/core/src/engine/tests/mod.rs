@@ -269,3 +269,58 @@ fn messages_expire_by_the_clock_of_the_cluster() {
     start_at(&mut run, 26);
     assert_eq!(run.device().items[0].text, "");
 }
+
+#[test]
+fn device_reads_again_and_keeps_unsent_messages_when_history_changes() {
+    // The store learns its generation from the list, or later from the stream.
+    for (seed, at_login) in [(0, "old"), (1, "")] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut run = Run::new(seed, directory.path());
+        let say = |run: &mut Run, prefix: &str, count: usize| {
+            for _ in 0..count {
+                let content = run.content(prefix);
+                run.cluster.append("bob", "m", Body::Content(content));
+            }
+        };
+        run.cluster.history_generation = at_login.to_owned();
+        say(&mut run, "lost", 3);
+        run.settle();
+        run.cluster.history_generation = "old".to_owned();
+        run.restart();
+        run.settle();
+        assert_eq!(
+            run.device().items.len(),
+            3,
+            "a first generation is no change"
+        );
+
+        run.device().cut();
+        let reply = v1::Content {
+            reply_to_seq: 2,
+            ..run.content("unsent")
+        };
+        let sent = run.device().turn(|engine| {
+            engine.mark_read(TIMELINE).expect("accepted");
+            engine.send(TIMELINE, reply.into(), None)
+        });
+        run.written.push((sent.expect("accepted"), true));
+        run.cluster = Cluster {
+            history_generation: "new".to_owned(),
+            now_ms: run.cluster.now_ms,
+            ..Cluster::default()
+        };
+        say(&mut run, "new", 10);
+        // The app is killed after it has dropped the old history, and before it has read the new one.
+        let device = run.device.as_mut().expect("running");
+        device.advance_stream(&run.cluster, 0);
+        assert_eq!(run.device().items.len(), 1, "only the outbox is left");
+        run.restart();
+        run.check_outcome();
+        assert_eq!(
+            run.cluster.read_seq, 0,
+            "the read position was of lost messages"
+        );
+        let stored = run.cluster.entries[10].content().expect("a content");
+        assert_eq!(stored.reply_to_seq, 0);
+    }
+}

@@ -57,6 +57,8 @@ enum BackupCommand {
     /// Delete backups
     Delete(DeleteArguments),
     /// Delete old backups
+    ///
+    /// It keeps the newest backup that was verified.
     Prune(PruneArguments),
 }
 
@@ -189,6 +191,15 @@ async fn create(
         format::bytes(done.bytes),
         format::bytes(done.new_bytes)
     ))?;
+    if !done.lost_segments.is_empty() {
+        let count = done.lost_segments.len();
+        output::line(&format!(
+            "it lacks {count} lost cold-tier segments; see: carillon admin status"
+        ))?;
+    }
+    if done.omits_uploads {
+        output::line("it has no uploaded files; copy the bucket of [media] separately")?;
+    }
     let restore = match store.strip_prefix("file://") {
         Some(directory) => format!("carillon dev --data NEW --restore {directory}"),
         None => format!("set restore.store = \"{store}\" in the configuration of its nodes"),
@@ -241,7 +252,9 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
     if all.is_empty() {
         return Ok(output::line("no backups")?);
     }
-    let mut table = output::table(&["cluster", "name", "backup", "time", "size", "new"]);
+    let mut table = output::table(&[
+        "cluster", "name", "backup", "time", "size", "new", "verified", "lacks",
+    ]);
     for backup in all {
         let [at, size, new] = match backup.unfinished {
             true => ["incomplete", "", ""].map(str::to_owned),
@@ -253,7 +266,15 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
         };
         let (cluster, called) = (&backup.cluster_id, &backup.cluster_name);
         let cells = [cluster, called, &backup.name].map(|text| format::printable(text));
-        table.add_row(cells.into_iter().chain([at, size, new]));
+        let verified = match backup.verified_at_ms {
+            0 => "no".to_owned(),
+            at_ms => format::format_time(at_ms),
+        };
+        let lost = backup.lost_segments.len();
+        let lost = (lost > 0).then(|| format!("{lost} lost segments"));
+        let uploads = backup.omits_uploads.then(|| "uploaded files".to_owned());
+        let lacks = Vec::from_iter(lost.into_iter().chain(uploads)).join(", ");
+        table.add_row(cells.into_iter().chain([at, size, new, verified, lacks]));
     }
     output::show(&table)?;
     for archive in &found.log_archives {
@@ -313,7 +334,7 @@ async fn verify(
         }
         output::line(&format!(
             "backup {name} cannot be restored: {} of {files} files are damaged. Create a new \
-             backup under another --store, because further backups in this one reuse its files",
+             backup, which copies them again",
             problems.len()
         ))?;
     }
@@ -414,6 +435,8 @@ fn old(all: &[proto::Backup], keep_last: u32, keep_within: Duration, now_ms: i64
     let old = all[..others]
         .iter()
         .filter(|one| one.taken_at_ms <= before_ms);
+    let verified = all.iter().rfind(|one| one.verified_at_ms > 0);
+    let old = old.filter(|one| Some(*one) != verified);
     old.map(|one| one.name.clone()).collect()
 }
 
@@ -448,7 +471,7 @@ mod tests {
     fn prune_respects_keep_last_and_keep_within() {
         const DAY: Duration = Duration::from_secs(24 * 60 * 60);
         let day_ms = DAY.as_millis() as i64;
-        let all: Vec<proto::Backup> = (1..=5)
+        let mut all: Vec<proto::Backup> = (1..=5)
             .map(|day| proto::Backup {
                 name: day.to_string(),
                 taken_at_ms: day * day_ms,
@@ -461,5 +484,10 @@ mod tests {
         assert_eq!(old(4, 3), "1");
         assert_eq!(old(1, 9), "");
         assert_eq!(old(9, 0), "");
+        (all[0].verified_at_ms, all[1].verified_at_ms) = (1, 1);
+        assert_eq!(
+            super::old(&all, 1, Duration::ZERO, 6 * day_ms),
+            ["1", "3", "4"]
+        );
     }
 }

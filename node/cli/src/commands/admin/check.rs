@@ -1,7 +1,6 @@
-//! `carillon admin check`: checks the cluster's health and compares its replicas byte by byte.
+//! `carillon admin check`: shows the cluster's problems, and compares its replicas byte by byte.
 //! Changes nothing. The exit code is 1 if a check fails.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -9,10 +8,10 @@ use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_core::slots::SLOTS;
 use indicatif::{ProgressBar, ProgressStyle};
-use proto::replica_status::Role;
 use serde_json::json;
 
 use crate::arguments::Output;
+use crate::format;
 use crate::output::{self, Paint};
 
 /// A check with its problems; the list is empty if it succeeded.
@@ -24,13 +23,23 @@ struct Finding {
 
 /// Runs all checks.
 pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode> {
-    let cluster = admin.get_cluster().await;
-    let cluster = cluster.context("cannot get the cluster's status")?;
-    let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
+    let diagnosis = admin.list_problems().await;
+    let problems = diagnosis.context("cannot list the problems")?.problems;
     let shards = admin.list_shards(None).await;
     let shards = shards.context("cannot list the shards")?;
-    let mut findings = look(&cluster, &nodes, &shards);
-    findings.push(compare(admin, &shards, output).await?);
+    let problems = problems
+        .iter()
+        .filter(|one| one.severity() > proto::Severity::Info);
+    let findings = [
+        Finding {
+            what: "the cluster reports no problem",
+            problems: problems
+                .map(|one| format::printable(&format!("{}; {}", one.message, one.action)))
+                .collect(),
+        },
+        slots(&shards),
+        compare(admin, &shards, output).await?,
+    ];
     let healthy = findings.iter().all(|finding| finding.problems.is_empty());
     show(&findings, healthy, output)?;
     Ok(if healthy {
@@ -40,42 +49,12 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode
     })
 }
 
-/// Runs the checks that read no state of shards.
-fn look(
-    cluster: &proto::GetClusterResponse,
-    nodes: &[proto::NodeStatus],
-    shards: &[proto::ShardStatus],
-) -> Vec<Finding> {
-    let name = |shard: u32| match shard {
-        0 => "the meta group".to_owned(),
-        shard => format!("shard {shard}"),
-    };
-    let finding = |what, problems| Finding { what, problems };
-    let placed = || shards.iter().filter(|shard| shard.shard_id != 0);
-    let down = nodes.iter().filter(|node| !node.up);
-    let leaderless = shards.iter().filter(|shard| shard.leader_node_id == 0);
-    let few = placed().filter_map(|shard| {
-        let on: BTreeSet<u64> = shard
-            .replicas
-            .iter()
-            .map(|replica| replica.node_id)
-            .collect();
-        let wanted = cluster.replication_factor as usize;
-        let text = format!(
-            "shard {} has replicas on {} of {wanted} nodes",
-            shard.shard_id,
-            on.len()
-        );
-        (on.len() < wanted).then_some(text)
-    });
-    let not_running = shards.iter().flat_map(|shard| {
-        let replicas = shard.replicas.iter();
-        let replicas = replicas.filter(|replica| replica.role() == Role::Unknown);
-        replicas.map(|replica| format!("{} on node {}", name(shard.shard_id), replica.node_id))
-    });
+/// Checks that the shards cover all slots.
+fn slots(shards: &[proto::ShardStatus]) -> Finding {
     let mut next = 0;
     let mut gaps = Vec::new();
-    let mut by_slot: Vec<&proto::ShardStatus> = placed().collect();
+    let mut by_slot: Vec<&proto::ShardStatus> =
+        shards.iter().filter(|shard| shard.shard_id != 0).collect();
     by_slot.sort_by_key(|shard| shard.slot_first);
     for shard in by_slot {
         if shard.slot_first != next {
@@ -92,22 +71,10 @@ fn look(
             "the last shard ends before slot {next} instead of {slots}"
         ));
     }
-    vec![
-        finding(
-            "all nodes are reachable",
-            down.map(|node| format!("node {}", node.node_id)).collect(),
-        ),
-        finding(
-            "all shards have a leader",
-            leaderless.map(|shard| name(shard.shard_id)).collect(),
-        ),
-        finding(
-            "the shard map places enough replicas on different nodes",
-            few.collect(),
-        ),
-        finding("all replicas run", not_running.collect()),
-        finding("each slot belongs to one shard", gaps),
-    ]
+    Finding {
+        what: "each slot belongs to one shard",
+        problems: gaps,
+    }
 }
 
 /// Compares the bytes of all replicas, shard by shard.
@@ -173,61 +140,20 @@ fn show(findings: &[Finding], healthy: bool, output: Output) -> std::io::Result<
 mod tests {
     use super::*;
 
-    fn shard(shard_id: u32, first: u32, last: u32, nodes: &[u64]) -> proto::ShardStatus {
-        let replicas = nodes.iter().map(|node| proto::ReplicaStatus {
-            node_id: *node,
-            role: Role::Follower.into(),
-            ..proto::ReplicaStatus::default()
-        });
-        proto::ShardStatus {
-            shard_id,
-            slot_first: first,
-            slot_last: last,
-            leader_node_id: 1,
-            replicas: replicas.collect(),
-            ..proto::ShardStatus::default()
-        }
-    }
-
     #[test]
-    fn failed_checks_name_the_affected_objects() {
-        let cluster = proto::GetClusterResponse {
-            replication_factor: 2,
-            ..proto::GetClusterResponse::default()
+    fn gaps_between_shards_are_named() {
+        let shard = |shard_id, slot_first, slot_last| proto::ShardStatus {
+            shard_id,
+            slot_first,
+            slot_last,
+            ..proto::ShardStatus::default()
         };
-        let node = |node_id, up| proto::NodeStatus {
-            node_id,
-            up,
-            ..proto::NodeStatus::default()
-        };
-        let healthy = [
-            shard(0, 0, 0, &[1, 2]),
-            shard(1, 0, 9, &[1, 2]),
-            shard(2, 10, 4_095, &[2, 1]),
-        ];
-        let findings = look(&cluster, &[node(1, true), node(2, true)], &healthy);
-        assert!(
-            findings.iter().all(|finding| finding.problems.is_empty()),
-            "{findings:?}"
-        );
-
-        let mut unhealthy = [
-            shard(0, 0, 0, &[1, 2]),
-            shard(1, 0, 9, &[1, 1]),
-            shard(2, 11, 4_094, &[2, 1]),
-        ];
-        unhealthy[0].leader_node_id = 0;
-        unhealthy[2].replicas[0].role = Role::Unknown.into();
-        let findings = look(&cluster, &[node(1, true), node(2, false)], &unhealthy);
-        let problems: Vec<&[String]> = findings.iter().map(|finding| &*finding.problems).collect();
-        assert_eq!(problems[0], ["node 2"]);
-        assert_eq!(problems[1], ["the meta group"]);
-        assert_eq!(problems[2], ["shard 1 has replicas on 1 of 2 nodes"]);
-        assert_eq!(problems[3], ["shard 2 on node 2"]);
+        let whole = [shard(0, 0, 0), shard(1, 0, 9), shard(2, 10, 4_095)];
+        assert!(slots(&whole).problems.is_empty());
         let gaps = [
             "shard 2 starts at slot 11 instead of 10",
             "the last shard ends before slot 4095 instead of 4096",
         ];
-        assert_eq!(problems[4], gaps);
+        assert_eq!(slots(&[shard(1, 0, 9), shard(2, 11, 4_094)]).problems, gaps);
     }
 }

@@ -103,12 +103,11 @@ pub async fn run(
         "erased {messages} messages and {files} files of {user}; a second scan of all {entries} \
          entries found no remaining data"
     ))?;
-    if last.segments_damaged > 0 {
-        output::line(&format!(
-            "{} cold-tier files are damaged and may still have data of the user; run `carillon \
-             admin backup repair`, and then this command again",
-            last.segments_damaged
-        ))?;
+    if last.segments_damaged > 0 || last.ranges_lost > 0 {
+        output::line(
+            "lost cold-tier segments may still have data of the user; repair or abandon them as \
+             `carillon admin status` says, and run this command again",
+        )?;
     }
     output::line(
         "older backups and log archives still have the data until they are deleted; delete old \

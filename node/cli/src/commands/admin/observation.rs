@@ -1,4 +1,4 @@
-//! The state of a cluster for `carillon admin status`, and its health.
+//! The state of a cluster for `carillon admin status`.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -12,41 +12,11 @@ pub(super) struct ClusterResponses {
     /// All shards except the meta group.
     pub(super) shards: Vec<proto::ShardStatus>,
     pub(super) moves: proto::ListMovesResponse,
-    pub(super) settings: proto::ClusterSettings,
+    pub(super) diagnosis: proto::ListProblemsResponse,
     /// Drains in progress, with their node IDs.
     pub(super) drains: Vec<(u64, proto::GetDrainResponse)>,
     /// Whether a join token is valid.
     pub(super) join_open: bool,
-}
-
-/// The health of the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Health {
-    /// All nodes and replicas are available.
-    Healthy,
-    /// All shards are available, but nodes or replicas are missing, or a clock is skewed.
-    Degraded,
-    /// A shard or the meta group has no leader.
-    Unavailable,
-}
-
-impl Health {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Health::Healthy => "healthy",
-            Health::Degraded => "degraded",
-            Health::Unavailable => "unavailable",
-        }
-    }
-}
-
-/// Number of shards by problem. A shard may count more than once.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Shards {
-    pub(super) with_leader: usize,
-    pub(super) leaderless: Vec<u32>,
-    pub(super) few: Vec<u32>,
-    pub(super) moving: usize,
 }
 
 impl ClusterResponses {
@@ -58,10 +28,8 @@ impl ClusterResponses {
         let mut shards = shards.context("cannot list the shards")?;
         shards.retain(|shard| shard.shard_id != 0);
         let moves = admin.list_moves().await.context("cannot list the moves")?;
-        let settings = admin
-            .get_cluster_settings()
-            .await
-            .context("cannot read the cluster settings")?;
+        let diagnosis = admin.list_problems().await;
+        let diagnosis = diagnosis.context("cannot list the problems")?;
         let token = admin.get_join_token().await;
         let join_open = !token.context("cannot get the join token")?.is_empty();
         let mut drains = Vec::new();
@@ -80,83 +48,32 @@ impl ClusterResponses {
             nodes,
             shards,
             moves,
-            settings,
+            diagnosis,
             drains,
             join_open,
         })
     }
 
-    pub(super) fn by_state(&self) -> Shards {
-        let mut found = Shards::default();
-        for shard in &self.shards {
-            match shard.leader_node_id {
-                0 => found.leaderless.push(shard.shard_id),
-                _ => found.with_leader += 1,
-            }
-            let runs = |one: &&proto::ReplicaStatus| {
-                !matches!(
-                    one.role(),
-                    proto::replica_status::Role::Unknown | proto::replica_status::Role::Learner
-                )
-            };
-            let running = shard.replicas.iter().filter(runs).count();
-            if running < self.cluster.replication_factor as usize {
-                found.few.push(shard.shard_id);
-            }
-        }
-        found.moving = self.moves.moves.len();
-        found
-    }
-
-    pub(super) fn health(&self) -> Health {
-        let shards = self.by_state();
-        let away = self.nodes.iter().any(|node| !node.up);
-        if !shards.leaderless.is_empty() || self.cluster.meta_leader_node_id == 0 {
-            Health::Unavailable
-        } else if away || !shards.few.is_empty() || self.skewed_clocks() > 0 {
-            Health::Degraded
-        } else {
-            Health::Healthy
-        }
-    }
-
-    /// The number of nodes whose clock is skewed.
-    pub(super) fn skewed_clocks(&self) -> usize {
-        let states = self.nodes.iter().map(proto::NodeStatus::clock_state);
-        states
-            .filter(|state| *state == proto::ClockState::Skewed)
-            .count()
+    /// The number of shards that have a problem of this kind.
+    pub(super) fn shards_with(&self, kind: proto::ProblemKind) -> usize {
+        let problems = self.diagnosis.problems.iter();
+        let problems = problems.filter(|problem| problem.kind() == kind);
+        problems.map(|problem| problem.shard_ids.len()).sum()
     }
 
     /// Explains the health in some words.
     pub(super) fn why(&self) -> String {
-        let shards = self.by_state();
-        let mut parts = Vec::new();
-        if self.cluster.meta_leader_node_id == 0 {
-            parts.push("the meta group has no leader".to_owned());
-        }
-        if !shards.leaderless.is_empty() {
-            let count = shards.leaderless.len();
-            parts.push(format!("{} without a leader", counted(count, "shard")));
-        }
-        let away = self.nodes.iter().filter(|node| !node.up).count();
-        if away > 0 {
-            parts.push(format!("{} unreachable", counted(away, "node")));
-        }
-        if !shards.few.is_empty() {
-            let count = shards.few.len();
-            parts.push(format!("{} under-replicated", counted(count, "shard")));
-        }
-        if self.skewed_clocks() > 0 {
-            parts.push(format!("{} skewed", counted(self.skewed_clocks(), "clock")));
-        }
-        match parts.is_empty() {
-            true => format!(
+        let problems = self.diagnosis.problems.iter();
+        match problems
+            .filter(|one| one.severity() > proto::Severity::Info)
+            .count()
+        {
+            0 => format!(
                 "{} and {}",
                 counted(self.nodes.len(), "node"),
                 counted(self.shards.len(), "shard")
             ),
-            false => parts.join(", "),
+            count => counted(count, "problem"),
         }
     }
 }
@@ -217,27 +134,11 @@ pub(super) mod tests {
             },
             nodes: (1..=3).map(node).collect(),
             shards: vec![shard(1), shard(2)],
-            settings: proto::ClusterSettings {
-                lost_after_s: 600,
-                lost_nodes_max: 1,
-                rebalance: true,
-                ..proto::ClusterSettings::default()
+            diagnosis: proto::ListProblemsResponse {
+                health: proto::Health::Healthy.into(),
+                problems: Vec::new(),
             },
             ..ClusterResponses::default()
         }
-    }
-
-    #[test]
-    fn health_depends_on_available_shards() {
-        let mut seen = cluster();
-        seen.nodes[1].up = false;
-        assert_eq!(seen.health(), Health::Degraded);
-        seen.shards[0].leader_node_id = 0;
-        assert_eq!(seen.health(), Health::Unavailable);
-        assert_eq!(seen.why(), "1 shard without a leader, 1 node unreachable");
-        let mut seen = cluster();
-        seen.nodes[0].clock_state = proto::ClockState::Skewed.into();
-        assert_eq!(seen.health(), Health::Degraded);
-        assert_eq!(seen.why(), "1 clock skewed");
     }
 }

@@ -1,11 +1,16 @@
 //! `carillon admin recover-shard`: shows the remaining replicas of a shard that lost quorum, and
 //! what could be lost. After a confirmation, it recovers the shard from one replica.
+//! `recover-cluster` does that for the meta group and for all shards.
+
+use std::time::Duration;
 
 use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
 use clap::Args;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
 
 use super::role;
 use crate::arguments::Output;
@@ -14,9 +19,26 @@ use crate::failure::advised;
 use crate::format;
 use crate::output::{self, Paint};
 
+/// Time limit for the recovery of a cluster.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
+/// Interval at which the command checks which shards have a quorum.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub struct RecoverClusterArguments {
+    /// Recover the cluster from the nodes that answer
+    ///
+    /// Data that only the other nodes have is lost. Make sure that they are off.
+    #[arg(long = "unsafe")]
+    unsafely: bool,
+    /// Confirm without a prompt: the cluster's name
+    #[arg(long, requires = "unsafely", value_name = "NAME")]
+    confirm: Option<String>,
+}
+
 #[derive(Debug, Args)]
 pub struct RecoverArguments {
-    /// Shard ID
+    /// Shard ID; 0 is the meta group
     shard: u32,
     /// Recover the shard from the replica that is shown
     ///
@@ -73,6 +95,122 @@ pub async fn run(
         }
     }
     Ok(())
+}
+
+/// Shows what remains of a cluster, or recovers it. Can be repeated after an interruption.
+pub async fn cluster(
+    admin: &AdminClient,
+    arguments: &RecoverClusterArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    let name = admin
+        .get_cluster()
+        .await
+        .context("cannot get the cluster's status")?
+        .cluster_name;
+    let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
+    let down: Vec<u64> = nodes
+        .iter()
+        .filter(|node| !node.up)
+        .map(|node| node.node_id)
+        .collect();
+    let shards = unavailable(admin).await?;
+    let is_gone = |shard: &&proto::ShardStatus| {
+        shard
+            .replicas
+            .iter()
+            .all(|replica| down.contains(&replica.node_id))
+    };
+    let gone: Vec<u32> = shards
+        .iter()
+        .filter(is_gone)
+        .map(|shard| shard.shard_id)
+        .collect();
+    let ids: Vec<u32> = shards.iter().map(|shard| shard.shard_id).collect();
+    let summary =
+        json!({ "nodes_down": down, "shards_unavailable": ids, "shards_without_replica": gone });
+    let plan = format!(
+        "nodes that do not answer, and are marked as lost: {down:?}\n\
+         shards without a quorum (0 is the meta group): {ids:?}\n\
+         Messages that only those nodes had are lost, and all devices read their history again."
+    );
+    let done = |text: &str| match output {
+        Output::Json => output::json(&summary),
+        Output::Table => output::line(text),
+    };
+    if ids.is_empty() {
+        return Ok(done("all shards have a quorum: no recovery is necessary")?);
+    }
+    if !gone.is_empty() {
+        return Err(advised(
+            format!("the cluster cannot be recovered: no node that answers has shards {gone:?}"),
+            "start a node that has them, or restore the cluster from a backup",
+        ));
+    }
+    if !arguments.unsafely {
+        let advice = "If their disks still exist, start them instead. Else run: carillon admin recover-cluster --unsafe";
+        return Ok(done(&format!("{plan}\n{advice}"))?);
+    }
+    let outcome = "the cluster was not recovered";
+    let question = || {
+        Ok(format!(
+            "{plan}\nThis cannot be undone. Type {name:?} to continue: "
+        ))
+    };
+    let typed = match &arguments.confirm {
+        Some(typed) => typed.clone(),
+        None => confirm::ask(outcome, &name, question)?,
+    };
+    if typed != name {
+        let what = format!("{outcome}: the name does not match");
+        return Err(advised(what, format!("the name is {name:?}")));
+    }
+    let deadline = Instant::now() + RECOVERY_LIMIT;
+    while let Err(error) = recover_all(admin, &down).await {
+        if Instant::now() >= deadline {
+            return Err(error.context("the cluster is not recovered yet; run the command again"));
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+    Ok(done(
+        "recovered the cluster; add nodes until `carillon admin status` shows no problem, and make a backup",
+    )?)
+}
+
+/// The shards without a quorum, the meta group first.
+async fn unavailable(admin: &AdminClient) -> anyhow::Result<Vec<proto::ShardStatus>> {
+    let mut shards = admin
+        .list_shards(None)
+        .await
+        .context("cannot list the shards")?;
+    shards.retain(|shard| !shard.available);
+    Ok(shards)
+}
+
+/// Starts the recoveries that are possible now. Fails while a shard has no quorum.
+async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
+    let recover = async |shard| {
+        let plan = admin.plan_shard_recovery(shard).await?;
+        anyhow::ensure!(plan.blockers.is_empty(), plan.blockers.join("; "));
+        admin
+            .recover_shard(shard, plan.survivor_replica_id, &plan.confirmation)
+            .await?;
+        Err(anyhow::anyhow!("shard {shard} has no leader yet"))
+    };
+    let shards = unavailable(admin).await?;
+    if shards.first().is_some_and(|shard| shard.shard_id == 0) {
+        return recover(0).await;
+    }
+    let mut result = Ok(());
+    for node in down.iter().filter(|_| !shards.is_empty()) {
+        admin
+            .set_node_state(*node, proto::NodeState::Lost, true)
+            .await?;
+    }
+    for shard in shards {
+        result = result.and(recover(shard.shard_id).await);
+    }
+    result
 }
 
 /// Shows the remaining replicas and possible losses, and asks for the confirmation.

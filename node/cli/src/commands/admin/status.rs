@@ -1,7 +1,7 @@
 //! `carillon admin status`: the cluster on one screen. The first line is its health. Its parts
-//! follow, and then warnings with advice.
+//! follow, and then its problems with advice.
 //!
-//! The command queries the cluster. A pure function decides what to show.
+//! The command queries the cluster. The diagnosis is the cluster's; a pure function formats it.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
+use proto::{Health, ProblemKind, Severity};
 use serde_json::{Value, json};
 
 use super::membership::{merge_line, sent};
-use super::observation::{ClusterResponses, Health, counted};
+use super::observation::{ClusterResponses, counted};
 use super::promote;
-use super::warnings::{Warning, warnings};
 use crate::arguments::Output;
 use crate::format;
 use crate::output::{self, Paint};
@@ -29,12 +29,13 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<(
         Output::Table => {
             let cluster = admin.get_cluster().await;
             let cluster = cluster.context("cannot get the cluster's status")?;
-            if let Some(standby) = &cluster.standby {
-                return Ok(output::line(&promote::standby_line(standby))?);
-            }
-            let seen = ClusterResponses::ask(admin).await?;
-            let warnings = warnings(&seen);
-            for line in screen(&seen, &warnings, Paint::for_stdout()) {
+            let (seen, paint) = (ClusterResponses::ask(admin).await?, Paint::for_stdout());
+            let mut lines = match &cluster.standby {
+                Some(standby) => vec![promote::standby_line(standby)],
+                None => screen(&seen, paint),
+            };
+            lines.extend(problem_lines(&seen.diagnosis.problems, paint));
+            for line in lines {
                 output::line(&line)?;
             }
         }
@@ -44,37 +45,36 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<(
 
 /// Returns the whole status as JSON.
 pub(super) async fn value(admin: &AdminClient) -> anyhow::Result<Value> {
-    let seen = ClusterResponses::ask(admin).await?;
-    let warnings = warnings(&seen);
-    Ok(to_json(&seen, &warnings))
+    Ok(to_json(&ClusterResponses::ask(admin).await?))
 }
 
-fn screen(seen: &ClusterResponses, warnings: &[Warning], paint: Paint) -> Vec<String> {
+fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     let cluster = &seen.cluster;
-    let health = seen.health();
-    let name = health.name();
+    let health = seen.diagnosis.health();
+    let name = &health.to_string();
     let name = match health {
         Health::Healthy => paint.good(name),
         Health::Degraded => paint.warn(name),
-        Health::Unavailable => paint.bad(name),
+        Health::Unavailable | Health::Unspecified => paint.bad(name),
     };
     let title = paint.bold(&format::printable(&cluster.cluster_name));
     let mut lines = vec![format!("{title} is {name}: {}", seen.why()), String::new()];
     let mut row = |name: &str, text: String| lines.push(format!("{name:<11} {text}"));
-    let shards = seen.by_state();
     row("nodes", nodes_line(&seen.nodes));
     row(
         "shards",
         format!(
-            "{} of {} with a leader, {} under-replicated, {} moving",
-            shards.with_leader,
+            "{} of {} with a quorum, {} under-replicated, {} moving",
+            seen.shards
+                .len()
+                .saturating_sub(seen.shards_with(ProblemKind::ShardUnavailable)),
             seen.shards.len(),
-            shards.few.len(),
-            shards.moving
+            seen.shards_with(ProblemKind::ShardUnderReplicated),
+            seen.moves.moves.len()
         ),
     );
     let meta = match cluster.meta_leader_node_id {
-        0 => "no leader".to_owned(),
+        0 => "no quorum".to_owned(),
         node => format!("leader node {node}, map epoch {}", cluster.map_epoch),
     };
     row("meta", meta);
@@ -120,17 +120,26 @@ fn screen(seen: &ClusterResponses, warnings: &[Warning], paint: Paint) -> Vec<St
             format::printable(&cluster.cluster_id)
         ),
     );
-    for warning in warnings {
-        let mark = if warning.urgent {
-            paint.bad("!")
-        } else {
-            paint.warn("·")
-        };
-        lines.push(String::new());
-        lines.push(format!("{mark} {}", format::printable(&warning.what)));
-        lines.push(format!("  {}", paint.dim(&warning.todo)));
-    }
     lines
+}
+
+fn problem_lines(problems: &[proto::Problem], paint: Paint) -> Vec<String> {
+    let lines = problems.iter().flat_map(|problem| {
+        let mark = match problem.severity() {
+            Severity::Info => paint.dim("·"),
+            Severity::Warning => paint.warn("!"),
+            Severity::Critical | Severity::Unspecified => paint.bad("!!"),
+        };
+        let advice = |text: &str| format!("  {}", paint.dim(&format::printable(text)));
+        let message = format!("{mark} {}", format::printable(&problem.message));
+        [
+            String::new(),
+            message,
+            advice(&problem.action),
+            advice(&problem.runbook),
+        ]
+    });
+    lines.collect()
 }
 
 /// Returns the cluster version, the releases of the nodes, and what blocks the next version.
@@ -214,8 +223,7 @@ fn drain_line(node: u64, drain: &proto::GetDrainResponse) -> String {
 }
 
 /// Returns the output for `-o json`, which docs/operations.md describes.
-fn to_json(seen: &ClusterResponses, warnings: &[Warning]) -> Value {
-    let shards = seen.by_state();
+fn to_json(seen: &ClusterResponses) -> Value {
     let nodes: Vec<Value> = seen.nodes.iter().map(to_value).collect();
     let moves: Vec<Value> = seen.moves.moves.iter().map(to_value).collect();
     let splits: Vec<Value> = seen.moves.splits.iter().map(to_value).collect();
@@ -226,30 +234,19 @@ fn to_json(seen: &ClusterResponses, warnings: &[Warning]) -> Value {
         value
     });
     let drains: Vec<Value> = drains.collect();
-    let warnings = warnings.iter().map(|warning| {
-        json!({
-            "urgent": warning.urgent,
-            "node_id": warning.node,
-            "shard_id": warning.shard,
-            "what": warning.what,
-            "action": warning.todo,
-        })
-    });
-    let warnings: Vec<Value> = warnings.collect();
+    let problems: Vec<Value> = seen.diagnosis.problems.iter().map(to_value).collect();
     json!({
-        "health": seen.health().name(),
+        "health": seen.diagnosis.health().to_string(),
         "reason": seen.why(),
         "cluster": to_value(&seen.cluster),
         "nodes": nodes,
-        "shards_without_leader": shards.leaderless,
-        "shards_under_replicated": shards.few,
         "moves": moves,
         "splits": splits,
         "merges": merges,
         "blockers": seen.moves.blockers,
         "drains": drains,
         "join_open": seen.join_open,
-        "warnings": warnings,
+        "problems": problems,
     })
 }
 
@@ -261,10 +258,10 @@ mod tests {
     #[test]
     fn healthy_cluster_status_has_few_lines() {
         let seen = cluster();
-        let lines = screen(&seen, &[], Paint::off());
+        let lines = screen(&seen, Paint::off());
         assert_eq!(lines[0], "demo is healthy: 3 nodes and 2 shards");
         assert_eq!(lines[2], "nodes       3 of 3 up");
-        assert!(lines[3].ends_with("2 of 2 with a leader, 0 under-replicated, 0 moving"));
+        assert!(lines[3].ends_with("2 of 2 with a quorum, 0 under-replicated, 0 moving"));
         assert_eq!(lines[5], "version     1, 3 nodes on 0.3.0");
         assert_eq!(lines[6], "moves       none");
         assert_eq!(lines.len(), 8);
@@ -301,7 +298,7 @@ mod tests {
             snapshot_bytes_per_s: 5 << 20,
             ..proto::Move::default()
         }];
-        let lines = screen(&seen, &[], Paint::off());
+        let lines = screen(&seen, Paint::off());
         assert_eq!(
             lines[6],
             "moves       shard 2 from node 1 to node 4, catching up (drain): 25 % of 100.0 MiB, \

@@ -1,5 +1,5 @@
-//! `carillon admin tiers` and `offload`: usage of the storage tiers, and offloading of old
-//! messages.
+//! `carillon admin tiers`, `offload` and `abandon-segment`: usage of the storage tiers, offloading of
+//! old messages, and abandoning lost ones.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -8,6 +8,7 @@ use carillon_proto::json::to_value;
 use clap::Args;
 
 use crate::arguments::Output;
+use crate::failure::advised;
 use crate::format;
 use crate::output;
 
@@ -15,6 +16,50 @@ use crate::output;
 pub struct OffloadArguments {
     /// Conversation ID
     conversation: String,
+}
+
+#[derive(Debug, Args)]
+pub struct AbandonArguments {
+    /// Name of the segment, as `carillon admin status` shows it
+    segment: String,
+    /// Abandon the messages: the name of the segment again
+    #[arg(long, value_name = "NAME")]
+    confirm: Option<String>,
+}
+
+/// Lists the unreadable messages of a segment, and abandons them if that is confirmed.
+pub async fn abandon(
+    admin: &AdminClient,
+    AbandonArguments { segment, confirm }: AbandonArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    if confirm.as_ref().is_some_and(|typed| *typed != segment) {
+        return Err(advised(
+            "nothing was abandoned: the names do not match",
+            "repeat the segment's name after --confirm",
+        ));
+    }
+    let lost = admin.abandon_segment(&segment, confirm.is_none()).await;
+    let lost = lost.context("cannot handle all messages of the segment; run the command again")?;
+    if output == Output::Json {
+        return Ok(output::json(&to_value(&lost))?);
+    }
+    if lost.messages == 0 {
+        return Ok(output::line("no message in this segment is lost")?);
+    }
+    let mut table = output::table(&["conversation", "first seq", "last seq"]);
+    for range in &lost.ranges {
+        let (first, last) = (range.first_seq.to_string(), range.last_seq.to_string());
+        table.add_row([format::printable(&range.conversation_id), first, last]);
+    }
+    output::show(&table)?;
+    let messages = lost.messages;
+    Ok(output::line(&match confirm {
+        Some(_) => format!("{messages} lost messages are deleted messages now"),
+        None => format!(
+            "{messages} messages are lost; to abandon them for good, add: --confirm {segment}"
+        ),
+    })?)
 }
 
 /// Shows the size of each shard in each tier.

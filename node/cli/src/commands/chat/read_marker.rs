@@ -70,6 +70,11 @@ impl ReadMarker {
         });
     }
 
+    /// Drops the positions of an earlier history generation, which may name other messages now.
+    pub fn forget(&self) {
+        self.positions.send_modify(ReadPositions::clear);
+    }
+
     /// Waits until the server has stored all positions, at most for `limit`.
     pub async fn finish(self, limit: Duration) {
         let Self {
@@ -89,7 +94,8 @@ async fn mark(reader: Reader, mut positions: watch::Receiver<ReadPositions>) {
     while positions.changed().await.is_ok() {
         let newest = positions.borrow_and_update().clone();
         for (conversation, seq) in newest {
-            if marked.get(&conversation).is_some_and(|known| *known >= seq) {
+            // After a change of the history, a lower position is news, too.
+            if marked.get(&conversation) == Some(&seq) {
                 continue;
             }
             match reader.mark(&conversation, seq).await {

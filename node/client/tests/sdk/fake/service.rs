@@ -93,14 +93,18 @@ impl Chat for FakeNode {
         {
             let mut state = state.lock();
             state.recorded.hellos.push((node, hello.inbox_cursor));
+            let history_generation = state.generation.to_string();
+            let is_valid =
+                ["", history_generation.as_str()].contains(&hello.history_generation.as_str());
             let welcome = v1::Welcome {
                 session_id: format!("{node}/{user}"),
                 server_time_ms: 0,
                 heartbeat_interval_ms: HEARTBEAT_MS,
                 limits: None,
-                inbox_cursor: hello.inbox_cursor.unwrap_or(0),
+                inbox_cursor: hello.inbox_cursor.filter(|_| is_valid).unwrap_or(0),
                 inbox_head: state.head(&user),
                 features: vec!["search".to_owned()],
+                history_generation,
             };
             // Clients ignore frames of unknown kinds.
             let _ = frames.send(Ok(v1::ServerFrame { frame: None }));

@@ -1,15 +1,16 @@
 //! Commands about recoveries of shards that lost quorum.
 
-use carillon_core::ids::{Replica, ReplicaId};
+use carillon_core::ids::{Replica, ReplicaId, TimestampMs};
 
-use crate::map::command::{FinishRecovery, RecoverShard};
+use crate::map::command::{FinishRecovery, RecordRewind, RecoverShard};
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::merges::MergeStep;
 use crate::map::recovery::Recovery;
+use crate::map::registry::NodeState;
 use crate::map::reply::MetaStateUpdated;
 use crate::map::splits::SplitError;
-use crate::map::state::MetaState;
+use crate::map::state::{MetaState, REVOKED_IDENTITY};
 
 pub(super) fn recover(
     state: &mut MetaState,
@@ -89,6 +90,9 @@ pub(super) fn recover(
     shard.preferred_leader = to.node_id;
     state.moves.remove(&shard_id);
     state.recoveries.insert(shard_id, recovery);
+    state.rewound_at = command
+        .at
+        .max(TimestampMs(state.rewound_at.0.saturating_add(1)));
     state.record(
         command.at,
         ClusterEventKind::RecoveryStarted {
@@ -120,6 +124,29 @@ pub(super) fn finish(
             replica_id,
         },
     );
+    state.next_epoch();
+    Ok(state.updated(true))
+}
+
+pub(super) fn record_rewind(
+    state: &mut MetaState,
+    RecordRewind { node_id, lost, at }: RecordRewind,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    if state.rewound_at == at {
+        return Ok(state.updated(false));
+    }
+    state.rewound_at = at;
+    for node in &mut state.map.nodes {
+        if lost.contains(&node.node_id) {
+            REVOKED_IDENTITY.clone_into(&mut node.identity);
+        }
+    }
+    for node in &lost {
+        if !state.is_lost(*node) {
+            state.put_node_state(*node, NodeState::Lost, true, at);
+        }
+    }
+    state.record(at, ClusterEventKind::HistoryRewound { node_id, lost });
     state.next_epoch();
     Ok(state.updated(true))
 }

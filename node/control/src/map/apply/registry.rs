@@ -13,7 +13,13 @@ use crate::map::state::MetaState;
 use crate::placement::{NODES_MAX, WEIGHT_MAX};
 
 impl MetaState {
-    fn put_node_state(&mut self, node_id: NodeId, to: NodeState, forced: bool, at: TimestampMs) {
+    pub(super) fn put_node_state(
+        &mut self,
+        node_id: NodeId,
+        to: NodeState,
+        forced: bool,
+        at: TimestampMs,
+    ) {
         let from = self.node_states.insert(node_id, to).unwrap_or_default();
         match to {
             NodeState::Draining | NodeState::Decommissioning => {
@@ -93,6 +99,7 @@ pub(super) fn join(
     JoinNode {
         mut node,
         token,
+        damage,
         at,
     }: JoinNode,
 ) -> Result<NodeJoined, MetaCommandError> {
@@ -100,6 +107,7 @@ pub(super) fn join(
         return Err(MetaCommandError::WrongToken);
     }
     check_node(&node)?;
+    check_text(&damage, NODE_TEXT_BYTES_MAX)?;
     let mut nodes = state.map.nodes.iter();
     if let Some(known) = nodes.find(|known| known.identity == node.identity) {
         return Ok(NodeJoined {
@@ -120,6 +128,10 @@ pub(super) fn join(
     let replaced: Vec<NodeId> = replaced.map(|old| old.node_id).collect();
     for old in replaced {
         if state.node_state(old) != Some(NodeState::Lost) {
+            if !damage.is_empty() {
+                let (node_id, damage) = (old, damage.clone());
+                state.record(at, ClusterEventKind::NodeDamaged { node_id, damage });
+            }
             state.put_node_state(old, NodeState::Lost, true, at);
         }
     }

@@ -1,7 +1,7 @@
 //! The commands about the cluster as a whole.
 
-use carillon_codec::{Decode, Encode};
-use carillon_core::ids::TimestampMs;
+use carillon_codec::{Decode, Encode, Record};
+use carillon_core::ids::{NodeId, TimestampMs};
 
 use crate::map::registry::JoinToken;
 use crate::map::settings::ClusterSettingsChange;
@@ -73,4 +73,21 @@ pub struct FinalizeUpgrade {
     pub to: ClusterVersion,
     /// The proposer's clock.
     pub at: TimestampMs,
+}
+
+/// Changes the history generation, because a node has recovered the meta group or has accepted the
+/// loss of data.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecordRewind {
+    /// That node.
+    pub node_id: NodeId,
+    /// The nodes without which it has recovered the meta group; else empty. They are marked lost,
+    /// and their identities are revoked.
+    pub lost: Vec<NodeId>,
+    /// The proposer's clock. A command with the time of the last one changes nothing.
+    pub at: TimestampMs,
+}
+
+impl Record for RecordRewind {
+    const NAME: &'static str = "record of a rewind";
 }

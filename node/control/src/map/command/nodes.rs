@@ -21,6 +21,8 @@ pub struct JoinNode {
     pub node: NodeInfo,
     /// The join token that the node presents.
     pub token: JoinToken,
+    /// What is wrong with the data of the node that it replaces; empty if that is not known.
+    pub damage: String,
     /// The proposer's clock.
     pub at: TimestampMs,
 }

@@ -297,6 +297,14 @@ impl PlainChat {
                 let text = "… older messages are not shown; load them with /history";
                 show(&self.view.notice(text))?;
             }
+            Event::HistoryChanged { .. } => {
+                self.rooms.forget_messages();
+                self.reads.forget();
+                self.told_read_seq = 0;
+                self.live = false;
+                let text = "… the cluster was restored or recovered; messages above may be lost";
+                show(&self.view.warning(text))?;
+            }
             Event::CaughtUp => self.live = true,
             Event::Disconnected {
                 error,

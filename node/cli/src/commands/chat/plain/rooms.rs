@@ -73,6 +73,16 @@ impl Rooms {
         self.current = Some(id.to_owned());
     }
 
+    /// Removes which messages were shown, because new ones may have their numbers.
+    pub fn forget_messages(&mut self) {
+        for room in self.rooms.values_mut() {
+            *room = Room {
+                title: std::mem::take(&mut room.title),
+                ..Room::default()
+            };
+        }
+    }
+
     /// Stores the list of conversations from the server.
     pub fn listed(&mut self, list: &[v1::ConversationSummary]) {
         self.listed.clear();

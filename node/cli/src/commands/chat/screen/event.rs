@@ -73,6 +73,8 @@ pub enum SessionEvent {
         /// The last entry, if it is known.
         through_seq: u64,
     },
+    /// The cluster may have lost messages. Load everything again.
+    HistoryChanged,
     /// The session was too slow for a live room, and messages were skipped.
     Skipped {
         conversation: String,

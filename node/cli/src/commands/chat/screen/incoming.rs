@@ -47,6 +47,7 @@ pub fn session_event(event: Event) -> Option<SessionEvent> {
             conversation: None,
             through_seq: 0,
         },
+        Event::HistoryChanged { .. } => SessionEvent::HistoryChanged,
         Event::TimelineHead(head) => SessionEvent::Missed {
             conversation: Some(head.conversation_id),
             through_seq: head.last_seq,

@@ -31,7 +31,7 @@ use crate::commands::chat::session_end;
 use crate::format::now_ms;
 use crate::output;
 use calls::{Call, call};
-use event::{Effect, Event, Reply};
+use event::{Effect, Event, Reply, SessionEvent};
 use model::Model;
 use terminal::Terminal;
 
@@ -147,7 +147,12 @@ impl Chat {
                         continue;
                     }
                     Some(event) => match incoming::session_event(event) {
-                        Some(event) => Event::Session(event),
+                        Some(event) => {
+                            if matches!(event, SessionEvent::HistoryChanged) {
+                                self.reads.forget();
+                            }
+                            Event::Session(event)
+                        }
                         None => continue,
                     },
                     None => {

@@ -73,6 +73,7 @@ impl Model {
                 conversation,
                 through_seq,
             } => self.missed(conversation.as_deref(), through_seq),
+            SessionEvent::HistoryChanged => self.history_changed(),
             SessionEvent::Skipped {
                 conversation,
                 message_count,
@@ -161,6 +162,16 @@ impl Model {
             open.timeline.clear_stored();
             self.load_newest(super::PAGE_MESSAGES);
         }
+    }
+
+    /// Loads the list and the open conversation again. Drafts and unsent messages stay.
+    fn history_changed(&mut self) {
+        self.list_conversations();
+        self.keep_draft();
+        if let Some(open) = self.open.take() {
+            self.open(&open.id);
+        }
+        self.say("The cluster was restored or recovered. Recent messages may be lost.");
     }
 
     fn typing(&mut self, conversation: &str, user: &str, has_stopped: bool) {

@@ -1,0 +1,449 @@
+//! The diagnosis of a cluster, for `ListProblems`. Each problem says what is wrong, what the cluster
+//! does about it, and what operators can do. Nodes add the problems that only they know.
+//!
+//! Has no state, and [`diagnose`] is pure. Invariant: what no node has shown counts as a problem.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use carillon_base::clock::now;
+use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState};
+use carillon_core::ids::{NodeId, ShardId, TimestampMs};
+use carillon_proto::admin::ProblemKind as Kind;
+use carillon_proto::admin::Severity::{Critical, Info, Warning};
+use carillon_proto::admin::{ClockState, Health, ListProblemsResponse, NodeStatus, Problem};
+use carillon_proto::internal::StatusResponse;
+
+use crate::AdminService;
+use crate::observation::Statuses;
+use crate::quorum::quorums;
+
+/// Percentage of a node's capacity from which it has a problem.
+const CAPACITY_WARNING_PERCENT: u64 = 80;
+/// Percentage of a disk from which it has a problem. Other programs may use the disk, too.
+const DISK_WARNING_PERCENT: u64 = 90;
+/// Percentage of a disk from which the problem is critical.
+const DISK_CRITICAL_PERCENT: u64 = 97;
+/// Maximum lag of a standby, in milliseconds. An idle cluster writes a checkpoint every minute.
+const STANDBY_LAG_MS_MAX: i64 = 90_000;
+/// Maximum number of shards or nodes that a message names.
+const NAMED_MAX: usize = 8;
+
+impl AdminService {
+    /// The problems of the cluster, and the number of nodes that have answered.
+    pub async fn diagnose(&self) -> (ListProblemsResponse, usize) {
+        let (meta, mut statuses) = self.observed().await;
+        // Before the cluster exists, the map has no nodes.
+        let own = statuses.entry(self.jobs.cluster.me());
+        own.or_insert_with(|| Some(self.node.status()));
+        let answered = statuses.values().flatten().count();
+        (diagnose(&meta, &statuses, now()), answered)
+    }
+}
+
+fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProblemsResponse {
+    let mut diagnosis = Diagnosis {
+        meta,
+        statuses,
+        problems: Vec::new(),
+    };
+    diagnosis.add_reported();
+    match meta.exists() {
+        true => diagnosis.check_cluster(),
+        false => diagnosis.check_start(now),
+    }
+    let mut problems = diagnosis.problems;
+    problems.sort_by_key(|problem| (Reverse(problem.severity), problem.kind));
+    let is_outage = |problem: &Problem| {
+        use Kind::{ClusterNotStarted, MetaGroupUnavailable, ShardUnavailable};
+        matches!(
+            problem.kind(),
+            ClusterNotStarted | ShardUnavailable | MetaGroupUnavailable
+        )
+    };
+    let health = match problems.first().map(Problem::severity) {
+        _ if problems.iter().any(is_outage) => Health::Unavailable,
+        None | Some(Info) => Health::Healthy,
+        Some(_) => Health::Degraded,
+    };
+    ListProblemsResponse {
+        health: health.into(),
+        problems,
+    }
+}
+
+struct Diagnosis<'a> {
+    meta: &'a MetaState,
+    statuses: &'a Statuses,
+    problems: Vec<Problem>,
+}
+
+impl<'a> Diagnosis<'a> {
+    fn answers(&self) -> impl Iterator<Item = (NodeId, &'a StatusResponse)> + use<'a> {
+        let statuses = self.statuses.iter();
+        statuses.filter_map(|(node, status)| Some((*node, status.as_ref()?)))
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.statuses.get(&node).is_some_and(Option::is_some)
+    }
+
+    fn has(&self, kind: Kind, node: NodeId) -> bool {
+        let mut problems = self.problems.iter();
+        problems.any(|problem| problem.kind() == kind && problem.node_ids.contains(&node.0))
+    }
+
+    /// Whether a node answers, and can write.
+    fn works(&self, node: NodeId) -> bool {
+        self.is_up(node) && !self.has(Kind::DiskStalled, node)
+    }
+
+    fn add(&mut self, node: u64, problem: Problem) {
+        self.problems.push(Problem {
+            node_ids: vec![node],
+            ..problem
+        });
+    }
+
+    /// Adds the problems that nodes report, each once.
+    fn add_reported(&mut self) {
+        for problem in self.answers().flat_map(|(_, status)| &status.problems) {
+            let mut known = self.problems.iter_mut();
+            match known.find(|known| known.message == problem.message) {
+                Some(known) => known.node_ids.extend(&problem.node_ids),
+                None => self.problems.push(problem.clone()),
+            }
+        }
+    }
+
+    fn check_start(&mut self, now: TimestampMs) {
+        let problem = match &self.meta.standby {
+            Some(standby) if now.0 - standby.through.0 <= STANDBY_LAG_MS_MAX => return,
+            Some(standby) => Problem::new(
+                Kind::StandbyLagging,
+                Warning,
+                format!(
+                    "the standby is {} behind",
+                    span((now.0 - standby.through.0) as u64)
+                ),
+                "check that the other cluster runs, and writes its log archive",
+            ),
+            None => Problem::new(
+                Kind::ClusterNotStarted,
+                Critical,
+                "the nodes have not created the cluster yet".to_owned(),
+                "start all initial peers; a restore takes time, and the log of the first node shows it",
+            ),
+        };
+        self.problems.push(problem);
+    }
+
+    fn check_cluster(&mut self) {
+        self.check_shards();
+        for node in &self.meta.map.nodes {
+            self.check_reachability(node.node_id);
+            let status = self.statuses.get(&node.node_id).and_then(Option::as_ref);
+            if let Some(status) = status.and_then(|status| status.node.as_ref()) {
+                let problems = [
+                    capacity(status, node.capacity_bytes),
+                    disk(status),
+                    clock(status),
+                ];
+                for problem in problems.into_iter().flatten() {
+                    self.add(node.node_id.0, problem);
+                }
+            }
+        }
+        let nodes = self
+            .answers()
+            .filter_map(|(_, status)| status.node.as_ref());
+        let nodes: Vec<&NodeStatus> = nodes.collect();
+        self.problems.extend(clock_jump(&nodes));
+        self.problems.extend(releases(&nodes));
+        if !self.meta.settings.rebalance {
+            let message = "rebalancing is off".to_owned();
+            let action = "carillon admin settings --rebalance true";
+            self.problems
+                .push(Problem::new(Kind::RebalancingOff, Info, message, action));
+        }
+    }
+
+    fn check_shards(&mut self) {
+        let (meta, quorums) = (self.meta, quorums(self.statuses));
+        let (mut unavailable, mut reduced) = (AffectedShards::default(), AffectedShards::default());
+        // A shard that is absorbed stops having a leader, and nothing waits for one.
+        let merges = meta
+            .merges
+            .values()
+            .filter(|merge| merge.step == MergeStep::Committing);
+        let absorbed: BTreeSet<ShardId> = merges.map(|merge| merge.absorbed_shard_id).collect();
+        for shard in meta
+            .map
+            .shards
+            .iter()
+            .filter(|one| !absorbed.contains(&one.shard_id))
+        {
+            let nodes = shard.replicas.iter().map(|replica| replica.node_id);
+            let Some(quorum) = quorums.get(&shard.shard_id) else {
+                unavailable.add(shard.shard_id, nodes.filter(|node| !self.works(*node)));
+                continue;
+            };
+            let counts = |node: &NodeId| quorum.current.contains(node) && self.works(*node);
+            let count = quorum.current.iter().filter(|node| counts(node)).count();
+            if count < meta.replication_factor as usize {
+                reduced.add(shard.shard_id, nodes.filter(|node| !counts(node)));
+            }
+        }
+        let recovery = "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster";
+        let mut problems = Vec::from_iter(unavailable.problem(Problem::new(
+            Kind::ShardUnavailable,
+            Critical,
+            "no quorum, so sends and reads fail".to_owned(),
+            &format!("an election takes a few seconds; after that, {recovery}"),
+        )));
+        problems.extend(reduced.problem(Problem::new(
+            Kind::ShardUnderReplicated,
+            Warning,
+            format!("fewer than {} working replicas", meta.replication_factor),
+            "start or add nodes, and follow the repair with: carillon admin moves",
+        )));
+        if !quorums.contains_key(&META_SHARD) {
+            let message = "the meta group has no quorum: the cluster cannot replace nodes or move replicas, and a node that restarts serves no shard";
+            let down = meta.map.nodes.iter().map(|node| node.node_id);
+            problems.push(Problem {
+                shard_ids: vec![META_SHARD.0],
+                node_ids: down
+                    .filter(|node| !self.works(*node))
+                    .map(|node| node.0)
+                    .collect(),
+                ..Problem::new(
+                    Kind::MetaGroupUnavailable,
+                    Critical,
+                    message.to_owned(),
+                    recovery,
+                )
+            });
+        }
+        self.problems.extend(problems);
+    }
+
+    fn check_reachability(&mut self, node: NodeId) {
+        let others = self.answers().filter(|(other, _)| *other != node);
+        let (linked, unlinked): (Vec<_>, Vec<_>) =
+            others.partition(|(_, status)| status.reachable_node_ids.contains(&node.0));
+        let problem = if self.meta.node_state(node) == Some(NodeState::Lost) {
+            lost(node, self.meta.replicas_on(node))
+        } else if !self.is_up(node) && linked.is_empty() {
+            self.down(node)
+        } else if !unlinked.is_empty() {
+            let others = named("node", unlinked.iter().map(|(other, _)| other.0));
+            let message = format!("node {node} runs, but has no link to {others}");
+            let action = "check the network and the firewall between the peer ports of these nodes";
+            Problem::new(Kind::NodePartitioned, Warning, message, action)
+        } else if !self.is_up(node) {
+            self.down(node)
+        } else {
+            return;
+        };
+        self.add(node.0, problem);
+    }
+
+    fn down(&self, node: NodeId) -> Problem {
+        let mut silences = self
+            .answers()
+            .flat_map(|(_, status)| &status.unreachable_nodes);
+        let silence = silences.find(|one| one.node_id == node.0);
+        let silent_ms = silence.map_or(0, |one| one.unreachable_ms);
+        let since = match silent_ms {
+            ..1_000 => String::new(),
+            ms => format!(" for {}", span(ms)),
+        };
+        let (meta, settings) = (self.meta, &self.meta.settings);
+        let is_active = |other| meta.node_state(other) == Some(NodeState::Active);
+        let others = self.answers().filter(|(other, _)| is_active(*other));
+        let target = match others.count() >= meta.replication_factor as usize {
+            true => "on other nodes",
+            false => "when you add a node",
+        };
+        let next = match settings.lost_after_ms().saturating_sub(silent_ms) {
+            _ if settings.lost_nodes_max == 0 => "only you can mark it as lost".to_owned(),
+            0 => {
+                "it is marked as lost as soon as that is safe; see carillon admin moves".to_owned()
+            }
+            left_ms => format!(
+                "in {} it is marked as lost, and its replicas are rebuilt {target}",
+                span(left_ms)
+            ),
+        };
+        let message = format!("node {node} is unreachable{since}; {next}");
+        let action = format!("restart it; if it is lost for good: carillon admin mark-lost {node}");
+        Problem::new(Kind::NodeDown, Warning, message, &action)
+    }
+}
+
+/// Shards with the same problem, and the nodes whose replicas cause it.
+#[derive(Default)]
+struct AffectedShards {
+    shards: BTreeSet<u32>,
+    nodes: BTreeSet<u64>,
+}
+
+impl AffectedShards {
+    fn add(&mut self, shard: ShardId, nodes: impl Iterator<Item = NodeId>) {
+        self.shards.insert(shard.0);
+        self.nodes.extend(nodes.map(|node| node.0));
+    }
+
+    /// Names the shards and nodes in a problem. `None` if there is no shard.
+    fn problem(self, problem: Problem) -> Option<Problem> {
+        self.shards.first()?;
+        let cause = match self.nodes.is_empty() {
+            true => String::new(),
+            false => format!(
+                "; the replicas on {} do not work",
+                named("node", self.nodes.iter().copied())
+            ),
+        };
+        let shards = named("shard", self.shards.iter().map(|shard| u64::from(*shard)));
+        Some(Problem {
+            message: format!("{shards}: {}{cause}", problem.message),
+            shard_ids: self.shards.into_iter().collect(),
+            node_ids: self.nodes.into_iter().collect(),
+            ..problem
+        })
+    }
+}
+
+fn lost(node: NodeId, replicas: usize) -> Problem {
+    let remove = format!("carillon admin remove-node {node}");
+    if replicas == 0 {
+        let message = format!("node {node} is lost and has no replicas left");
+        return Problem::new(Kind::NodeLost, Info, message, &remove);
+    }
+    let message = format!("node {node} is lost; replicas to rebuild on other nodes: {replicas}");
+    let action = format!("add a node if there are too few, wait, and then run: {remove}");
+    Problem::new(Kind::NodeLost, Warning, message, &action)
+}
+
+fn percent(part: u64, whole: u64) -> u64 {
+    part.saturating_mul(100).checked_div(whole).unwrap_or(0)
+}
+
+fn capacity(node: &NodeStatus, capacity_bytes: u64) -> Option<Problem> {
+    let (id, percent) = (node.node_id, percent(node.state_bytes, capacity_bytes));
+    let message = format!(
+        "node {id} uses {percent} % of its capacity, {} MiB",
+        capacity_bytes >> 20
+    );
+    let action = "add a node, or increase its placement.capacity_bytes; beyond it the node gets no new replicas";
+    (percent >= CAPACITY_WARNING_PERCENT)
+        .then(|| Problem::new(Kind::DiskFillingUp, Warning, message, action))
+}
+
+fn disk(node: &NodeStatus) -> Option<Problem> {
+    let disks = [
+        ("disk", node.disk_bytes, node.disk_free_bytes),
+        (
+            "second disk",
+            node.warm_disk_bytes,
+            node.warm_disk_free_bytes,
+        ),
+    ];
+    let used =
+        disks.map(|(name, bytes, free)| (percent(bytes.saturating_sub(free), bytes), name, free));
+    let (percent, name, free) = used.into_iter().max()?;
+    let (id, free_mib) = (node.node_id, free >> 20);
+    let message = format!("the {name} of node {id} is {percent} % full, {free_mib} MiB free");
+    let action = "free disk space or add a node; a node with a full disk rejects messages";
+    Some(match percent {
+        _ if node.disk_pressure => Problem::new(
+            Kind::DiskPressure,
+            Critical,
+            message,
+            "free disk space; until then the node rejects messages, and leads only shards that no other node can lead",
+        ),
+        DISK_CRITICAL_PERCENT.. => Problem::new(Kind::DiskFillingUp, Critical, message, action),
+        DISK_WARNING_PERCENT.. => Problem::new(Kind::DiskFillingUp, Warning, message, action),
+        _ => return None,
+    })
+}
+
+fn clock(node: &NodeStatus) -> Option<Problem> {
+    let (id, offset_ms) = (node.node_id, node.clock_offset_ms);
+    let side = if offset_ms < 0 { "behind" } else { "ahead of" };
+    let offset = span(offset_ms.unsigned_abs());
+    let differs = format!("the clock of node {id} is {offset} {side} the cluster time");
+    let (kind, severity, message) = match node.clock_state() {
+        ClockState::Unspecified | ClockState::Synchronized => return None,
+        ClockState::Drifting => (Kind::ClockDrift, Warning, differs),
+        ClockState::Disputed => (
+            Kind::ClockDrift,
+            Warning,
+            format!("node {id} finds no majority of clocks that agree; a clock is wrong"),
+        ),
+        ClockState::Skewed => (
+            Kind::ClockSkew,
+            Critical,
+            format!(
+                "{differs}: the node is skewed, runs no timers, and leads only shards that no other node can lead"
+            ),
+        ),
+    };
+    let action = "check the time synchronization of the machines, for example with: timedatectl";
+    Some(Problem::new(kind, severity, message, action))
+}
+
+fn clock_jump(nodes: &[&NodeStatus]) -> Option<Problem> {
+    let skewed = nodes
+        .iter()
+        .filter(|node| node.clock_state() == ClockState::Skewed);
+    let message = "most clocks have jumped: the cluster follows them after clock.jump_delay (by default 5m), and then deletes the messages that expire before the new time";
+    let action = "if the new time is wrong, correct the clocks at once, or stop all nodes until the clocks are right";
+    (2 * skewed.count() > nodes.len())
+        .then(|| Problem::new(Kind::ClockJump, Critical, message.to_owned(), action))
+}
+
+fn releases(nodes: &[&NodeStatus]) -> Option<Problem> {
+    let mut releases: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for node in nodes {
+        releases
+            .entry(&node.version)
+            .or_default()
+            .push(node.node_id);
+    }
+    let each = releases.into_iter();
+    let each =
+        each.map(|(release, nodes)| format!("{release} on {}", named("node", nodes.into_iter())));
+    let each: Vec<String> = each.collect();
+    let message = format!("the nodes run different releases: {}", each.join(", "));
+    let action = "install the same release on all nodes, then run: carillon admin rolling-restart";
+    (each.len() > 1).then(|| Problem::new(Kind::MixedReleases, Info, message, action))
+}
+
+/// `shard 7`, `shards 1 2 3 4 5 6 7 8 and 2 more`.
+fn named(what: &str, ids: impl Iterator<Item = u64>) -> String {
+    let ids: Vec<String> = ids.map(|id| id.to_string()).collect();
+    match ids.len() {
+        1 => format!("{what} {}", ids[0]),
+        ..=NAMED_MAX => format!("{what}s {}", ids.join(" ")),
+        all => format!(
+            "{what}s {} and {} more",
+            ids[..NAMED_MAX].join(" "),
+            all - NAMED_MAX
+        ),
+    }
+}
+
+/// `700ms`, `3m 12s`, `40d`.
+fn span(ms: u64) -> String {
+    const DAY_S: u64 = 24 * 60 * 60;
+    match ms.saturating_add(500) / 1_000 {
+        ..10 => format!("{ms}ms"),
+        seconds @ ..DAY_S => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
+        seconds => format!("{}d", seconds / DAY_S),
+    }
+}
+
+#[cfg(test)]
+mod tests;

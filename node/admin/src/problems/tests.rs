@@ -1,0 +1,194 @@
+use carillon_control::map::{NodeInfo, initial_map};
+use carillon_control::placement::Zone;
+use carillon_proto::internal::{
+    FollowerStatus, GroupStatus, RaftReplica, ShardReplica, UnreachableNode,
+};
+
+use super::*;
+
+/// Three healthy nodes. Node 1 leads the meta group and the only shard.
+fn cluster() -> (MetaState, Statuses) {
+    let ids = || (1..=3).map(NodeId);
+    let nodes = ids().map(|node_id| NodeInfo {
+        node_id,
+        identity: node_id.to_string(),
+        client_address: String::new(),
+        peer_address: node_id.to_string(),
+        zone: Zone::default(),
+        weight: 1,
+        capacity_bytes: 100 << 20,
+    });
+    let meta = MetaState {
+        cluster_id: "c".to_owned(),
+        replication_factor: 3,
+        map: initial_map(&Vec::from_iter(nodes), 1, 3).expect("a map"),
+        node_states: ids().map(|node| (node, NodeState::Active)).collect(),
+        ..MetaState::default()
+    };
+    let voter = |id| RaftReplica {
+        replica_id: id,
+        node_id: id,
+    };
+    let follower = |replica_id| FollowerStatus {
+        replica_id,
+        lag_entries: 0,
+        answered_ms_ago: Some(50),
+    };
+    let leader = |shard_id| ShardReplica {
+        shard_id,
+        group: Some(GroupStatus {
+            voters: [1, 2, 3].map(voter).into(),
+            followers: [2, 3].map(follower).into(),
+            ..GroupStatus::default()
+        }),
+        ..ShardReplica::default()
+    };
+    let status = |node: NodeId| StatusResponse {
+        node: Some(NodeStatus {
+            node_id: node.0,
+            ..NodeStatus::default()
+        }),
+        replicas: [0, 1]
+            .map(leader)
+            .into_iter()
+            .filter(|_| node.0 == 1)
+            .collect(),
+        reachable_node_ids: vec![1, 2, 3],
+        ..StatusResponse::default()
+    };
+    (meta, ids().map(|node| (node, Some(status(node)))).collect())
+}
+
+fn status(statuses: &mut Statuses, node: u64) -> &mut StatusResponse {
+    statuses
+        .get_mut(&NodeId(node))
+        .and_then(Option::as_mut)
+        .expect("the node is up")
+}
+
+fn node(statuses: &mut Statuses, id: u64) -> &mut NodeStatus {
+    status(statuses, id).node.as_mut().expect("it has a status")
+}
+
+fn group(statuses: &mut Statuses) -> &mut GroupStatus {
+    status(statuses, 1).replicas[1]
+        .group
+        .as_mut()
+        .expect("node 1 leads")
+}
+
+/// Checks the health of a changed cluster, the kinds of its problems, and a part of their texts.
+#[track_caller]
+fn check(change: fn(&mut MetaState, &mut Statuses), health: Health, kinds: &[Kind], text: &str) {
+    let (mut meta, mut statuses) = cluster();
+    change(&mut meta, &mut statuses);
+    let found = diagnose(&meta, &statuses, TimestampMs(0));
+    let found_kinds: Vec<Kind> = found.problems.iter().map(Problem::kind).collect();
+    assert_eq!(
+        (found.health(), &found_kinds[..]),
+        (health, kinds),
+        "{found:#?}"
+    );
+    assert!(format!("{found:?}").contains(text), "{found:#?}");
+}
+
+#[test]
+fn leader_without_a_working_majority_is_unavailable() {
+    check(|_, _| {}, Health::Healthy, &[], "");
+    let is_unavailable = |change| {
+        check(
+            change,
+            Health::Unavailable,
+            &[Kind::ShardUnavailable],
+            "shard 1: no quorum",
+        )
+    };
+    is_unavailable(|_, all| {
+        group(all).followers[0].answered_ms_ago = Some(4_000);
+        group(all).followers[1].answered_ms_ago = None;
+    });
+    is_unavailable(|_, all| group(all).stalled_ms = 6_000);
+    is_unavailable(|_, all| status(all, 1).replicas[1].group = None);
+    check(
+        |meta, _| *meta = MetaState::default(),
+        Health::Unavailable,
+        &[Kind::ClusterNotStarted],
+        "initial peers",
+    );
+}
+
+#[test]
+fn reduced_redundancy_names_its_cause() {
+    use Kind::{DiskStalled, NodeDown, NodePartitioned, ShardUnderReplicated};
+    check(
+        |_, all| group(all).followers[1].lag_entries = 20_000,
+        Health::Degraded,
+        &[ShardUnderReplicated],
+        "the replicas on node 3 do not work",
+    );
+    check(
+        |_, all| {
+            all.insert(NodeId(2), None);
+            for other in [1, 3] {
+                status(all, other).reachable_node_ids = vec![1, 3];
+            }
+            status(all, 1).unreachable_nodes = vec![UnreachableNode {
+                node_id: 2,
+                unreachable_ms: 192_000,
+            }];
+        },
+        Health::Degraded,
+        &[ShardUnderReplicated, NodeDown],
+        "node 2 is unreachable for 3m 12s; in 6m 48s it is marked as lost, and its replicas are rebuilt when you add a node",
+    );
+    check(
+        |_, all| {
+            let problem = Problem::new(DiskStalled, Critical, String::new(), "");
+            status(all, 2).problems = vec![Problem {
+                node_ids: vec![2],
+                ..problem
+            }];
+        },
+        Health::Degraded,
+        &[DiskStalled, ShardUnderReplicated],
+        "the replicas on node 2 do not work",
+    );
+    check(
+        |_, all| status(all, 2).reachable_node_ids = vec![1, 2],
+        Health::Degraded,
+        &[NodePartitioned],
+        "node 3 runs, but has no link to node 2",
+    );
+}
+
+#[test]
+fn clocks_and_disks_are_degraded_but_settings_are_not() {
+    check(
+        |_, all| {
+            node(all, 1).set_clock_state(ClockState::Skewed);
+            node(all, 1).clock_offset_ms = 40 * 86_400_000 - 1;
+            node(all, 2).set_clock_state(ClockState::Skewed);
+        },
+        Health::Degraded,
+        &[Kind::ClockSkew, Kind::ClockSkew, Kind::ClockJump],
+        "the clock of node 1 is 40d ahead of the cluster time",
+    );
+    check(
+        |_, all| {
+            (node(all, 1).disk_bytes, node(all, 1).disk_free_bytes) = (100, 2);
+            node(all, 2).state_bytes = 85 << 20;
+        },
+        Health::Degraded,
+        &[Kind::DiskFillingUp; 2],
+        "the disk of node 1 is 98 % full",
+    );
+    check(
+        |meta, all| {
+            meta.settings.rebalance = false;
+            node(all, 1).version = "1.1.0".to_owned();
+        },
+        Health::Healthy,
+        &[Kind::MixedReleases, Kind::RebalancingOff],
+        "1.1.0 on node 1",
+    );
+}

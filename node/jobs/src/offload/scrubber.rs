@@ -1,0 +1,93 @@
+//! Checks the segments of the cold tier in the background. Few users read old messages, so a loss
+//! would otherwise show only when the backups no longer have the segment.
+//!
+//! Has no state: the cold tier remembers the lost segments.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_core::offloading::SegmentId;
+use carillon_gateway::Gateway;
+use carillon_services::cold::ColdTier;
+use rand::seq::SliceRandom as _;
+use tokio::time::{Instant, sleep};
+
+use crate::offload::collector::{QUERY_TIMEOUT, referred_to};
+
+/// Minimum interval at which a node checks whether a problem of the cold tier has ended.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// After a review the node also waits this many times as long as it took.
+const REVIEW_PAUSE_TIMES: u32 = 20;
+
+async fn needed(gateway: &Gateway) -> anyhow::Result<BTreeSet<SegmentId>> {
+    Ok(referred_to(gateway, Instant::now() + QUERY_TIMEOUT).await?)
+}
+
+/// Tries the object store once, and then again while it fails. Removes lost segments that were
+/// repaired or abandoned. Runs until the node stops.
+pub async fn watch_cold_tier(cold: Arc<ColdTier>, gateway: Arc<Gateway>) {
+    cold.probe().await;
+    loop {
+        let began = Instant::now();
+        if !cold.lost_segments().is_empty()
+            && let Ok(needed) = needed(&gateway).await
+        {
+            cold.review_lost(&needed).await;
+        }
+        let took = began.elapsed().min(QUERY_TIMEOUT);
+        sleep(REVIEW_INTERVAL + took * REVIEW_PAUSE_TIMES).await;
+        if cold.has_read_failed() {
+            cold.probe().await;
+        }
+    }
+}
+
+/// Compares the list of the store with the segments that shards refer to, and records the losses.
+///
+/// # Errors
+/// When a shard or the store does not answer.
+pub async fn find_missing_segments(cold: &ColdTier, gateway: &Gateway) -> anyhow::Result<()> {
+    cold.probe().await;
+    let mut missing = needed(gateway).await?;
+    for present in cold.segments_before(i64::MAX).await? {
+        missing.remove(&present);
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    // A segment may have been compacted and deleted meanwhile.
+    for segment in needed(gateway).await?.intersection(&missing) {
+        match cold.whole(*segment).await {
+            Err(error) if !error.is_loss() => return Err(error.into()),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Reads all segments at this average rate, and records the damaged ones. The order is random, so
+/// that passes which never end still reach each segment.
+///
+/// # Errors
+/// When a shard or the store does not answer.
+pub async fn find_damaged_segments(
+    cold: &ColdTier,
+    gateway: &Gateway,
+    bytes_per_s: u64,
+) -> anyhow::Result<()> {
+    let mut segments = Vec::from_iter(needed(gateway).await?);
+    segments.shuffle(&mut rand::rng());
+    for segment in segments {
+        let bytes = match cold.inspect(segment).await {
+            Ok(bytes) => bytes.map_or(0, |bytes| bytes.len()),
+            Err(error) if error.is_loss() => {
+                cold.record_loss(error);
+                0
+            }
+            Err(error) => return Err(error.into()),
+        };
+        sleep(Duration::from_secs_f64(bytes as f64 / bytes_per_s as f64)).await;
+    }
+    Ok(())
+}

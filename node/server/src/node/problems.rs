@@ -1,0 +1,324 @@
+//! The problems that only this node knows, and the metrics with those of the whole cluster.
+//!
+//! Owner of the state: [`ProblemState`]. The other components have their own failures.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_base::damage::Damage;
+use carillon_base::failing::FailureStreak;
+use carillon_core::ids::ShardId;
+use carillon_proto::admin::ProblemKind as Kind;
+use carillon_proto::admin::Severity::{Critical, Warning};
+use carillon_proto::admin::{Problem, ReplicaChecksum};
+use parking_lot::Mutex;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use tokio::time::{Instant, sleep};
+
+use crate::node::Node;
+
+/// Interval between two diagnoses for the metrics.
+const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which the node checks that its leaders commit.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// A disk hangs if a write of the log takes longer.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(5);
+/// Maximum lag of the log archive and of the search index.
+const LAG_MAX: Duration = Duration::from_secs(60);
+/// Maximum age of an event that the application backend has not accepted.
+const WEBHOOK_LAG_MAX: Duration = Duration::from_secs(300);
+/// Minimum remaining lifetime of a certificate, in seconds.
+const CERTIFICATE_LIFETIME_S_MIN: i64 = 7 * 24 * 60 * 60;
+/// Maximum number of lost segments that a problem names.
+const SEGMENTS_NAMED_MAX: usize = 8;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ProblemLabels {
+    kind: String,
+    severity: String,
+}
+
+/// What the tasks of a node have found.
+#[derive(Default)]
+pub(super) struct ProblemState {
+    /// The damage that the scrub has found.
+    pub damage: Mutex<Option<Damage>>,
+    /// The checksums of the shards whose replicas differ.
+    pub checksums: Mutex<BTreeMap<ShardId, Vec<ReplicaChecksum>>>,
+    /// The fetching of the backup that the cluster starts from.
+    pub restore: FailureStreak,
+    state_writes: FailureStreak,
+    admissions: FailureStreak,
+    /// The leaders with entries to apply: their applied index, and since when they have had it.
+    waiting: Mutex<BTreeMap<ShardId, (Option<u64>, Instant)>>,
+    counts: Family<ProblemLabels, Gauge>,
+    diagnosis_nodes: Gauge,
+}
+
+impl ProblemState {
+    pub fn register(registry: &mut Registry) -> Self {
+        let state = Self::default();
+        registry.register(
+            "problems",
+            "Problems of the cluster by kind and severity, on the node that diagnoses it",
+            state.counts.clone(),
+        );
+        registry.register(
+            "diagnosis_nodes",
+            "Nodes that answered the last diagnosis of this node; 0 if another node diagnoses",
+            state.diagnosis_nodes.clone(),
+        );
+        state
+    }
+
+    /// How long the leader of a shard has had entries to apply, and has applied none.
+    pub fn stalled(&self, shard: ShardId) -> Duration {
+        let waiting = self.waiting.lock();
+        waiting
+            .get(&shard)
+            .map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+}
+
+impl Node {
+    /// Notices states that are problems only if they last. Runs until the node stops.
+    pub(super) async fn watch_progress(self: Arc<Self>) {
+        let state = &self.problems;
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            let before = state.waiting.lock().clone();
+            let leaders = self
+                .replicas()
+                .all()
+                .into_iter()
+                .filter(|one| one.is_leader());
+            let waiting = leaders.filter_map(|replica| {
+                let status = replica.group().status();
+                let applied = status.applied.map(|position| position.index);
+                let known = before
+                    .get(&replica.shard())
+                    .filter(|known| known.0 == applied);
+                let since = known.copied().unwrap_or((applied, Instant::now()));
+                (status.last_log > applied).then_some((replica.shard(), since))
+            });
+            let waiting = waiting.collect();
+            *state.waiting.lock() = waiting;
+            for (streak, is_failing) in [
+                (&state.state_writes, self.store.stats().write_stopped),
+                (&state.admissions, self.gateway.overload().is_shedding()),
+            ] {
+                streak.record(&if is_failing { Err("") } else { Ok(()) });
+            }
+        }
+    }
+
+    /// Diagnoses the cluster for the metrics, while this node has the smallest id of those that it
+    /// reaches. That needs no quorum, and each side of a partition has such a node.
+    pub(super) async fn export_problems(self: Arc<Self>) {
+        let (admin, state) = (self.admin_service(), &self.problems);
+        let mut exported = BTreeMap::new();
+        loop {
+            sleep(DIAGNOSIS_INTERVAL).await;
+            let is_first = self.cluster().reachable_nodes().first() == Some(&self.config.node());
+            let (diagnosis, nodes) = match is_first {
+                true => admin.diagnose().await,
+                false => Default::default(),
+            };
+            let mut counts = BTreeMap::new();
+            for problem in diagnosis.problems {
+                *counts
+                    .entry((problem.kind(), problem.severity()))
+                    .or_insert(0) += 1;
+            }
+            // Series that go on are never removed, because a scrape in between would end an alert.
+            exported.extend(counts.clone());
+            for (kind, severity) in exported.into_keys() {
+                let labels = ProblemLabels {
+                    kind: kind.name(),
+                    severity: severity.to_string(),
+                };
+                match counts.get(&(kind, severity)) {
+                    Some(count) => _ = state.counts.get_or_create(&labels).set(*count),
+                    None => _ = state.counts.remove(&labels),
+                }
+            }
+            exported = counts;
+            state.diagnosis_nodes.set(nodes as i64);
+        }
+    }
+
+    /// The problems that other nodes cannot derive from this node's status.
+    pub(super) fn own_problems(&self) -> Vec<Problem> {
+        let node = self.config.node_id;
+        let of_node = self.node_problems().into_iter().chain(self.job_problems());
+        let mut problems: Vec<Problem> = of_node.flatten().collect();
+        problems
+            .iter_mut()
+            .for_each(|problem| problem.node_ids = vec![node]);
+        problems.extend(self.lost_segments());
+        let checksums = self.problems.checksums.lock();
+        problems.extend(
+            checksums
+                .iter()
+                .map(|(shard, all)| replicas_differ(*shard, all)),
+        );
+        problems
+    }
+
+    fn node_problems(&self) -> Vec<Option<Problem>> {
+        let (node, state) = (self.config.node_id, &self.problems);
+        let stalled = |what: String| {
+            let message = format!("the disk of node {node} hangs: {what}");
+            let action = "check the disk, for example with dmesg; if it stays so, stop the node";
+            Problem::new(Kind::DiskStalled, Critical, message, action)
+        };
+        let pending = self.log.stats().write_pending_for;
+        let expiry_s = self.security.certificate_expiry_s();
+        let lifetime_s = expiry_s.map(|expiry_s| expiry_s - clock::now().0 / 1_000);
+        let damage = state.damage.lock().clone();
+        vec![
+            match pending > WRITE_TIME_MAX {
+                true => Some(stalled(format!("a write of the log has taken {}s", pending.as_secs()))),
+                false => state.state_writes.error().map(|_| stalled("the state waits for flushes or compactions".to_owned())),
+            },
+            damage.map(|damage| Problem::new(
+                Kind::DataDamaged,
+                Critical,
+                format!("node {node} has damaged data, and is rebuilt as soon as its shards can do without it: {damage}"),
+                "start the nodes that are down, and check this node's disk",
+            )),
+            state.admissions.error().map(|_| Problem::new(
+                Kind::NodeOverloaded,
+                Warning,
+                format!("node {node} is overloaded, and rejects new connections"),
+                "give it more CPU, or add nodes",
+            )),
+            lifetime_s.filter(|left_s| *left_s < CERTIFICATE_LIFETIME_S_MIN).map(|left_s| Problem::new(
+                Kind::CertificateExpiring,
+                Warning,
+                format!("a certificate of node {node} expires in {}h", left_s.max(0) / 3_600),
+                "renew it; the node reloads its files",
+            )),
+            self.security.reload_error().map(|error| Problem::new(
+                Kind::CredentialReloadFailed,
+                Warning,
+                format!("the changed certificates or keys cannot be used, so the old ones stay: {error}"),
+                "correct the files before the node restarts",
+            )),
+        ]
+    }
+
+    fn job_problems(&self) -> Vec<Option<Problem>> {
+        let node = self.config.node_id;
+        let warning = |kind, action: &'static str| {
+            move |message| Problem::new(kind, Warning, message, action)
+        };
+        let check_store =
+            "check the address and the keys of the object store: carillon-node --check-stores";
+        let archive_lag = self.archive.lag().unwrap_or_default();
+        let archive = self
+            .archive
+            .error()
+            .or_else(|| (archive_lag > LAG_MAX).then(|| "no checkpoint ends".to_owned()));
+        let archive = archive.map(|error| {
+            format!(
+                "the log archive fails, and is {}s behind: {error}",
+                archive_lag.as_secs()
+            )
+        });
+        let cold = self
+            .services
+            .cold
+            .as_ref()
+            .and_then(|cold| cold.store_error());
+        let standby = self.archive.standby_error();
+        let search = self.services.search.as_ref().map(|search| search.lag());
+        let search = search.filter(|lag| *lag > LAG_MAX).map(|lag| {
+            format!(
+                "the search index of node {node} is {}s behind",
+                lag.as_secs()
+            )
+        });
+        let webhooks = self.webhooks.as_ref().map(|webhooks| webhooks.lag());
+        let webhooks = webhooks.filter(|lag| *lag > WEBHOOK_LAG_MAX).map(|lag| {
+            format!(
+                "the application backend has not accepted an event of node {node} for {}s",
+                lag.as_secs()
+            )
+        });
+        vec![
+            archive.map(warning(Kind::ArchiveLagging, check_store)),
+            cold.map(|error| format!("the cold tier fails: {error}"))
+                .map(warning(Kind::ColdTierFailing, check_store)),
+            standby
+                .map(|error| format!("the standby cannot replicate: {error}"))
+                .map(warning(Kind::StandbyLagging, check_store)),
+            search.map(warning(
+                Kind::SearchIndexLagging,
+                "read the node's log; a new index needs time and CPU",
+            )),
+            webhooks.map(warning(
+                Kind::WebhookBacklog,
+                "check that the backend answers at webhooks.url",
+            )),
+            self.problems.restore.error().map(|error| {
+                Problem::new(
+                    Kind::ClusterNotStarted,
+                    Critical,
+                    format!("the backup cannot be fetched: {error}"),
+                    check_store,
+                )
+            }),
+        ]
+    }
+
+    fn lost_segments(&self) -> Option<Problem> {
+        let lost = self.services.cold.as_ref()?.lost_segments();
+        let first = lost.first()?;
+        let named = lost
+            .iter()
+            .take(SEGMENTS_NAMED_MAX)
+            .map(ToString::to_string);
+        let message = format!(
+            "segments of the cold tier are missing or damaged, so their messages cannot be read: {} ({} in all)",
+            Vec::from_iter(named).join(" "),
+            lost.len()
+        );
+        let action = format!(
+            "carillon admin backup repair; if no backup has them: carillon admin abandon-segment {first}"
+        );
+        Some(Problem::new(Kind::SegmentLost, Critical, message, &action))
+    }
+}
+
+fn replicas_differ(shard: ShardId, all: &[ReplicaChecksum]) -> Problem {
+    let is_minority = |one: &&ReplicaChecksum| {
+        2 * all
+            .iter()
+            .filter(|other| other.checksum == one.checksum)
+            .count()
+            <= all.len()
+    };
+    let each = all
+        .iter()
+        .map(|one| format!("{:.8} on node {}", one.checksum, one.node_id));
+    let message = format!(
+        "the replicas of shard {shard} differ: {}",
+        Vec::from_iter(each).join(", ")
+    );
+    let action = "keep a copy of the data directory of the node that differs from the others, empty it, and report this as a bug";
+    Problem {
+        shard_ids: vec![shard.0],
+        node_ids: all
+            .iter()
+            .filter(is_minority)
+            .map(|one| one.node_id)
+            .collect(),
+        ..Problem::new(Kind::ReplicasDiffer, Critical, message, action)
+    }
+}

@@ -1,0 +1,102 @@
+//! Events on this node that can rewind history: the recovery of the meta group, and a start with
+//! `--accept-data-loss`. The meta group must record them, so that devices read everything again.
+//!
+//! Owner of the state: one record in the state store. Invariant: it is durable before the event,
+//! and stays until the meta group has recorded the event. So both continue after a crash.
+
+use std::sync::Arc;
+
+use carillon_base::clock;
+use carillon_codec::Record as _;
+use carillon_control::map::{META_SHARD, RecordRewind};
+use carillon_core::ids::NodeId;
+use carillon_store::{Store, StoreError};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use crate::node::data::die_of;
+use crate::node::replicas::TRY_TIMEOUT;
+use crate::node::{Node, RETRY_INTERVAL};
+
+const RECORD_KEY: &[u8] = b"rewind";
+
+/// The rewind that the meta group may not have recorded yet.
+pub(super) fn read(store: &Store) -> anyhow::Result<Option<RecordRewind>> {
+    let record = store
+        .meta_get(RECORD_KEY)?
+        .filter(|record| !record.is_empty());
+    Ok(record
+        .map(|record| RecordRewind::decode(&record))
+        .transpose()?)
+}
+
+impl Node {
+    /// Stores a rewind. With `lost` nodes, this node then recovers the meta group without them.
+    pub(super) async fn begin_rewind(&self, lost: Vec<NodeId>) -> anyhow::Result<()> {
+        let (node_id, at) = (self.config.node(), clock::now());
+        self.store_rewind(Some(RecordRewind { node_id, lost, at }))
+            .await
+    }
+
+    async fn store_rewind(&self, rewind: Option<RecordRewind>) -> anyhow::Result<()> {
+        let record = rewind.as_ref().map(|rewind| rewind.encoded());
+        let store = self.store.clone();
+        spawn_blocking(move || store.meta_put(RECORD_KEY, &record.unwrap_or_default())).await??;
+        self.rewind.send_replace(rewind);
+        Ok(())
+    }
+
+    pub(super) fn is_recovering_meta(&self) -> bool {
+        let rewind = self.rewind.borrow();
+        rewind
+            .as_ref()
+            .is_some_and(|rewind| !rewind.lost.is_empty())
+    }
+
+    /// Proposes each rewind until the meta group has recorded it. Runs until the node stops.
+    pub(super) async fn record_rewinds(self: Arc<Self>) {
+        let mut rewinds = self.rewind.subscribe();
+        loop {
+            let rewind = rewinds.borrow_and_update().clone();
+            if let Some(rewind) = rewind {
+                if let Err(error) = self.record_rewind(rewind).await {
+                    die_of(&error.context("cannot recover the meta group"));
+                }
+                sleep(RETRY_INTERVAL).await;
+            } else if rewinds.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn record_rewind(self: &Arc<Self>, rewind: RecordRewind) -> anyhow::Result<()> {
+        let replica = self.replicas().get(META_SHARD);
+        let voters = replica.map(|replica| replica.group().status().voters);
+        let mut voters = voters.into_iter().flatten();
+        if voters.any(|voter| rewind.lost.contains(&voter.node)) {
+            self.restart_meta().await?;
+        }
+        let deadline = Instant::now() + TRY_TIMEOUT;
+        match self.services.router.meta(rewind, deadline).await {
+            Ok(Ok(_)) => self.store_rewind(None).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Stops the meta group's replica, and starts it as the only voter.
+    async fn restart_meta(self: &Arc<Self>) -> anyhow::Result<()> {
+        tracing::warn!("recovering the meta group from the local replica");
+        if let Some(replica) = self.replicas().remove(META_SHARD) {
+            replica.retire().await;
+        }
+        // The old state machine releases the state a moment after its group has ended.
+        while let Err(error) = self.start_meta().await {
+            if !matches!(error.downcast_ref(), Some(StoreError::InUse { .. })) {
+                return Err(error);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+        self.services.router.on_leader_changed(META_SHARD);
+        Ok(())
+    }
+}
