@@ -134,6 +134,24 @@ spec:
                 description: Access to the object stores of backups.
                 nullable: true
                 properties:
+                  ca:
+                    description: Private CAs of the store, in PEM. The nodes also trust the public ones.
+                    nullable: true
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
                   endpoint:
                     description: URL of an S3-compatible store.
                     maxLength: 2048
@@ -196,6 +214,24 @@ spec:
                 description: 'Cold tier: an object store for old messages. If unset, they stay on the nodes'' volumes.'
                 nullable: true
                 properties:
+                  ca:
+                    description: Private CAs of the store, in PEM. The nodes also trust the public ones.
+                    nullable: true
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
                   endpoint:
                     description: 'URL of an S3-compatible store. If unset: Amazon S3.'
                     maxLength: 2048
@@ -305,7 +341,7 @@ spec:
                     description: |-
                       Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
                       AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
-                      AZURE_STORAGE_ACCOUNT_KEY. Nodes read changed credentials when they restart. If unset, the
+                      AZURE_STORAGE_ACCOUNT_KEY. The nodes use changed keys without a restart. If unset, the
                       Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
                     nullable: true
                     properties:
@@ -325,9 +361,6 @@ spec:
                 required:
                 - store
                 type: object
-                x-kubernetes-validations:
-                - message: 'spec.cold.store cannot be changed: it has the only copy of old messages'
-                  rule: self.store == oldSelf.store
               config:
                 default: {}
                 description: |-
@@ -452,6 +485,24 @@ spec:
                 description: Object store for uploaded files. If unset, clients cannot upload files.
                 nullable: true
                 properties:
+                  ca:
+                    description: Private CAs of the store, in PEM. The nodes also trust the public ones.
+                    nullable: true
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
                   endpoint:
                     description: 'URL of an S3-compatible store. Clients must be able to reach it, too. If unset: Amazon S3.'
                     maxLength: 2048
@@ -497,8 +548,8 @@ spec:
                     type: string
                   secret:
                     description: |-
-                      Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Nodes read changed keys
-                      when they restart. If unset, the Pods use the identity of their ServiceAccount, which has
+                      Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. The nodes use changed keys
+                      without a restart. If unset, the Pods use the identity of their ServiceAccount, which has
                       the name of the ImCluster.
                     nullable: true
                     properties:
@@ -781,8 +832,8 @@ spec:
                   rule: '!has(self.labels) || self.labels.all(key, !key.startsWith(''carillon.dev/'') && !key.startsWith(''app.kubernetes.io/''))'
                 - message: 'spec.podTemplate must not have a container named node: that is the node''s'
                   rule: (!has(self.sidecars) || self.sidecars.all(one, one.name != 'node')) && (!has(self.initContainers) || self.initContainers.all(one, one.name != 'node'))
-                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth and webhooks'
-                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks"]))'
+                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, media-store, cold-store and backup-store'
+                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks", "media-store", "cold-store", "backup-store"]))'
                 - message: 'spec.podTemplate.volumeMounts must not be in /etc/carillon or /var/lib/carillon: these have the node''s files'
                   rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'') && !one.mountPath.startsWith(''/var/lib/carillon''))'
                 - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config'
@@ -833,9 +884,10 @@ spec:
                     type: string
                   replacesCluster:
                     description: |-
-                      Confirms a restore in place: the value of status.clusterId. The operator checks that the
-                      backup exists, DELETES ALL VOLUMES of the cluster with this ID, and restores the backup. The
-                      result has a new ID, so this happens once.
+                      Confirms a restore in place: the value of status.clusterId. The operator verifies the
+                      backup, and restores it on new volumes. When they serve, it DELETES ALL VOLUMES of the
+                      cluster with this ID. Until then you can set spec.restore back. The result has a new ID, so
+                      this happens once.
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -1431,8 +1483,6 @@ spec:
               rule: self.nodes >= self.replicationFactor
             - message: spec.replicationFactor cannot be changed after the cluster is created
               rule: self.replicationFactor == oldSelf.replicationFactor
-            - message: 'spec.cold cannot be removed: the store has the only copy of old messages'
-              rule: has(self.cold) || !has(oldSelf.cold)
             - message: 'spec.shards cannot be changed: it is the initial number; the cluster splits and merges shards automatically, and so does ''carillon admin'''
               rule: has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)
           status:
@@ -1486,7 +1536,9 @@ spec:
                 nullable: true
                 type: string
               clusterId:
-                description: ID of the cluster. Once it is set, the operator never creates a second cluster.
+                description: |-
+                  ID of the cluster. Once it is set, only a restore in place changes it, when the restored
+                  cluster serves.
                 nullable: true
                 type: string
               clusterVersion:
@@ -1497,13 +1549,19 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              coldStore:
+                description: Store of the cold tier, once a member has used it. spec.cold.store cannot change after that.
+                maxLength: 1024
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: |-
-                  Ready: everything matches the spec. Available: the cluster serves clients. Progressing: a
-                  change is in progress. Degraded: something is missing or needs your action. Reconciling and
-                  Stalled are for GitOps tools. The others are ShardsHealthy, Spread, UpdatePending,
-                  UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
+                  Ready: everything matches the spec. Available: each shard has just shown a quorum.
+                  Progressing: a change is in progress. Degraded: a member is missing, or there is a problem
+                  that is more severe than Info. Reconciling and Stalled are for GitOps tools. The others are
+                  ShardsHealthy, Spread, UpdatePending, UpgradeBlocked, StorageResizing, CertificatesValid and
+                  Paused.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1553,6 +1611,16 @@ spec:
                 - Delete
                 nullable: true
                 type: string
+              lastGoodSpec:
+                description: |-
+                  The last spec that a ready member has run, as JSON. New Pods get it until a newer spec has
+                  passed the preflight.
+                nullable: true
+                type: string
+              lastValidSpec:
+                description: The last valid spec, as JSON. The operator uses it while the spec is invalid.
+                nullable: true
+                type: string
               members:
                 default: []
                 description: Members of the cluster.
@@ -1568,7 +1636,9 @@ spec:
                       nullable: true
                       type: string
                     name:
-                      description: Name of the Pod. The name of its volume claim is data- and this name.
+                      description: |-
+                        Name of the Pod. The name of its volume claim is data- and this name, with a suffix after a
+                        restore in place.
                       type: string
                     nodeId:
                       description: ID of the node in the cluster, as in 'carillon admin nodes'.
@@ -1669,6 +1739,63 @@ spec:
                 - summary
                 - type
                 type: object
+              problems:
+                description: |-
+                  What the nodes report as wrong, as in 'carillon admin status': at most 16 problems, outages
+                  first. Unset also while no member answers; the condition Available is False then.
+                items:
+                  description: Something that is wrong with the cluster.
+                  properties:
+                    action:
+                      description: What you can do.
+                      type: string
+                    kind:
+                      description: Kind of problem, such as NodeDown. Its alert has this name after Carillon.
+                      type: string
+                    message:
+                      description: What is wrong, and what the cluster does about it.
+                      type: string
+                    nodeIds:
+                      description: The first 16 nodes that have or cause the problem.
+                      items:
+                        format: uint64
+                        minimum: 0.0
+                        type: integer
+                      type: array
+                    runbook:
+                      description: The runbook, as a path in Carillon's repository.
+                      type: string
+                    severity:
+                      description: |-
+                        Info: nothing has failed. Warning: redundancy is reduced, or background work fails.
+                        Critical: clients fail, or data is at risk.
+                      enum:
+                      - Info
+                      - Warning
+                      - Critical
+                      type: string
+                    shardIds:
+                      description: The first 16 affected shards. 0 is the meta group.
+                      items:
+                        format: uint32
+                        minimum: 0.0
+                        type: integer
+                      type: array
+                  required:
+                  - action
+                  - kind
+                  - message
+                  - runbook
+                  - severity
+                  type: object
+                type: array
+              problemsTime:
+                description: |-
+                  When the nodes wrote the messages of the problems. While the problems stay the same, the
+                  operator renews their messages every 5 minutes.
+                format: date-time
+                nullable: true
+                type: string
               readyNodes:
                 default: 0
                 description: Number of members that serve clients.
@@ -1680,7 +1807,7 @@ spec:
                 description: Label selector of the nodes' Pods, for 'kubectl scale' and autoscalers.
                 type: string
               shards:
-                description: Shards, at the last successful query.
+                description: Shards. Unset while the cluster does not answer.
                 nullable: true
                 properties:
                   healthy:
@@ -1751,8 +1878,10 @@ spec:
           rule: '!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + ''-ca'''
         - message: 'spec.scaleIn.candidates must be names of members: the name of the ImCluster, ''-'' and a number'
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + ''-''))'
-        - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster, and cannot be withdrawn once it runs'
-          rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) ? (has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || (!(has(oldSelf.status.operation) && oldSelf.status.operation.type == ''Restoring'') && (!has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId))) : has(self.spec.restore) && has(self.spec.restore.replacesCluster) && has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.spec.restore.replacesCluster)'
+        - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves'
+          rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)))'
+        - message: 'spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages'
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.coldStore) || (has(self.spec.cold) ? self.spec.cold.store == oldSelf.status.coldStore || (has(oldSelf.spec.cold) && self.spec.cold.store == oldSelf.spec.cold.store) : !has(oldSelf.spec.cold))'
         - message: 'spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes'
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)
         - message: 'spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes'

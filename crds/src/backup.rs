@@ -56,6 +56,13 @@ use crate::schedule::SCHEDULE_PATTERN;
         json_path = ".metadata.creationTimestamp"
     ),
     printcolumn(
+        name = "Verified",
+        type_ = "date",
+        json_path = ".status.verifiedTime",
+        priority = 1,
+        description = "Time since all files were found intact."
+    ),
+    printcolumn(
         name = "Backup",
         type_ = "string",
         json_path = ".status.backup",
@@ -88,6 +95,10 @@ pub struct ImBackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
     pub max_upload_rate: Option<String>,
+    /// Reads all files after the copy. The backup succeeds only if they are intact. It has no
+    /// effect on a backup that has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub verify: bool,
     /// Cancels the backup, deletes the files that only it needs, and then deletes this object.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub purge: bool,
@@ -122,6 +133,16 @@ pub struct ImBackupStatus {
     /// The backup has all changes that were acknowledged before this time, and no later ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point_in_time: Option<Time>,
+    /// When all its files were last read and found intact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified_time: Option<Time>,
+    /// Segments that were lost in the cold tier, and that the backup lacks: the first 20. Their
+    /// messages cannot be restored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_segments: Vec<String>,
+    /// The cluster has uploaded files. No backup has them: copy their bucket separately.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub omits_uploads: bool,
     /// Ready: the backup can be restored. Stalled: it has failed.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -133,11 +154,11 @@ pub enum BackupPhase {
     /// The backup has not started, or waits for its next attempt.
     #[default]
     Pending,
-    /// The nodes copy their data.
+    /// The nodes copy their data, or verify the copy.
     Running,
     /// The backup is complete.
     Succeeded,
-    /// The operator does not try again.
+    /// The operator does not try again, or the store has lost the backup.
     Failed,
 }
 
@@ -180,6 +201,9 @@ pub struct ImBackupScheduleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: Option<String>,
+    /// Verifies each backup, as in an ImBackup. A damaged one fails, and displaces no other.
+    #[serde(default)]
+    pub verify: bool,
     /// Stops the creation of backups, and their purging.
     #[serde(default)]
     pub suspend: bool,
@@ -188,7 +212,7 @@ pub struct ImBackupScheduleSpec {
     pub retention: Retention,
 }
 
-/// The backups to keep: each one that at least one field selects.
+/// The backups to keep: each one that at least one field selects, and the newest verified one.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {

@@ -30,7 +30,7 @@ pub use spec::{
 };
 pub use status::{
     BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,
-    OperationStatus, OperationType, ShardsStatus,
+    OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ShardsStatus,
 };
 pub use web::{Web, WebIngress, WebRoute};
 pub use webhooks::{FailurePolicy, Review, WebhookEvent, Webhooks};

@@ -5,6 +5,10 @@ use std::time::Duration;
 /// Maximum length of the name of an ImCluster in bytes. Names derived from it then stay below
 /// the 63 bytes of a DNS label.
 pub const NAME_BYTES_MAX: u32 = 40;
+/// Maximum size of the spec of an ImCluster as JSON, in bytes. The operator keeps it in memory.
+pub const SPEC_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of JSON values in that spec, objects and lists included.
+pub const SPEC_VALUES_MAX: usize = 2_000;
 /// Maximum number of nodes of a cluster.
 pub const NODES_MAX: u32 = 100;
 /// Maximum initial number of shards.

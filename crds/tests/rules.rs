@@ -326,16 +326,6 @@ fn rejects_changes_of_immutable_fields() {
             "spec.tls.mode and spec.tls.secret cannot be changed",
         ),
         (
-            vec![("spec/cold", json!({"store": "s3://chat/old"}))],
-            vec![("spec/cold", json!({"store": "s3://chat/other"}))],
-            "spec.cold.store cannot be changed",
-        ),
-        (
-            vec![("spec/cold", json!({"store": "s3://chat/old"}))],
-            vec![],
-            "spec.cold cannot be removed",
-        ),
-        (
             vec![("spec/restore", json!({"store": "s3://backups"}))],
             vec![("spec/restore", json!({"store": "s3://other"}))],
             "spec.restore can be added or changed only",
@@ -403,7 +393,7 @@ fn restore_in_place_needs_the_id_of_the_cluster() {
         (Some("b"), &confirmed, &confirmed, true),
         (Some("b"), &confirmed, &Value::Null, true),
         (Some("b"), &confirmed, &restore("a/3", Some("a")), false),
-        (None, &confirmed, &restore("a/3", Some("a")), true),
+        (Some("a"), &confirmed, &restore("a/3", Some("a")), true),
         (None, &confirmed, &Value::Null, false),
         (None, &first, &confirmed, false),
     ] {
@@ -423,12 +413,36 @@ fn restore_in_place_needs_the_id_of_the_cluster() {
 }
 
 #[test]
-fn running_restore_cannot_be_withdrawn() {
+fn running_restore_can_be_withdrawn() {
     let operation = json!({"type": "Restoring", "step": "", "summary": ""});
     let status = ("status", json!({"clusterId": "a", "operation": operation}));
     let restore = json!({"store": "s3://backups", "replacesCluster": "a"});
     let running = with(&[("spec/restore", restore), status.clone()]);
-    assert_eq!(violations(&with(&[status]), Some(&running)).len(), 1);
+    assert!(violations(&with(&[status]), Some(&running)).is_empty());
+}
+
+#[test]
+fn cold_store_can_change_until_a_member_uses_it() {
+    let (old, other) = (Some("s3://chat/old"), Some("s3://chat/other"));
+    // The store in the status, the old and the new one of the spec, whether the change is accepted.
+    for (used, before, after, is_accepted) in [
+        (None, old, other, true),
+        (None, old, None, true),
+        (old, old, other, false),
+        (old, old, None, false),
+        (old, other, other, true),
+        (old, None, None, true),
+        (old, other, old, true),
+        (old, None, other, false),
+    ] {
+        let [before, after] = [before, after].map(|store| {
+            let cold = store.map(|store| json!({"store": store}));
+            let status = json!({"coldStore": used});
+            with(&[("spec/cold", json!(cold)), ("status", status)])
+        });
+        let violated = violations(&after, Some(&before));
+        assert_eq!(violated.is_empty(), is_accepted, "{before} to {after}");
+    }
 }
 
 #[test]

@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use carillon_crds::ImCluster;
 use carillon_operator_plan::Uid;
-use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, Preconditions};
-use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::api::{DeleteParams, ObjectMeta, Patch, PatchParams, Preconditions};
+use kube::core::{ApiResource, DynamicObject, GroupVersionKind, PartialObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::json;
 
+use crate::build::FIELD_MANAGER;
 use crate::build::kinds::{Kind, Object, WATCHED};
-use crate::build::{CLUSTER_LABEL, FIELD_MANAGER};
 use crate::known::ObjectVersions;
 use crate::ownership::{self, ForeignOwner, OwnerChange, Ownership};
+use crate::watches;
 
 /// The cause in the API server's error when it rejects a new object because the namespace is being
 /// deleted. There the Pods are deleted before the ImCluster.
@@ -208,9 +209,12 @@ impl Applier {
         kind: Kind,
     ) -> Result<Vec<ObjectMeta>, ApplyError> {
         let name = cluster.name_any();
-        let params = ListParams::default().labels(&format!("{CLUSTER_LABEL}={name}"));
-        match self.api(cluster, kind).list_metadata(&params).await {
-            Ok(found) => Ok(found.items.into_iter().map(|one| one.metadata).collect()),
+        let namespace = cluster.namespace().unwrap_or_default();
+        let api: Api<PartialObjectMeta<DynamicObject>> =
+            Api::namespaced_with(self.client.clone(), &namespace, &resource(kind));
+        let found = watches::list(&api, &name, watches::trim_metadata).await;
+        match found.map_err(|error| *error) {
+            Ok(found) => Ok(found.into_iter().map(|one| one.metadata).collect()),
             // An optional API was uninstalled.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
             Err(error) => Err(ApplyError::new("list", kind, &name, error)),

@@ -3,6 +3,9 @@
 //! The nodes copy the data. The operator holds the admin call that drives them, and writes its
 //! progress to the status. The name of a backup in the store follows from its resource, so the next
 //! operator continues with the files that exist.
+//!
+//! Invariant: a resource has one name in the store. Once the copy is complete, the operator only
+//! looks that name up, so a lost status or lost files never lead to a second copy.
 
 pub mod schedule;
 mod status;
@@ -14,11 +17,13 @@ use std::time::Duration;
 use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster, quantity};
 use carillon_operator_plan::Uid;
+use carillon_proto::admin::Backup;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use serde::Serialize;
 use serde_json::json;
+use tokio::sync::watch;
 use tracing::Instrument;
 
 pub use self::status::summary;
@@ -30,11 +35,15 @@ use crate::cluster::AdminError;
 use crate::cluster::grpc::{BackupProgress, GrpcAdmin};
 use crate::lease::Leadership;
 use crate::queue::{Key, key};
+use crate::specs::StoredCluster;
 use crate::work_queue::Reconciliation;
 use crate::{observe, secrets};
 
 /// Label with the schedule that has created a backup.
 pub const SCHEDULE_LABEL: &str = "carillon.dev/schedule";
+/// Annotation of a backup whose copy is complete: `RESOURCE/CLUSTER/NAME`. Tools that restore
+/// resources keep annotations, but neither the status nor the UID.
+const COPIED_ANNOTATION: &str = "carillon.dev/copied-as";
 /// Interval in which a running backup writes its progress, and checks whether it is still wanted.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Time until a backup that waits for another one asks again.
@@ -50,6 +59,12 @@ enum BackupError {
     NoCluster(String),
     #[error("the ImCluster {0} is not created yet, or is a standby")]
     NotCreated(String),
+    #[error("the members do not belong to cluster {0}; see the status of the ImCluster")]
+    OtherCluster(String),
+    #[error("the store has no complete backup {0}; create another ImBackup")]
+    Missing(String),
+    #[error("the backup is damaged; the next one copies the damaged files again: {0}")]
+    Damaged(String),
     #[error("{0}")]
     Admin(#[from] AdminError),
     #[error("{0}")]
@@ -141,7 +156,12 @@ impl Backups {
         match &result {
             Ok(()) | Err(BackupError::Cancelled) => {}
             Err(error) => {
-                let is_final = matches!(error, BackupError::Admin(AdminError::Rejected(_)));
+                let is_final = matches!(
+                    error,
+                    BackupError::Admin(AdminError::Rejected(_))
+                        | BackupError::Missing(_)
+                        | BackupError::Damaged(_)
+                );
                 let status =
                     status::after_error(&backup, &error.to_string(), is_final, Timestamp::now());
                 self.update(&mut backup, status).await?;
@@ -153,7 +173,7 @@ impl Backups {
     /// Connects to the cluster of a backup. Also returns the cluster's ID.
     async fn connect(&self, backup: &ImBackup) -> Result<(GrpcAdmin, String), BackupError> {
         let key = (key(backup).0, backup.spec.cluster.clone());
-        let cluster = caches::resource(&self.caches.clusters, &key);
+        let cluster = caches::resource(&self.caches.clusters, &key).and_then(|one| one.readable());
         let cluster = cluster.ok_or_else(|| BackupError::NoCluster(key.1.clone()))?;
         let id = cluster
             .status
@@ -177,42 +197,115 @@ impl Backups {
             return self.update(backup, status).await;
         };
         let (admin, cluster_id) = self.connect(backup).await?;
-        let name = status::name_in_store(backup);
+        if admin.cluster_id().await? != cluster_id {
+            return Err(BackupError::OtherCluster(cluster_id));
+        }
+        let (stored, may_copy) = destination(backup, &cluster_id);
         // Record the name first, so that a purge finds the files of any attempt.
-        let started = status::started(backup, format!("{cluster_id}/{name}"), Timestamp::now());
+        let started = status::started(backup, stored.clone(), Timestamp::now());
         self.update(backup, started).await?;
-        let rate = backup
-            .spec
-            .max_upload_rate
-            .as_deref()
-            .and_then(quantity::bytes);
+        let mut done = self.copy(backup, &admin, &stored, may_copy).await?;
+        if backup.spec.verify && done.verified_at_ms == 0 {
+            let status = status::verifying(backup, Timestamp::now());
+            self.update(backup, status).await?;
+            let store = backup.spec.store.clone();
+            let call = admin.verify_backup(&store, &done.cluster_id, &done.name);
+            if let Some(problem) = self.while_wanted(backup, call, None).await? {
+                return Err(BackupError::Damaged(problem));
+            }
+            done.verified_at_ms = Timestamp::now().as_millisecond();
+        }
+        // Before the success, because the retention acts on that.
+        if let Err(error) = self.refresh_earlier(backup, &admin).await {
+            tracing::warn!(%error, "cannot compare earlier backups with the store");
+        }
+        tracing::info!(bytes = done.bytes, "backup complete");
+        let status = status::succeeded(backup, &done, Timestamp::now());
+        self.update(backup, status).await
+    }
+
+    /// Copies the data, or finds the earlier copy, and records that it is complete.
+    async fn copy(
+        &self,
+        backup: &mut ImBackup,
+        admin: &GrpcAdmin,
+        stored: &str,
+        may_copy: bool,
+    ) -> Result<Backup, BackupError> {
+        let (cluster_id, name) = stored.split_once('/').unwrap_or_default();
         let store = backup.spec.store.clone();
-        let (report, progress) = tokio::sync::watch::channel(BackupProgress::default());
-        let mut copy =
-            std::pin::pin!(admin.create_backup(&store, &cluster_id, &name, rate, &report));
-        let done = loop {
-            // Dropping the call ends the copy.
-            if let Ok(done) = tokio::time::timeout(PROGRESS_INTERVAL, &mut copy).await {
-                break done?;
+        let mut done = None;
+        if may_copy {
+            let rate = backup.spec.max_upload_rate.as_deref();
+            let rate = rate.and_then(quantity::bytes);
+            let (report, progress) = watch::channel(BackupProgress::default());
+            let call = admin.create_backup(&store, name, rate, &report);
+            done = self.while_wanted(backup, call, Some(&progress)).await?;
+        }
+        let done = match done.filter(|done| done.cluster_id == cluster_id) {
+            Some(done) => Some(done),
+            None => admin.complete_backups(&store).await?.remove(stored),
+        };
+        let done = done.ok_or_else(|| BackupError::Missing(stored.to_owned()))?;
+        self.must_lead()?;
+        let ((namespace, name), uid) = (key(backup), Uid(backup.uid().unwrap_or_default()));
+        let copied = format!("{name}/{stored}");
+        let change = json!({"metadata": {"annotations": {COPIED_ANNOTATION: copied}}});
+        apply::merge(&self.client, &namespace, BACKUP, &name, &uid, change).await?;
+        Ok(done)
+    }
+
+    /// Waits for a long call and writes its progress. Dropping the call ends its work.
+    async fn while_wanted<T>(
+        &self,
+        backup: &mut ImBackup,
+        call: impl Future<Output = Result<T, AdminError>>,
+        progress: Option<&watch::Receiver<BackupProgress>>,
+    ) -> Result<T, BackupError> {
+        let mut call = std::pin::pin!(call);
+        loop {
+            if let Ok(done) = tokio::time::timeout(PROGRESS_INTERVAL, &mut call).await {
+                return Ok(done?);
             }
             let current = caches::resource(&self.caches.backups, &key(backup));
             let is_wanted = current.is_some_and(|now| now.uid() == backup.uid() && !now.spec.purge);
             if !is_wanted || !self.leadership.leads() {
                 return Err(BackupError::Cancelled);
             }
-            let progress = *progress.borrow();
-            let status = status::running(backup, progress, Timestamp::now());
-            self.update(backup, status).await?;
-        };
-        tracing::info!(bytes = done.bytes, "backup complete");
-        let status = status::succeeded(backup, &done, Timestamp::now());
-        self.update(backup, status).await
+            if let Some(progress) = progress {
+                let progress = *progress.borrow();
+                let status = status::running(backup, progress, Timestamp::now());
+                self.update(backup, status).await?;
+            }
+        }
+    }
+
+    /// Updates the complete backups of the same cluster from their store. It may have lost them, and
+    /// it has the results of all verifications.
+    async fn refresh_earlier(&self, new: &ImBackup, admin: &GrpcAdmin) -> Result<(), BackupError> {
+        let earlier = self.caches.backups(&key(new).0, |one| {
+            (&one.spec.cluster, &one.spec.store) == (&new.spec.cluster, &new.spec.store)
+                && point_in_time(one).is_some()
+        });
+        if earlier.is_empty() {
+            return Ok(());
+        }
+        let in_store = admin.complete_backups(&new.spec.store).await?;
+        for mut backup in earlier {
+            let status = status::refreshed(&backup, &in_store, Timestamp::now());
+            self.update(&mut backup, status).await?;
+        }
+        Ok(())
     }
 
     async fn purge(&self, backup: &ImBackup) -> Result<(), BackupError> {
         if let Some((cluster_id, name)) = stored_as(backup) {
             let stored = format!("{cluster_id}/{name}");
-            let restores_it = |cluster: &ImCluster| is_restoring(cluster, &stored);
+            let restores_it = |cluster: &StoredCluster| {
+                cluster
+                    .readable()
+                    .is_some_and(|one| is_restoring(&one, &stored))
+            };
             let readers = self
                 .caches
                 .clusters
@@ -334,6 +427,28 @@ fn point_in_time(backup: &ImBackup) -> Option<Timestamp> {
     Some(status.point_in_time.as_ref()?.0)
 }
 
+/// `CLUSTER/NAME` of a backup whose copy was complete. A copy of the resource under another name is
+/// a new backup.
+fn copied_as(backup: &ImBackup) -> Option<&str> {
+    let (resource, stored) = backup
+        .annotations()
+        .get(COPIED_ANNOTATION)?
+        .split_once('/')?;
+    (resource == backup.name_any()).then_some(stored)
+}
+
+/// `CLUSTER/NAME` of a backup, and whether the cluster with this ID may copy its data there.
+fn destination(backup: &ImBackup, cluster_id: &str) -> (String, bool) {
+    match (copied_as(backup), stored_as(backup)) {
+        (Some(stored), _) => (stored.to_owned(), false),
+        (None, Some((id, name))) => (format!("{id}/{name}"), id == cluster_id),
+        (None, None) => (
+            format!("{cluster_id}/{}", status::name_in_store(backup)),
+            true,
+        ),
+    }
+}
+
 /// The cluster ID and the name of a backup in its store, once it has started.
 fn stored_as(backup: &ImBackup) -> Option<(&str, &str)> {
     backup.status.as_ref()?.backup.as_ref()?.split_once('/')
@@ -342,6 +457,26 @@ fn stored_as(backup: &ImBackup) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn backup_is_copied_only_once_and_only_by_its_cluster() {
+        let of = |annotation: &str, started_as: Option<&str>| {
+            let metadata = json!({
+                "name": "b", "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z",
+                "annotations": {COPIED_ANNOTATION: annotation},
+            });
+            let spec = json!({"cluster": "chat", "store": "s3://b"});
+            let status = json!({"backup": started_as});
+            let backup = json!({"metadata": metadata, "spec": spec, "status": status});
+            destination(&serde_json::from_value(backup).expect("valid"), "new")
+        };
+        let fresh = ("new/2027-01-05T03-00-00Z-0123abcd".to_owned(), true);
+        assert_eq!(of("", None), fresh);
+        assert_eq!(of("original/new/1", None), fresh);
+        assert_eq!(of("b/new/1", None), ("new/1".to_owned(), false));
+        assert_eq!(of("", Some("new/1")), ("new/1".to_owned(), true));
+        assert_eq!(of("", Some("old/1")), ("old/1".to_owned(), false));
+    }
 
     #[test]
     fn backup_is_needed_until_its_restore_is_ready() {

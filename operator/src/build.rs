@@ -14,10 +14,12 @@ pub mod pod;
 pub mod policies;
 pub mod routes;
 pub mod settings;
+pub mod stores;
 
 use carillon_crds::ImCluster;
 use carillon_crds::cluster::DeletionPolicy;
 pub use carillon_crds::cluster::pod_template::NODE_CONTAINER;
+use carillon_operator_plan::volume_sets::VolumeSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use serde_json::{Value, json};
@@ -41,6 +43,7 @@ pub const VERSION_ANNOTATION: &str = "carillon.dev/version";
 pub const START_ANNOTATION: &str = "carillon.dev/start";
 /// On a claim: the ID of the node whose data it has, and the cluster.
 pub const NODE_ANNOTATION: &str = "carillon.dev/node-id";
+/// Also on the Pod of a bootstrap member, whose node then creates no other cluster.
 pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 /// On a claim: part of the member's data is on its second volume.
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
@@ -48,8 +51,10 @@ pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
 pub const NODE_POOL_ANNOTATION: &str = "carillon.dev/node-pool";
 /// On a Pod: it may run only in a place that no other member has.
 pub const NEW_PLACE_ANNOTATION: &str = "carillon.dev/new-place";
-/// On a claim and a Pod: the hash of the restore in place that its cluster comes from.
-pub const RESTORE_ANNOTATION: &str = "carillon.dev/restore";
+/// On a Pod: the set of its volumes, if a restore in place has created that.
+pub const RESTORE_ANNOTATION: &str = "carillon.dev/volume-set";
+/// On a claim of a restore in place: the ID of the cluster that the restore replaces.
+pub const REPLACES_ANNOTATION: &str = "carillon.dev/replaces-cluster";
 /// On a claim: the operator creates no further Pod for it.
 pub const RELEASED_ANNOTATION: &str = "carillon.dev/released";
 /// On a Pod: the spec that it was built from, as JSON.
@@ -118,11 +123,12 @@ impl Context<'_> {
     }
 }
 
-/// The ID of the cluster that `spec.restore` replaces, and the value of [`RESTORE_ANNOTATION`].
-pub fn restore_in_place(cluster: &ImCluster) -> Option<(&str, String)> {
+/// The ID of the cluster that `spec.restore` replaces, and the set of the new volumes.
+pub fn restore_in_place(cluster: &ImCluster) -> Option<(&str, VolumeSet)> {
     let restore = cluster.spec.restore.as_ref()?;
     let replaced = restore.replaces_cluster.as_deref()?;
-    Some((replaced, hash(json!(restore).to_string().as_bytes())))
+    let set = VolumeSet(hash(json!(restore).to_string().as_bytes()));
+    Some((replaced, set))
 }
 
 /// Whether the volumes are deleted with the ImCluster.
@@ -130,9 +136,11 @@ pub fn owns_volumes(cluster: &ImCluster) -> bool {
     cluster.spec.deletion_policy == DeletionPolicy::Delete
 }
 
-/// Hash for names and annotations. Its eight characters are enough to distinguish the objects of
-/// one ImCluster.
+/// This many characters are enough to distinguish the objects of one ImCluster.
+const HASH_CHARACTERS: usize = 10;
+
+/// Hash for names and annotations.
 pub fn hash(bytes: &[u8]) -> String {
     let hash = xxhash_rust::xxh3::xxh3_64(bytes);
-    format!("{hash:016x}")[..10].to_owned()
+    format!("{hash:016x}")[..HASH_CHARACTERS].to_owned()
 }

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
+use carillon_crds::{ImBackup, ImBackupSchedule};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Resource;
 use kube::core::DeserializeGuard;
@@ -12,13 +12,14 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use crate::build::CLUSTER_LABEL;
 use crate::observe::Objects;
 use crate::queue::Key;
+use crate::specs::StoredCluster;
 
 /// A cache of resources. One that the operator cannot read does not stop the watch.
 pub type Resources<K> = Store<DeserializeGuard<K>>;
 
 #[derive(Clone)]
 pub struct Caches {
-    pub clusters: Resources<ImCluster>,
+    pub clusters: Resources<StoredCluster>,
     pub backups: Resources<ImBackup>,
     pub schedules: Resources<ImBackupSchedule>,
     pub pods: Store<Pod>,

@@ -11,6 +11,8 @@ use carillon_crds::cluster::ShardsStatus;
 use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState};
 use k8s_openapi::jiff::Timestamp;
 
+use crate::problems::Diagnosis;
+
 /// Address of a member's admin API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
@@ -78,6 +80,9 @@ pub trait Admin: Send + Sync {
         addresses: &MemberAddresses<'_>,
         restarts: &BTreeSet<MemberName>,
     ) -> impl Future<Output = Result<ClusterReport, AdminError>> + Send;
+
+    /// Returns the problems of the cluster, or of the standby.
+    fn diagnose(&self) -> impl Future<Output = Result<Diagnosis, AdminError>> + Send;
 
     fn set_node_state(
         &self,

@@ -29,6 +29,8 @@ const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
 const BACKUPS_CONCURRENT_MAX: usize = 32;
 /// Maximum number of schedules, and of Pods without a zone, that are handled at a time.
 const SMALL_TASKS_CONCURRENT_MAX: usize = 4;
+/// Number of Kubernetes nodes in one page of a list. There may be thousands.
+const PAGE_HOSTS: u32 = 100;
 
 /// Namespaces whose ImClusters the operator manages.
 #[derive(Debug, Clone)]
@@ -208,7 +210,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         "ImCluster",
         (scope.api(client), all()),
         writer,
-        |_| (),
+        watches::trim_metadata,
         changed,
     );
 
@@ -218,7 +220,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         "ImBackup",
         (scope.api(client), all()),
         writer,
-        |_| (),
+        watches::trim_metadata,
         changed,
     );
 
@@ -228,7 +230,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         "ImBackupSchedule",
         (scope.api(client), all()),
         writer,
-        |_| (),
+        watches::trim_metadata,
         changed,
     );
 
@@ -248,7 +250,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         "PersistentVolumeClaim",
         (scope.api(client), ours()),
         writer,
-        |_| (),
+        watches::trim_claim,
         changed,
     );
 
@@ -266,7 +268,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
     };
     watches.cache(
         "Node",
-        (Api::all(client.clone()), all()),
+        (Api::all(client.clone()), all().page_size(PAGE_HOSTS)),
         writer,
         watches::trim_host,
         changed,

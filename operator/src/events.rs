@@ -34,7 +34,12 @@ impl Events {
             .await;
     }
 
-    pub async fn warning(&self, cluster: &ImCluster, reason: &str, note: &str) {
+    pub async fn warning(
+        &self,
+        cluster: &impl Resource<DynamicType = ()>,
+        reason: &str,
+        note: &str,
+    ) {
         self.publish(cluster, EventType::Warning, reason, note, None)
             .await;
     }
@@ -56,7 +61,7 @@ impl Events {
     /// and member within a few minutes as one.
     async fn publish(
         &self,
-        cluster: &ImCluster,
+        cluster: &impl Resource<DynamicType = ()>,
         type_: EventType,
         reason: &str,
         note: &str,
@@ -129,6 +134,21 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             let note = format!("deleted the volume of {member}");
             ("VolumeDeleted", Some(member), note)
         }
+        Step::BeginRestore { .. } => {
+            let note =
+                "verified the backup; the old volumes stay until the restored cluster serves";
+            ("RestoreStarted", None, note.to_owned())
+        }
+        Step::CompleteRestore {
+            cluster, replaces, ..
+        } => {
+            let note = format!("cluster {cluster} serves in place of cluster {replaces}");
+            ("RestoreCompleted", None, note)
+        }
+        Step::DeleteInactiveVolume { name, .. } => {
+            let note = format!("deleted the claim {name}, which no member uses");
+            ("InactiveVolumeDeleted", None, note)
+        }
         Step::SetNodeState {
             node,
             member,
@@ -156,6 +176,7 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
         Step::CreateVolume { .. }
         | Step::DeleteVolume { .. }
         | Step::MarkVolume { .. }
+        | Step::SealPod { .. }
         | Step::ReleaseVolume { .. }
         | Step::UpdateClusterSettings { .. } => return None,
     };

@@ -10,14 +10,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::ResourceExt;
 
 use carillon_crds::{ImBackup, ImCluster, quantity};
+use carillon_operator_plan::volume_sets::{self, Selection, SetMarks, VolumeSet};
 use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revision, Uid, Volume};
 
 use crate::build::kinds::{CLAIM, Kind, POD};
 use crate::build::{
     CLUSTER_ID_ANNOTATION, LEAVING_LABEL, NEW_PLACE_ANNOTATION, NODE_ANNOTATION, NODE_CONTAINER,
-    NODE_POOL_ANNOTATION, PREFLIGHT_LABEL, RELEASED_ANNOTATION, RESTORE_ANNOTATION,
-    REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WARM_ANNOTATION,
-    names, pod, restore_in_place,
+    NODE_POOL_ANNOTATION, PREFLIGHT_LABEL, RELEASED_ANNOTATION, REPLACES_ANNOTATION,
+    RESTORE_ANNOTATION, REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
+    WARM_ANNOTATION, names, pod, restore_in_place,
 };
 use crate::cluster::Endpoint;
 use crate::ownership::{self, Ownership};
@@ -63,10 +64,9 @@ pub struct Kubernetes {
     /// Members whose Pod has the label of leaving members.
     pub leaving: BTreeSet<MemberName>,
     pub preflight_pods: Vec<Arc<Pod>>,
-    /// The IDs of clusters in the annotations of the claims. There should be at most one.
-    pub cluster_ids: BTreeSet<String>,
-    /// The values of the annotation of restores in place, of all Pods and data claims.
-    pub restores: BTreeSet<Option<String>>,
+    /// The set of volumes of `pods`, `claims` and `warm`, and its cluster.
+    pub selection: Selection,
+    pub inactive: plan::Inactive,
     pub endpoints: Vec<Endpoint>,
     /// Releases and images of the Pods.
     pub running: Vec<(String, String)>,
@@ -81,6 +81,7 @@ impl Kubernetes {
         self.pods
             .keys()
             .chain(self.claims.keys())
+            .chain(self.inactive.pods.keys())
             .cloned()
             .collect()
     }
@@ -90,7 +91,10 @@ impl Kubernetes {
 pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
     let (cluster, namespace) = (&owner.name_any(), &owner.namespace().unwrap_or_default());
     let zone_key = &owner.spec.topology.zone_key;
-    let mut kubernetes = Kubernetes::default();
+    let mut kubernetes = Kubernetes {
+        selection: select_volumes(owner, objects),
+        ..Kubernetes::default()
+    };
     for pod in &objects.pods {
         let is_owned = ownership::of(owner, &pod.metadata) == Ownership::Owned;
         if is_owned && pod.labels().contains_key(PREFLIGHT_LABEL) {
@@ -99,6 +103,11 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         let Some(member) = member(owner, POD, &pod.metadata) else {
             continue;
         };
+        kubernetes.files.extend(files(cluster, pod));
+        if set_of(pod) != kubernetes.selection.active {
+            kubernetes.inactive.pods.insert(member, parse_pod(pod));
+            continue;
+        }
         if pod.labels().contains_key(LEAVING_LABEL) {
             kubernetes.leaving.insert(member.clone());
         }
@@ -108,10 +117,6 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         if let Some(version) = pod.annotations().get(VERSION_ANNOTATION) {
             kubernetes.running.push((version.clone(), image(pod)));
         }
-        kubernetes.files.extend(files(cluster, pod));
-        kubernetes
-            .restores
-            .insert(pod.annotations().get(RESTORE_ANNOTATION).cloned());
         if let Some(exit) = last_exit(pod) {
             kubernetes.last_exits.insert(member.clone(), exit);
         }
@@ -125,19 +130,24 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
     }
     let mut superseded = BTreeSet::new();
     for claim in &objects.claims {
-        let Some(member) = member(owner, CLAIM, &claim.metadata) else {
+        let Some((member, set, volume)) = identify_claim(owner, claim) else {
             continue;
         };
-        if claim.name_any() == names::claim(&member, Volume::Warm) {
+        if set != kubernetes.selection.active {
+            if claim.metadata.deletion_timestamp.is_none() {
+                kubernetes.inactive.claims.push(plan::InactiveClaim {
+                    name: claim.name_any(),
+                    uid: Uid(claim.uid().unwrap_or_default()),
+                    is_abandoned: kubernetes.selection.abandoned.contains(&set),
+                });
+            }
+            continue;
+        }
+        if volume == Volume::Warm {
             superseded.extend(has_other_class(owner, claim, Volume::Warm).then(|| member.clone()));
             kubernetes.warm.insert(member, parse_warm_claim(claim));
             continue;
         }
-        let id = claim.annotations().get(CLUSTER_ID_ANNOTATION);
-        kubernetes.cluster_ids.extend(id.cloned());
-        kubernetes
-            .restores
-            .insert(claim.annotations().get(RESTORE_ANNOTATION).cloned());
         kubernetes.claims.insert(member, parse_claim(owner, claim));
     }
     for (member, claim) in &mut kubernetes.claims {
@@ -162,30 +172,41 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
     kubernetes
 }
 
-/// Returns the ID of the cluster if it exists, and whether a restore in place replaces its members.
-/// `answered` is the ID that a member reports.
-pub fn identify(
-    cluster: &ImCluster,
-    kubernetes: &Kubernetes,
-    answered: Option<&String>,
-) -> (Option<String>, bool) {
-    let known = cluster.status.iter().flat_map(|status| &status.cluster_id);
-    let mut ids = known.chain(&kubernetes.cluster_ids).chain(answered);
-    let Some((replaced, restore)) = restore_in_place(cluster) else {
-        return (ids.next().cloned(), false);
-    };
-    // The confirmation does not cover any other cluster, such as the restored one.
-    if let Some(other) = ids.clone().find(|id| *id != replaced) {
-        return (Some(other.clone()), false);
+fn select_volumes(owner: &ImCluster, objects: &Objects) -> Selection {
+    let mut sets = BTreeMap::<VolumeSet, SetMarks>::new();
+    for pod in &objects.pods {
+        if member(owner, POD, &pod.metadata).is_some() {
+            sets.entry(set_of(pod)).or_default();
+        }
     }
-    let id = ids.next();
-    // Without an ID, only the objects of an earlier attempt are known to have no other data.
-    let mut older = kubernetes
-        .restores
-        .iter()
-        .filter(|one| one.as_ref() != Some(&restore));
-    let is_replaced = older.any(|one| id.is_some() || one.is_some());
-    (id.filter(|_| is_replaced).cloned(), is_replaced)
+    for claim in &objects.claims {
+        if let Some((_, set, Volume::Data)) = identify_claim(owner, claim) {
+            let annotation = |key: &str| claim.annotations().get(key).cloned();
+            let marks = sets.entry(set).or_default();
+            // The order of the claims varies, and must not decide.
+            marks.cluster = marks.cluster.take().max(annotation(CLUSTER_ID_ANNOTATION));
+            marks.replaces = marks.replaces.take().max(annotation(REPLACES_ANNOTATION));
+            marks.has_claim |= claim.metadata.deletion_timestamp.is_none();
+        }
+    }
+    let status = owner.status.as_ref();
+    let known = status.and_then(|status| status.cluster_id.as_deref());
+    let restore = restore_in_place(owner);
+    volume_sets::select(&sets, known, restore.as_ref().map(|(id, set)| (*id, set)))
+}
+
+fn set_of(pod: &Pod) -> VolumeSet {
+    let hash = pod.annotations().get(RESTORE_ANNOTATION);
+    VolumeSet(hash.cloned().unwrap_or_default())
+}
+
+fn identify_claim(
+    owner: &ImCluster,
+    claim: &PersistentVolumeClaim,
+) -> Option<(MemberName, VolumeSet, Volume)> {
+    let member = member(owner, CLAIM, &claim.metadata)?;
+    let (set, volume) = names::parse_claim(&member, &claim.name_any())?;
+    Some((member, set, volume))
 }
 
 fn has_other_class(cluster: &ImCluster, claim: &PersistentVolumeClaim, volume: Volume) -> bool {
@@ -244,6 +265,8 @@ const ON_ITS_WAY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 const ENDS_AGAIN: &str = "CrashLoopBackOff";
 /// Maximum length of a node's last error, in characters.
 const LAST_WORDS_MAX: usize = 400;
+/// The beginning of the error of a node that may create no cluster, and has an empty volume.
+const NO_DATA: &str = "the data directory is empty";
 
 /// Returns the disk with this name from the end of the log of a node that has exited with an error,
 /// and does not run again.
@@ -382,6 +405,11 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
         bootstraps: annotations
             .get(START_ANNOTATION)
             .is_some_and(|start| start == "bootstrap"),
+        is_sealed: annotations.contains_key(CLUSTER_ID_ANNOTATION),
+        lacks_data: ready.is_none()
+            && container
+                .and_then(last_words)
+                .is_some_and(|words| words.starts_with(NO_DATA)),
         needs_new_place: annotations.contains_key(NEW_PLACE_ANNOTATION),
         ended: matches!(phase, "Succeeded" | "Failed"),
         started: state.is_some_and(|state| state.running.is_some()),
@@ -480,46 +508,6 @@ mod tests {
             "lastState": {"terminated": {"exitCode": 1, "message": log}},
         }]}});
         parse_pod(&serde_json::from_value(pod).expect("a Pod")).trouble
-    }
-
-    #[test]
-    fn restore_in_place_replaces_only_the_confirmed_cluster_and_only_once() {
-        let restore = serde_json::json!({"store": "s3://backups", "replacesCluster": "old"});
-        let spec =
-            serde_json::json!({"version": "0.3.0", "storage": {"size": "1Gi"}, "restore": restore});
-        let (old, new) = (Some("old"), Some("new"));
-        let (unmarked, this, earlier) = (None, Some(true), Some(false));
-        // The IDs in the status and on the claims, the restore of the objects, and the result.
-        for (known, marked, objects, expected) in [
-            (old, old, unmarked, (old, true)),
-            (old, old, earlier, (old, true)),
-            (None, old, unmarked, (old, true)),
-            (old, None, unmarked, (old, true)),
-            (old, None, this, (None, false)),
-            (None, None, this, (None, false)),
-            (None, None, earlier, (None, true)),
-            (None, None, unmarked, (None, false)),
-            (old, new, unmarked, (new, false)),
-            (new, None, earlier, (new, false)),
-            (new, new, this, (new, false)),
-        ] {
-            let cluster =
-                serde_json::json!({"metadata": {}, "spec": spec, "status": {"clusterId": known}});
-            let cluster = serde_json::from_value(cluster).expect("valid");
-            let (_, hash) = restore_in_place(&cluster).expect("a restore in place");
-            let annotation = objects.map(|is_this| if is_this { hash } else { "other".to_owned() });
-            let kubernetes = Kubernetes {
-                cluster_ids: marked.into_iter().map(str::to_owned).collect(),
-                restores: [annotation].into(),
-                ..Kubernetes::default()
-            };
-            let (id, is_replaced) = identify(&cluster, &kubernetes, None);
-            assert_eq!(
-                (id.as_deref(), is_replaced),
-                expected,
-                "{known:?} {marked:?} {objects:?}"
-            );
-        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use carillon_crds::ImCluster;
 use carillon_crds::cluster::TlsMode;
-use carillon_operator_plan::{MemberName, Volume};
+use carillon_operator_plan::MemberName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 
@@ -67,10 +67,9 @@ pub fn of(cluster: &ImCluster, object: &ObjectMeta) -> Ownership {
 pub fn member(cluster: &str, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
     let (labels, name) = (object.labels.as_ref()?, object.name.as_ref()?);
     let member = MemberName::parse(cluster, labels.get(MEMBER_LABEL)?)?;
-    let is_claim = |volume| *name == names::claim(&member, volume);
     let has_its_name = match kind {
         POD => name == member.as_str(),
-        CLAIM => is_claim(Volume::Data) || is_claim(Volume::Warm),
+        CLAIM => names::parse_claim(&member, name).is_some(),
         _ => false,
     };
     has_its_name.then_some(member)
@@ -162,6 +161,9 @@ mod tests {
             (CLAIM, "data-chat-0", None, None, adopt),
             (CLAIM, "warm-chat-0", OWNER, release, None),
             (CLAIM, "copy", None, None, None),
+            (CLAIM, "data-chat-0-restore-0123abcdef", None, None, adopt),
+            (CLAIM, "data-chat-0-restore-test", None, None, None),
+            (CLAIM, "data-chat-01", None, None, None),
             (CLAIM, "data-chat-0", Some(("StatefulSet", "x")), None, None),
             (SECRET, "chat-ca", None, None, adopt),
             (SECRET, "chat-ca", OWNER, release, None),

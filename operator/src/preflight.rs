@@ -139,7 +139,7 @@ fn exceeded_resource(error: &str, old: &PodSpec) -> Option<String> {
         })
 }
 
-/// Checks the Secrets of a spec. For `outdated`, a member whose Pod does not match the spec, also
+/// Checks the Secrets of a spec. For `outdated`, a member without a Pod of this spec, also
 /// asks the API server whether it would accept the new Pod.
 ///
 /// # Errors
@@ -184,7 +184,8 @@ pub async fn check(
         Err(kube::Error::Api(status)) if status.message.contains("exceeded quota") => {
             let old = pods.get_opt(member.as_str()).await;
             let old = old.map_err(|error| PreflightError::RejectedPod(Box::new(error)))?;
-            let exceeded = old.and_then(|old| exceeded_resource(&status.message, &old.spec?));
+            let old = old.and_then(|old| old.spec).unwrap_or_default();
+            let exceeded = exceeded_resource(&status.message, &old);
             exceeded.map_or(Ok(()), |resource| Err(PreflightError::Quota(resource)))
         }
         Err(error) => Err(PreflightError::RejectedPod(Box::new(error))),
@@ -281,6 +282,9 @@ mod tests {
                 now_s,
                 cluster_made: None,
                 is_replaced: true,
+                replacing: None,
+                other_cluster: None,
+                inactive: Default::default(),
                 claims: BTreeMap::new(),
                 warm: BTreeMap::new(),
                 pods: [(MemberName::new("chat", 0), member)].into(),

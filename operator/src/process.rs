@@ -81,6 +81,8 @@ pub struct Options {
     #[arg(long, env = "CARILLON_OPERATOR_CLUSTER_DOMAIN")]
     cluster_domain: Option<String>,
     /// Maximum number of clusters to reconcile at once
+    ///
+    /// The clusters of one namespace get at most half of it.
     #[arg(
         long,
         env = "CARILLON_OPERATOR_MAX_CONCURRENT_RECONCILES",
@@ -146,6 +148,7 @@ async fn run_until_told(options: Options) -> anyhow::Result<()> {
         "cannot find the Kubernetes API server: it needs a kubeconfig or a service \
                   account",
     )?;
+    let client = crate::size_limits::limit(client);
     let stop = CancellationToken::new();
     let election = Election::new(
         client.clone(),

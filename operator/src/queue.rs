@@ -1,7 +1,8 @@
 //! The queue of due reconciliations. Pure: the caller passes the time.
 //!
 //! Invariants: a resource has at most one reconciliation at a time. If it changes during the
-//! reconciliation, another one follows.
+//! reconciliation, another one follows. No namespace takes more than half of the slots that the
+//! others leave, so a tenant whose work hangs does not delay another one.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -53,21 +54,32 @@ impl Queue {
         self.entries.contains_key(key)
     }
 
-    /// Returns a resource that is due, and marks it as running.
-    pub fn take(&mut self, now: Instant) -> Option<Key> {
-        let due = self.entries.iter_mut().filter(|(_, entry)| !entry.running);
-        let (key, entry) = due.min_by_key(|(_, entry)| entry.due)?;
-        (entry.due <= now).then(|| {
-            entry.running = true;
-            entry.touched = false;
-            key.clone()
+    /// Returns the resources that may take one of the free slots, each with the slots that its
+    /// namespace has and the time at which it is due.
+    fn waiting(&self, free_slots: usize) -> impl Iterator<Item = (usize, Instant, &Key)> {
+        let mut slots = BTreeMap::<&str, usize>::new();
+        for (key, _) in self.entries.iter().filter(|(_, entry)| entry.running) {
+            *slots.entry(key.0.as_str()).or_default() += 1;
+        }
+        self.entries.iter().filter_map(move |(key, entry)| {
+            let taken = slots.get(key.0.as_str()).copied().unwrap_or_default();
+            (!entry.running && taken < free_slots).then_some((taken, entry.due, key))
         })
     }
 
-    /// Returns the time at which the next one is due.
-    pub fn next_due(&self) -> Option<Instant> {
-        let waiting = self.entries.values().filter(|entry| !entry.running);
-        waiting.map(|entry| entry.due).min()
+    /// Returns a resource that is due, and marks it as running. The namespace with the fewest slots
+    /// comes first.
+    pub fn take(&mut self, now: Instant, free_slots: usize) -> Option<Key> {
+        let due = self.waiting(free_slots).filter(|(_, due, _)| *due <= now);
+        let key = due.min().map(|(_, _, key)| key.clone())?;
+        let entry = self.entries.get_mut(&key)?;
+        (entry.running, entry.touched) = (true, false);
+        Some(key)
+    }
+
+    /// Returns the time at which the next one is due that may take one of the free slots.
+    pub fn next_due(&self, free_slots: usize) -> Option<Instant> {
+        self.waiting(free_slots).map(|(_, due, _)| due).min()
     }
 
     /// Records the end of a reconciliation. `result` is the time until the next one, or `None`
@@ -105,6 +117,8 @@ impl Queue {
 mod tests {
     use super::*;
 
+    const SLOTS: usize = 8;
+
     fn key(name: &str) -> Key {
         ("prod".to_owned(), name.to_owned())
     }
@@ -114,23 +128,44 @@ mod tests {
         let start = Instant::now();
         let mut queue = Queue::default();
         queue.touch(key("chat"), start);
-        assert_eq!(queue.take(start), None, "changes are collected first");
+        assert_eq!(
+            queue.take(start, SLOTS),
+            None,
+            "changes are collected first"
+        );
         let later = start + GATHER;
-        assert_eq!(queue.take(later), Some(key("chat")));
+        assert_eq!(queue.take(later, SLOTS), Some(key("chat")));
         queue.touch(key("chat"), later);
         assert_eq!(
-            queue.take(later + BACKOFF_MAX),
+            queue.take(later + BACKOFF_MAX, SLOTS),
             None,
             "a reconciliation is running"
         );
         queue.done(&key("chat"), Some(Duration::from_secs(30)), later, 0.5);
         assert_eq!(
-            queue.take(later + GATHER),
+            queue.take(later + GATHER, SLOTS),
             Some(key("chat")),
             "it changed during the reconciliation"
         );
         queue.done(&key("chat"), Some(Duration::from_secs(30)), later, 0.5);
-        assert_eq!(queue.next_due(), Some(later + Duration::from_secs(30)));
+        assert_eq!(queue.next_due(SLOTS), Some(later + Duration::from_secs(30)));
+    }
+
+    #[test]
+    fn namespace_whose_work_hangs_leaves_slots_to_others() {
+        let start = Instant::now();
+        let (mut queue, mut free_slots) = (Queue::default(), SLOTS);
+        for number in 0..100 {
+            queue.touch(key(&number.to_string()), start);
+        }
+        let now = start + GATHER;
+        while queue.take(now, free_slots).is_some() {
+            free_slots -= 1;
+        }
+        assert_eq!((free_slots, queue.next_due(free_slots)), (SLOTS / 2, None));
+        let other = ("other".to_owned(), "chat".to_owned());
+        queue.touch(other.clone(), now);
+        assert_eq!(queue.take(now + GATHER, SLOTS), Some(other));
     }
 
     #[test]
@@ -142,19 +177,22 @@ mod tests {
         let mut waits = Vec::new();
         let mut now = start + GATHER;
         for _ in 0..9 {
-            while let Some(taken) = queue.take(now) {
+            while let Some(taken) = queue.take(now, SLOTS) {
                 if taken == key("bad") {
                     queue.done(&taken, None, now, 0.5);
                 } else {
                     queue.done(&taken, Some(Duration::from_secs(3_600)), now, 0.5);
                 }
             }
-            let due = queue.next_due().expect("both clusters are queued");
+            let due = queue.next_due(SLOTS).expect("both clusters are queued");
             waits.push((due - now).as_secs());
             now = due;
         }
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60, 60]);
         queue.touch(key("bad"), now - Duration::from_secs(59));
-        assert!(queue.next_due() < Some(now), "a change is tried at once");
+        assert!(
+            queue.next_due(SLOTS) < Some(now),
+            "a change is tried at once"
+        );
     }
 }

@@ -14,11 +14,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use carillon_crds::validate::validate;
 use carillon_crds::{ImCluster, ImClusterStatus};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Members, ObservedState, Plan, Preflight, plan,
+    DesiredState, MemberName, Members, ObservedState, Plan, Preflight, Step, plan,
 };
+use futures_util::future::join;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -40,16 +40,18 @@ use crate::lease::Leadership;
 use crate::maintenance::Rollouts;
 use crate::observe::{self, Kubernetes, Objects};
 use crate::placement;
-use crate::queue::Key;
+use crate::problems::Diagnosis;
+use crate::queue::{Key, key};
 use crate::resolve::{self, NodeImages, Target};
 use crate::secrets::{self, SecretsError};
+use crate::specs::{self, StoredCluster};
 use crate::status::{self, Facts, Failure};
 
 /// Interval between reconciliations without and with open work.
 const IDLE: Duration = Duration::from_secs(30);
 const BUSY: Duration = Duration::from_secs(3);
-/// Maximum number of objects of one ImCluster that are read at once.
-const PAGE: u32 = 500;
+/// Maximum length of the text about an invalid spec, in characters. It quotes the spec's keys.
+const MISTAKE_MAX: usize = 800;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
@@ -108,11 +110,13 @@ impl ReconcileError {
         )
     }
 
-    /// Whether the Secret of `spec.tls` is missing or incomplete.
+    /// Whether the Secret of `spec.tls` is missing, incomplete or unusable.
     fn is_of_provided_ca(&self) -> bool {
         matches!(
             self,
-            ReconcileError::Secrets(SecretsError::Missing(_) | SecretsError::Incomplete { .. })
+            ReconcileError::Secrets(
+                SecretsError::Missing(_) | SecretsError::Incomplete { .. } | SecretsError::Tls(_)
+            )
         )
     }
 
@@ -151,6 +155,7 @@ struct Observation<A> {
     kubernetes: Kubernetes,
     observed: ObservedState,
     report: Option<ClusterReport>,
+    diagnosis: Option<Diagnosis>,
     admin: Option<A>,
 }
 
@@ -220,25 +225,51 @@ impl<C: Connect> Reconciler<C> {
     /// Runs all steps that are possible now. Returns the time until the next reconciliation.
     pub async fn reconcile(
         &self,
+        stored: &StoredCluster,
+        objects: &Objects,
+    ) -> Result<Duration, ReconcileError> {
+        // The garbage collector does the deletion.
+        if stored.metadata.deletion_timestamp.is_some() {
+            return Ok(IDLE);
+        }
+        let valid = stored.valid(objects);
+        let mistake = match valid.and_then(|cluster| self.with_valid_config(cluster)) {
+            Ok(cluster) => return self.reconcile_spec(&cluster, None, objects).await,
+            Err(mistake) => mistake.chars().take(MISTAKE_MAX).collect::<String>(),
+        };
+        let mistake = format!("the spec is not applied: {mistake}");
+        let before = stored.status.clone().unwrap_or_default();
+        if before.conditions.iter().all(|one| one.message != mistake) {
+            self.events.warning(stored, "InvalidSpec", &mistake).await;
+        }
+        if let Some(cluster) = stored.last_valid() {
+            return self.reconcile_spec(&cluster, Some(&mistake), objects).await;
+        }
+        let status = status::invalid(stored.metadata.generation, &mistake, &before);
+        self.patch_status(stored, &before, &status).await?;
+        Ok(IDLE)
+    }
+
+    /// Returns the ImCluster if TOML can express its `spec.config`.
+    fn with_valid_config(&self, cluster: ImCluster) -> Result<ImCluster, String> {
+        let (namespace, name) = key(&cluster);
+        let target = resolve::target(&cluster, &self.images, &[], None);
+        let files = config::files(&context(&cluster, &name, &namespace, &target));
+        files.map_err(|error| format!("spec.config: {error}"))?;
+        Ok(cluster)
+    }
+
+    /// With a `mistake`, `cluster` has the last valid spec in place of its own.
+    async fn reconcile_spec(
+        &self,
         cluster: &ImCluster,
+        mistake: Option<&str>,
         objects: &Objects,
     ) -> Result<Duration, ReconcileError> {
         let name = cluster.name_any();
         let namespace = cluster.namespace().unwrap_or_default();
         let cache = self.cache(&namespace, &name);
         let mut cache = cache.lock().await;
-        // The garbage collector does the deletion.
-        if cluster.meta().deletion_timestamp.is_some() {
-            return Ok(IDLE);
-        }
-        let broken = validate(cluster);
-        if !broken.is_empty() {
-            let broken: Vec<String> = broken.iter().map(ToString::to_string).collect();
-            self.rollouts.end(&(namespace, name));
-            self.report_invalid_spec(cluster, &broken.join("; "))
-                .await?;
-            return Ok(IDLE);
-        }
         // The ImCluster is about to be deleted, too. A watch reports that.
         if cache.namespace_ends.is_some() && cache.namespace_ends == cluster.uid() {
             return Ok(IDLE);
@@ -252,14 +283,7 @@ impl<C: Connect> Reconciler<C> {
         let observation = self.observe(cluster, objects, &cache).await;
         let target = self.target(cluster, &observation);
         let context = context(cluster, &name, &namespace, &target);
-        let files = match config::files(&context) {
-            Ok(files) => files,
-            Err(error) => {
-                self.report_invalid_spec(cluster, &format!("spec.config: {error}"))
-                    .await?;
-                return Ok(IDLE);
-            }
-        };
+        let files = config::files(&context)?;
         let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
         let (observed, kubernetes) = (&observation.observed, &observation.kubernetes);
         let update_pending =
@@ -275,16 +299,30 @@ impl<C: Connect> Reconciler<C> {
             let note = "a new member found no better place; the next attempt is in 6 hours";
             self.events.warning(cluster, "RepairPostponed", note).await;
         }
-        if observed.cluster_made.is_none() {
-            // A restored cluster has a new one.
+        if observed.cluster_made.is_none() || observed.cluster.is_err() {
+            // A restored cluster has a new one, and a withdrawn restore needs the old one again.
             cache.join_token = None;
         }
         let mut planned = plan(&desired, observed);
         if !planned.is_empty() && !desired.paused {
-            let states = (&desired, observed);
-            let preflight = self.preflight(&context, &files, states, kubernetes, &mut cache);
-            desired.preflight = preflight.await;
+            // The invalid spec may be an attempt to withdraw the rollout or the restore.
+            let is_changing =
+                observed.is_replaced || members.all.iter().any(|one| one.outdated(&desired));
+            desired.preflight = match mistake.filter(|_| is_changing) {
+                Some(mistake) => Preflight::Failed(mistake.to_owned()),
+                None => {
+                    let states = (&desired, observed);
+                    let preflight =
+                        self.preflight(&context, &files, states, kubernetes, &mut cache);
+                    preflight.await
+                }
+            };
             planned = plan(&desired, observed);
+        }
+        if mistake.is_some() {
+            // A restore cannot be withdrawn after this step.
+            let steps = &mut planned.steps;
+            steps.retain(|step| !matches!(step, Step::CompleteRestore { .. }));
         }
         // Also while the cluster is paused: it can be deleted then.
         let owners = self.update_owners(cluster, objects, &mut cache).await;
@@ -310,7 +348,18 @@ impl<C: Connect> Reconciler<C> {
             return Ok(IDLE);
         }
         let is_settled = planned.is_empty();
-        let after = if is_settled { IDLE } else { BUSY };
+        let diagnosis = observation.diagnosis.as_ref();
+        // No watch reports the end of an election.
+        let is_available = diagnosis.is_some_and(|one| one.is_available);
+        let after = if is_settled && is_available {
+            IDLE
+        } else {
+            BUSY
+        };
+        let invalid = mistake.map(|mistake| Failure {
+            reason: "InvalidSpec",
+            message: mistake.to_owned(),
+        });
         let mut certificates = cache.certificates.clone();
         if let Some(rotation) = cache.rotation.as_ref().filter(|_| !desired.paused) {
             planned.rotates(&rotation.blocker);
@@ -336,7 +385,11 @@ impl<C: Connect> Reconciler<C> {
                 .and_then(|id| backups::summary(id, &objects.backups, cache.archived_since)),
             certificates,
             deletion_policy,
-            failure: result.as_ref().err().map(ReconcileError::failure),
+            diagnosis,
+            cold_store: specs::cold_store(cluster, kubernetes),
+            valid_spec: json!(cluster.spec).to_string(),
+            good_spec: specs::next_good(&context, &desired, observed),
+            failure: invalid.or_else(|| result.as_ref().err().map(ReconcileError::failure)),
         };
         self.write_status(cluster, &facts).await?;
         // This rollout stops no member, so another one may have its turn. One that has broken its
@@ -363,12 +416,15 @@ impl<C: Connect> Reconciler<C> {
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
         let mut planned = planned.clone();
+        let set = &observation.kubernetes.selection.active;
         let conflict = self
-            .skip_conflicting_members(context, files, &mut planned)
+            .skip_conflicting_members(context, files, set, &mut planned)
             .await?;
         let mut members = observation.kubernetes.members();
         let is_new = members.is_empty();
         members.extend(planned.created_pods());
+        // These members get their certificates all the same: the preflight Pod needs one.
+        steps::skip_unchecked_members(context.cluster, (desired, observation), &mut planned);
         let members: Vec<MemberName> = members.into_iter().collect();
         let ca = cache.credentials.as_ref().map(|one| one.ca.clone());
         let inputs = ObjectInputs {
@@ -442,7 +498,7 @@ impl<C: Connect> Reconciler<C> {
             cluster: &name,
             namespace: &namespace,
         };
-        let mut admin = None;
+        let (mut admin, mut diagnosis) = (None, None);
         let mut report = Err("the certificates are not issued yet".to_owned());
         if let Some(credentials) = &cache.credentials {
             match self
@@ -453,19 +509,32 @@ impl<C: Connect> Reconciler<C> {
                 Ok(connected) => {
                     // The plan decides which members restart. Asking for all of them is cheap.
                     let members = kubernetes.members();
-                    let answer = connected.observe(&addresses, &members).await;
+                    // The diagnosis needs no quorum, so it may succeed alone.
+                    let answer = connected.observe(&addresses, &members);
+                    let (answer, diagnosed) = join(answer, connected.diagnose()).await;
+                    diagnosis = diagnosed.ok();
                     report = answer.map_err(|error| error.to_string());
                     admin = Some(connected);
                 }
                 Err(error) => report = Err(error.to_string()),
             }
         }
-        let answered = report.as_ref().ok().map(|report| &report.cluster.id);
-        let (cluster_made, is_replaced) = observe::identify(cluster, &kubernetes, answered);
+        let selection = &kubernetes.selection;
+        let answered = report.as_ref().ok().map(|one| one.cluster.id.clone());
+        let cluster_made = selection.cluster_made(answered.as_deref());
+        let other_cluster = answered.filter(|id| selection.rejects(id));
+        if let Some(other) = &other_cluster {
+            // Nothing of that cluster may reach the status, the claims or the join token.
+            report = Err(format!("the members belong to another cluster, {other}"));
+            (admin, diagnosis) = (None, None);
+        }
         let observed = ObservedState {
             now_s: now_s(),
             cluster_made,
-            is_replaced,
+            is_replaced: selection.is_replaced,
+            replacing: selection.replacing.clone(),
+            other_cluster,
+            inactive: kubernetes.inactive.clone(),
             claims: kubernetes.claims.clone(),
             warm: kubernetes.warm.clone(),
             pods: kubernetes.pods.clone(),
@@ -479,6 +548,7 @@ impl<C: Connect> Reconciler<C> {
             kubernetes,
             observed,
             report: report.ok(),
+            diagnosis,
             admin,
         }
     }
@@ -488,21 +558,6 @@ impl<C: Connect> Reconciler<C> {
             true => Ok(()),
             false => Err(ReconcileError::NotLeading),
         }
-    }
-
-    /// Reports an invalid spec in the status. It was stored before a rule existed, or the API
-    /// server cannot check the rule.
-    async fn report_invalid_spec(
-        &self,
-        cluster: &ImCluster,
-        broken: &str,
-    ) -> Result<(), ReconcileError> {
-        let before = cluster.status.clone().unwrap_or_default();
-        let status = status::invalid(cluster.meta().generation, broken, &before);
-        if status != before {
-            self.events.warning(cluster, "InvalidSpec", broken).await;
-        }
-        self.patch_status(cluster, &before, &status).await
     }
 
     async fn write_status(
@@ -517,7 +572,7 @@ impl<C: Connect> Reconciler<C> {
 
     async fn patch_status(
         &self,
-        cluster: &ImCluster,
+        cluster: &impl ResourceExt,
         before: &ImClusterStatus,
         status: &ImClusterStatus,
     ) -> Result<(), ReconcileError> {
@@ -526,7 +581,7 @@ impl<C: Connect> Reconciler<C> {
         }
         self.must_lead()?;
         let namespace = cluster.namespace().unwrap_or_default();
-        let clusters: Api<ImCluster> = Api::namespaced(self.client.clone(), &namespace);
+        let clusters: Api<StoredCluster> = Api::namespaced(self.client.clone(), &namespace);
         let body = json!({
             "apiVersion": ImCluster::api_version(&()),
             "kind": ImCluster::kind(&()),

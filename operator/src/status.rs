@@ -4,14 +4,15 @@
 //! * Ready is true only for the generation that the plan was made for, and only if that plan is
 //!   empty.
 //! * The status changes only if the observed state changes. Times change only with a condition's
-//!   status.
+//!   status, and with the texts of [`problems`].
+//! * Available is true only with a diagnosis from this reconciliation.
 
 use std::collections::BTreeSet;
 
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{
     BackupsStatus, CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus,
-    OperationStatus, OperationType,
+    OperationStatus, OperationType, ProblemSeverity, ProblemStatus,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::versions::Release;
@@ -25,12 +26,13 @@ use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
 use crate::conditions::{ConditionState, condition_state, with_times};
 use crate::observe::Kubernetes;
+use crate::problems::{self, Diagnosis};
 use crate::resolve::Target;
 
 /// Reason of the conditions of a standby.
 const STANDBY: &str = "Standby";
 /// The reasons of `Ready` that end only when a user acts.
-const STALLING: [&str; 8] = [
+const STALLING: [&str; 9] = [
     "InvalidSpec",
     "MissingApi",
     "NameConflict",
@@ -39,6 +41,7 @@ const STALLING: [&str; 8] = [
     "CanaryFailed",
     "UnsupportedUpgrade",
     "DataLost",
+    "QuorumLost",
 ];
 
 pub struct Facts<'a> {
@@ -58,6 +61,11 @@ pub struct Facts<'a> {
     pub certificates: Option<CertificateStatus>,
     /// The deletion policy that the owner references now implement, if it is known.
     pub deletion_policy: Option<DeletionPolicy>,
+    pub diagnosis: Option<&'a Diagnosis>,
+    pub cold_store: Option<String>,
+    /// The last valid and the last good spec, as JSON.
+    pub valid_spec: String,
+    pub good_spec: Option<String>,
     pub failure: Option<Failure>,
 }
 
@@ -79,6 +87,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         .running
         .iter()
         .min_by_key(|(version, _)| Release::parse(version));
+    let (problems, problems_time) = problems::for_status(facts.diagnosis, before, &facts.now);
     ImClusterStatus {
         observed_generation: facts.generation,
         selector: format!("{CLUSTER_LABEL}={}", facts.name),
@@ -88,7 +97,12 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .staying()
             .filter(|member| member.pod.is_some() && !member.outdated(facts.desired))
             .count() as u32,
-        cluster_id: facts.observed.cluster_made.clone(),
+        // The old ID stays during a restore in place, so that the spec may go back to that cluster.
+        cluster_id: facts
+            .observed
+            .replacing
+            .clone()
+            .or_else(|| facts.observed.cluster_made.clone()),
         current_version: oldest
             .map(|(version, _)| version.clone())
             .or_else(|| before.current_version.clone()),
@@ -104,10 +118,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             "{}:{CLIENT_PORT}",
             names::host(&names::client_service(facts.name), facts.namespace)
         )),
-        shards: facts
-            .cluster
-            .map(|report| report.shards.clone())
-            .or_else(|| before.shards.clone()),
+        shards: facts.cluster.map(|report| report.shards.clone()),
         operation: operation(facts.plan),
         members: members
             .all
@@ -126,11 +137,16 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .clone()
             .or_else(|| before.certificates.clone()),
         deletion_policy: facts.deletion_policy.or(before.deletion_policy),
-        conditions: conditions(facts, &members, &before.conditions),
+        cold_store: facts.cold_store.clone(),
+        last_valid_spec: Some(facts.valid_spec.clone()),
+        last_good_spec: facts.good_spec.clone(),
+        conditions: conditions(facts, &members, &problems, &before.conditions),
+        problems,
+        problems_time,
     }
 }
 
-/// Status of an ImCluster with an invalid spec. The operator does not act on such a spec.
+/// Status of an ImCluster that has never had a valid spec. The operator does not act on it.
 pub fn invalid(generation: Option<i64>, text: &str, before: &ImClusterStatus) -> ImClusterStatus {
     let mut status = before.clone();
     let now = Time(k8s_openapi::jiff::Timestamp::now());
@@ -238,12 +254,17 @@ fn with_last_known_node(member: MemberStatus, before: &[MemberStatus]) -> Member
     }
 }
 
-fn conditions(facts: &Facts<'_>, members: &Members<'_>, before: &[Condition]) -> Vec<Condition> {
+fn conditions(
+    facts: &Facts<'_>,
+    members: &Members<'_>,
+    problems: &[ProblemStatus],
+    before: &[Condition],
+) -> Vec<Condition> {
     let states = with_kstatus(ready(facts)).into_iter().chain([
-        available(facts),
+        available(facts, problems),
         progressing(facts),
-        degraded(facts, members),
-        shards_healthy(facts),
+        degraded(facts, members, problems),
+        shards_healthy(facts, problems),
         spread(facts, members),
         update_pending(facts),
     ]);
@@ -344,11 +365,11 @@ fn stands_by<'a>(facts: &Facts<'a>) -> Option<&'a str> {
 /// Priority of a blocker in the status; the lowest number is shown.
 fn weight(kind: BlockerKind) -> u32 {
     match kind {
-        BlockerKind::Paused | BlockerKind::DataLost => 0,
+        BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
         BlockerKind::UnsupportedUpgrade => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
-        BlockerKind::ClusterUnreachable => 4,
+        BlockerKind::ClusterUnreachable | BlockerKind::Restoring => 4,
         BlockerKind::Starting => 5,
         BlockerKind::ReplacementLimitReached => 6,
         BlockerKind::RolloutPaused => 7,
@@ -362,19 +383,24 @@ fn weight(kind: BlockerKind) -> u32 {
     }
 }
 
-fn available(facts: &Facts<'_>) -> ConditionState {
-    match (&facts.observed.cluster, facts.cluster) {
+fn available(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
+    let is_available = facts.diagnosis.is_some_and(|one| one.is_available);
+    let outage = problems.first().filter(|_| !is_available);
+    match (&facts.observed.cluster, outage) {
         (Err(reason), _) if facts.desired.stands_by(facts.observed) => {
             condition_state("Available", false, STANDBY, reason.clone())
+        }
+        (_, Some(outage)) => {
+            condition_state("Available", false, &outage.kind, problems::describe(outage))
         }
         (Err(reason), _) => {
             condition_state("Available", false, "ClusterUnreachable", reason.clone())
         }
-        (Ok(cluster), _) if cluster.leaderless > 0 => condition_state(
+        _ if !is_available => condition_state(
             "Available",
             false,
-            "NoLeader",
-            format!("{} shards have no leader", cluster.leaderless),
+            "NoDiagnosis",
+            "no member has confirmed that all shards have a quorum",
         ),
         // A sidecar can keep a Pod out of the Service, although its node runs.
         _ if (facts.observed.pods.values()).all(|pod| pod.ready_since_s.is_none()) => {
@@ -385,7 +411,7 @@ fn available(facts: &Facts<'_>) -> ConditionState {
                 "the Service for clients has no ready Pod",
             )
         }
-        (Ok(_), _) => condition_state("Available", true, "Serving", "all shards have a leader"),
+        (Ok(_), _) => condition_state("Available", true, "Serving", "all shards have a quorum"),
     }
 }
 
@@ -401,7 +427,14 @@ fn progressing(facts: &Facts<'_>) -> ConditionState {
     }
 }
 
-fn degraded(facts: &Facts<'_>, members: &Members<'_>) -> ConditionState {
+fn degraded(
+    facts: &Facts<'_>,
+    members: &Members<'_>,
+    problems: &[ProblemStatus],
+) -> ConditionState {
+    let problem = problems
+        .iter()
+        .find(|one| one.severity != ProblemSeverity::Info);
     let failed = facts.failure.iter().map(|one| one.message.clone());
     let missing = members
         .staying()
@@ -411,7 +444,14 @@ fn degraded(facts: &Facts<'_>, members: &Members<'_>) -> ConditionState {
         .leaving()
         .filter(|member| member.disposition == MemberDisposition::Lost)
         .map(|member| format!("{} is lost", member.name));
-    let all: Vec<String> = failed.chain(missing).chain(lost).collect();
+    let down: Vec<String> = missing.chain(lost).collect();
+    let reason = match (problem, &facts.failure) {
+        (Some(problem), _) => problem.kind.as_str(),
+        (None, Some(failure)) if down.is_empty() => failure.reason,
+        (None, _) => "MembersNotServing",
+    };
+    let first = problem.map(problems::describe).into_iter();
+    let all: Vec<String> = first.chain(failed).chain(down).collect();
     match all.is_empty() {
         true => condition_state(
             "Degraded",
@@ -419,11 +459,16 @@ fn degraded(facts: &Facts<'_>, members: &Members<'_>) -> ConditionState {
             "AllMembersServing",
             "all members are serving",
         ),
-        false => condition_state("Degraded", true, "MembersNotServing", all.join("; ")),
+        false => condition_state("Degraded", true, reason, all.join("; ")),
     }
 }
 
-fn shards_healthy(facts: &Facts<'_>) -> ConditionState {
+fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
+    // A replica on a disk that hangs still answers, and may not lag.
+    if let Some(problem) = problems.iter().find(|one| !one.shard_ids.is_empty()) {
+        let message = problems::describe(problem);
+        return condition_state("ShardsHealthy", false, &problem.kind, message);
+    }
     match facts.cluster.map(|report| &report.shards) {
         None if facts.desired.stands_by(facts.observed) => {
             condition_state("ShardsHealthy", false, STANDBY, "a standby has no shards")

@@ -4,15 +4,16 @@
 //! A cache has only the fields that the operator reads. A whole Kubernetes node, with its list of
 //! images, is ten times as large.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use carillon_crds::limits::SPEC_BYTES_MAX;
 use futures_util::StreamExt;
 use k8s_openapi::api::core::v1::{
-    Container, Node, NodeCondition, NodeSpec, NodeStatus, Pod, PodSpec,
+    Container, Node, NodeCondition, NodeSpec, NodeStatus, PersistentVolumeClaim, Pod, PodSpec,
 };
-use kube::api::ObjectMeta;
+use kube::api::{ListParams, ObjectMeta};
 use kube::core::{DynamicObject, PartialObjectMeta};
 use kube::runtime::WatchStreamExt;
 use kube::runtime::reflector::store::Writer;
@@ -21,14 +22,25 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
-use crate::build::CLUSTER_LABEL;
 use crate::build::kinds::Kind;
+use crate::build::{CLUSTER_LABEL, NODE_CONTAINER, SPEC_ANNOTATION};
 use crate::known::ObjectVersions;
 use crate::queue::{Key, key};
 use crate::telemetry::Telemetry;
 
-/// Number of objects in one page of a list. Only one page has whole objects at a time.
-const PAGE_OBJECTS: u32 = 100;
+/// Number of objects in one page of a list. Only one page has whole objects at a time, and each
+/// may have a megabyte.
+const PAGE_OBJECTS: u32 = 20;
+/// Prefixes of the labels and annotations that the operator reads.
+const KEY_PREFIXES: [&str; 3] = [
+    "carillon.dev/",
+    "app.kubernetes.io/",
+    "volume.kubernetes.io/",
+];
+/// Maximum number of labels, and of annotations, that the operator keeps of one object.
+const KEYS_MAX: usize = 32;
+/// Maximum length of their values in bytes, except for a spec.
+const VALUE_BYTES_MAX: usize = 1_024;
 
 /// Selects all objects of a kind.
 pub fn all() -> watcher::Config {
@@ -38,6 +50,56 @@ pub fn all() -> watcher::Config {
 /// Selects the objects of ImClusters.
 pub fn ours() -> watcher::Config {
     all().labels(CLUSTER_LABEL)
+}
+
+/// Reads the objects with the label of an ImCluster from the API server, trimmed as in a cache.
+pub async fn list<K>(
+    api: &Api<K>,
+    cluster: &str,
+    trim: fn(&mut K),
+) -> Result<Vec<K>, Box<kube::Error>>
+where
+    K: Resource + Clone + Debug + DeserializeOwned,
+{
+    let selector = format!("{CLUSTER_LABEL}={cluster}");
+    let mut params = ListParams::default().labels(&selector).limit(PAGE_OBJECTS);
+    let mut all = Vec::new();
+    loop {
+        let mut page = api.list(&params).await.map_err(Box::new)?;
+        page.items.iter_mut().for_each(trim);
+        all.append(&mut page.items);
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+/// Keeps the labels and the annotations that the operator reads.
+pub fn trim_metadata<K: Resource>(object: &mut K) {
+    let is_read = |(key, value): &(String, String)| {
+        let bytes_max = match key == SPEC_ANNOTATION {
+            // The operator adds defaults and the image.
+            true => 2 * SPEC_BYTES_MAX,
+            false => VALUE_BYTES_MAX,
+        };
+        value.len() <= bytes_max && KEY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    };
+    let trim = |all: BTreeMap<String, String>| -> BTreeMap<String, String> {
+        all.into_iter().filter(is_read).take(KEYS_MAX).collect()
+    };
+    let meta = object.meta_mut();
+    meta.labels = meta.labels.take().map(trim);
+    meta.annotations = meta.annotations.take().map(trim);
+    meta.finalizers = None;
+}
+
+/// Removes the parts of a claim that can have any size.
+pub fn trim_claim(claim: &mut PersistentVolumeClaim) {
+    trim_metadata(claim);
+    if let Some(spec) = &mut claim.spec {
+        spec.selector = None;
+    }
 }
 
 /// Keeps the labels, the taints and the readiness of a Kubernetes node.
@@ -67,16 +129,21 @@ pub fn trim_host(host: &mut Node) {
     };
 }
 
-/// Keeps the Kubernetes node, the images and the ConfigMaps of a Pod's spec.
+/// Keeps the Kubernetes node, the node's image and its ConfigMap of a Pod's spec.
 pub fn trim_pod(pod: &mut Pod) {
+    trim_metadata(pod);
     let spec = pod.spec.take().unwrap_or_default();
-    let containers = spec.containers.iter().map(|one| Container {
+    let node = spec
+        .containers
+        .iter()
+        .filter(|one| one.name == NODE_CONTAINER);
+    let containers = node.map(|one| Container {
         name: one.name.clone(),
         image: one.image.clone(),
         ..Container::default()
     });
     let volumes = spec.volumes.iter().flatten();
-    let config_maps = volumes.filter(|volume| volume.config_map.is_some());
+    let config_maps = volumes.filter(|volume| volume.name == "config");
     pod.spec = Some(PodSpec {
         node_name: spec.node_name.clone(),
         containers: containers.collect(),

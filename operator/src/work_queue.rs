@@ -56,8 +56,11 @@ impl WorkQueue {
             while may_start() && running.len() < concurrent_max {
                 // The lock keeps a watch from reporting the resource before its entry is removed.
                 let mut queue = self.queue();
-                let Some(key) = queue.take(Instant::now()) else {
-                    wake_at = queue.next_due().map_or(wake_at, |due| due.min(wake_at));
+                let free_slots = concurrent_max - running.len();
+                let Some(key) = queue.take(Instant::now(), free_slots) else {
+                    wake_at = queue
+                        .next_due(free_slots)
+                        .map_or(wake_at, |due| due.min(wake_at));
                     break;
                 };
                 match begin(&key) {

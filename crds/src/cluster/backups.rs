@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::schema::{DURATION_PATTERN, STORE_PATTERN};
-use super::security::SecretRef;
+use super::security::{SecretKey, SecretRef};
 
 /// Access to the object stores of backups, for ImBackups and spec.restore. If unset,
 /// the nodes use the settings of spec.cold, or the identity of the Pods. A change restarts the
@@ -26,6 +26,9 @@ pub struct Backups {
     /// Secret with the credentials, as in spec.cold.secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
+    /// Private CAs of the store, in PEM. The nodes also trust the public ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<SecretKey>,
     /// Continuous archive of the Raft logs, for point-in-time recovery. If unset, you can only
     /// restore the backups that you create.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,16 +74,11 @@ pub(super) const RESTORE_CHANGE_RULE: &str = concat!(
     " : !has(oldSelf.spec.restore))",
     " || (has(oldSelf.status) && has(oldSelf.status.clusterId)",
     // The cluster exists, and it is confirmed.
-    " ? (has(self.spec.restore) && has(self.spec.restore.replacesCluster)",
+    " && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster)",
     " && self.spec.restore.replacesCluster == oldSelf.status.clusterId)",
-    // Or it is removed or set back, before the operator has deleted anything.
-    " || (!(has(oldSelf.status.operation) && oldSelf.status.operation.type == 'Restoring')",
-    " && (!has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster)",
+    // Or it is removed, or set back before the restored cluster serves.
+    " || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster)",
     " && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)))",
-    // A restore in place has not succeeded, and gets another backup.
-    " : has(self.spec.restore) && has(self.spec.restore.replacesCluster)",
-    " && has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster)",
-    " && self.spec.restore.replacesCluster == oldSelf.spec.restore.replacesCluster)",
 );
 
 /// The backup from which the cluster starts. The nodes are ready once they have restored all of it.
@@ -115,9 +113,10 @@ pub struct Restore {
         length(max = 30)
     )]
     pub target_time: Option<String>,
-    /// Confirms a restore in place: the value of status.clusterId. The operator checks that the
-    /// backup exists, DELETES ALL VOLUMES of the cluster with this ID, and restores the backup. The
-    /// result has a new ID, so this happens once.
+    /// Confirms a restore in place: the value of status.clusterId. The operator verifies the
+    /// backup, and restores it on new volumes. When they serve, it DELETES ALL VOLUMES of the
+    /// cluster with this ID. Until then you can set spec.restore back. The result has a new ID, so
+    /// this happens once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub replaces_cluster: Option<String>,

@@ -5,16 +5,24 @@ use kube::core::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::schema::DURATION_PATTERN;
-use super::security::SecretRef;
+use super::security::{SecretKey, SecretRef};
 use crate::quantity::SIZE_PATTERN;
 
-/// Moves old messages from the nodes' volumes to an object store. Clients read them as before. You
-/// cannot remove this section later: the store has the only copy of these messages. A change
-/// restarts the nodes one by one.
+/// When `spec.cold.store` may change, as a rule of the whole object.
+pub(super) const COLD_CHANGE_RULE: &str = concat!(
+    // No member has used a store.
+    "!has(oldSelf.status) || !has(oldSelf.status.coldStore) || (has(self.spec.cold)",
+    // It is that store.
+    " ? self.spec.cold.store == oldSelf.status.coldStore",
+    // Or it is the same: the spec may have changed before the status.
+    " || (has(oldSelf.spec.cold) && self.spec.cold.store == oldSelf.spec.cold.store)",
+    " : !has(oldSelf.spec.cold))",
+);
+
+/// Moves old messages from the nodes' volumes to an object store. Clients read them as before. Once
+/// a member uses the store (status.coldStore), you can neither change nor remove it: it has the only
+/// copy of these messages. A change restarts the nodes one by one.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(
-    validation = Rule::new("self.store == oldSelf.store").message("spec.cold.store cannot be changed: it has the only copy of old messages")
-)]
 #[serde(rename_all = "camelCase")]
 pub struct ColdTier {
     /// Bucket and prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
@@ -33,10 +41,13 @@ pub struct ColdTier {
     pub endpoint: Option<String>,
     /// Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
     /// AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
-    /// AZURE_STORAGE_ACCOUNT_KEY. Nodes read changed credentials when they restart. If unset, the
+    /// AZURE_STORAGE_ACCOUNT_KEY. The nodes use changed keys without a restart. If unset, the
     /// Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
+    /// Private CAs of the store, in PEM. The nodes also trust the public ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<SecretKey>,
     /// Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl
     /// (default 720h).
     #[serde(default = "offload_after_default")]

@@ -5,7 +5,7 @@ use kube::core::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::schema::DURATION_PATTERN;
-use super::security::SecretRef;
+use super::security::{SecretKey, SecretRef};
 use crate::quantity::SIZE_PATTERN;
 
 /// Lets clients upload files and refer to them in messages. Clients transfer the files directly to
@@ -32,11 +32,14 @@ pub struct Media {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^https?://[^\s]+$"), length(max = 2048))]
     pub endpoint: Option<String>,
-    /// Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Nodes read changed keys
-    /// when they restart. If unset, the Pods use the identity of their ServiceAccount, which has
+    /// Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. The nodes use changed keys
+    /// without a restart. If unset, the Pods use the identity of their ServiceAccount, which has
     /// the name of the ImCluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
+    /// Private CAs of the store, in PEM. The nodes also trust the public ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<SecretKey>,
     /// Maximum size of a file, up to 5Gi.
     #[serde(default = "max_upload_size_default")]
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]

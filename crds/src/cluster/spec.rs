@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::{Backups, RESTORE_CHANGE_RULE, Restore};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
-use super::cold::ColdTier;
+use super::cold::{COLD_CHANGE_RULE, ColdTier};
 use super::media::Media;
 use super::pod_template::PodTemplate;
 use super::schema::yes;
@@ -48,14 +48,14 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new(format!("size(self.metadata.name) <= {NAME_BYTES_MAX} && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")).message("metadata.name must be at most 40 lower-case letters, digits and '-', and begin with a letter: Services are named after it"),
     validation = Rule::new("!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + '-ca'").message("spec.tls.secret.name must not be the name of the ImCluster and -ca: the operator stores its own CA there"),
     validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the ImCluster, '-' and a number"),
-    validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster, and cannot be withdrawn once it runs"),
+    validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves"),
+    validation = Rule::new(COLD_CHANGE_RULE).message("spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages"),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
 #[x_kube(
     validation = Rule::new("self.nodes >= self.replicationFactor").message("spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node"),
     validation = Rule::new("self.replicationFactor == oldSelf.replicationFactor").message("spec.replicationFactor cannot be changed after the cluster is created"),
-    validation = Rule::new("has(self.cold) || !has(oldSelf.cold)").message("spec.cold cannot be removed: the store has the only copy of old messages"),
     validation = Rule::new("has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)").message("spec.shards cannot be changed: it is the initial number; the cluster splits and merges shards automatically, and so does 'carillon admin'")
 )]
 #[serde(rename_all = "camelCase")]

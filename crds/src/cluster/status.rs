@@ -27,7 +27,8 @@ pub struct ImClusterStatus {
     /// Number of members whose Pod matches the spec.
     #[serde(default)]
     pub updated_nodes: u32,
-    /// ID of the cluster. Once it is set, the operator never creates a second cluster.
+    /// ID of the cluster. Once it is set, only a restore in place changes it, when the restored
+    /// cluster serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// Release that all nodes run. During a rollout: the oldest one. If no node runs: the last one.
@@ -46,9 +47,17 @@ pub struct ImClusterStatus {
     /// Address for clients inside the Kubernetes cluster, host:port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_address: Option<String>,
-    /// Shards, at the last successful query.
+    /// Shards. Unset while the cluster does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardsStatus>,
+    /// What the nodes report as wrong, as in 'carillon admin status': at most 16 problems, outages
+    /// first. Unset also while no member answers; the condition Available is False then.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<ProblemStatus>,
+    /// When the nodes wrote the messages of the problems. While the problems stay the same, the
+    /// operator renews their messages every 5 minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problems_time: Option<Time>,
     /// Current operation, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
@@ -73,10 +82,22 @@ pub struct ImClusterStatus {
     /// The deletion policy that is in effect. It follows spec.deletionPolicy within seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_policy: Option<DeletionPolicy>,
-    /// Ready: everything matches the spec. Available: the cluster serves clients. Progressing: a
-    /// change is in progress. Degraded: something is missing or needs your action. Reconciling and
-    /// Stalled are for GitOps tools. The others are ShardsHealthy, Spread, UpdatePending,
-    /// UpgradeBlocked, StorageResizing, CertificatesValid and Paused.
+    /// Store of the cold tier, once a member has used it. spec.cold.store cannot change after that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub cold_store: Option<String>,
+    /// The last valid spec, as JSON. The operator uses it while the spec is invalid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_valid_spec: Option<String>,
+    /// The last spec that a ready member has run, as JSON. New Pods get it until a newer spec has
+    /// passed the preflight.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_good_spec: Option<String>,
+    /// Ready: everything matches the spec. Available: each shard has just shown a quorum.
+    /// Progressing: a change is in progress. Degraded: a member is missing, or there is a problem
+    /// that is more severe than Info. Reconciling and Stalled are for GitOps tools. The others are
+    /// ShardsHealthy, Spread, UpdatePending, UpgradeBlocked, StorageResizing, CertificatesValid and
+    /// Paused.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -94,6 +115,36 @@ pub struct BackupsStatus {
     /// Its point in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_success_time: Option<Time>,
+}
+
+/// Something that is wrong with the cluster.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ProblemStatus {
+    /// Kind of problem, such as NodeDown. Its alert has this name after Carillon.
+    pub kind: String,
+    /// Info: nothing has failed. Warning: redundancy is reduced, or background work fails.
+    /// Critical: clients fail, or data is at risk.
+    pub severity: ProblemSeverity,
+    /// The first 16 nodes that have or cause the problem.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub node_ids: Vec<u64>,
+    /// The first 16 affected shards. 0 is the meta group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shard_ids: Vec<u32>,
+    /// What is wrong, and what the cluster does about it.
+    pub message: String,
+    /// What you can do.
+    pub action: String,
+    /// The runbook, as a path in Carillon's repository.
+    pub runbook: String,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProblemSeverity {
+    Info,
+    Warning,
+    Critical,
 }
 
 /// Number of shards by state.
@@ -153,7 +204,8 @@ pub enum OperationType {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberStatus {
-    /// Name of the Pod. The name of its volume claim is data- and this name.
+    /// Name of the Pod. The name of its volume claim is data- and this name, with a suffix after a
+    /// restore in place.
     pub name: String,
     /// Current state.
     pub state: MemberState,

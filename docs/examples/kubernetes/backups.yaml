@@ -1,4 +1,4 @@
-# A backup each night. The last seven stay, and all of the last 30 days.
+# A verified backup each night. The last seven stay, and all of the last 30 days.
 apiVersion: carillon.dev/v1alpha1
 kind: ImBackupSchedule
 metadata:
@@ -8,6 +8,7 @@ spec:
   store: s3://example-backups/chat
   schedule: 0 3 * * *
   timeZone: Europe/Berlin
+  verify: true
   retention:
     keepLast: 7
     keepWithin: 720h

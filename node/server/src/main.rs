@@ -58,6 +58,11 @@ struct Arguments {
     /// rebuild the data: see "Damaged data" in docs/reliability.md.
     #[arg(long, env = "CARILLON_ACCEPT_DATA_LOSS")]
     accept_data_loss: bool,
+    /// ID of the cluster, once it exists: create no other one
+    ///
+    /// A node of initial_peers with an empty data directory then exits, unless a peer rebuilds it.
+    #[arg(long, value_name = "ID", env = "CARILLON_EXISTING_CLUSTER")]
+    existing_cluster: Option<String>,
     #[command(subcommand)]
     command: Option<Command>,
 }
@@ -108,7 +113,9 @@ fn main() -> anyhow::Result<ExitCode> {
                 true => DamagePolicy::AcceptDataLoss,
                 false => DamagePolicy::Rebuild,
             };
-            let code = run(config, policy).unwrap_or_else(|error| {
+            // The variable of a Pod is empty until the operator knows the ID.
+            let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
+            let code = run(config, policy, existing_cluster).unwrap_or_else(|error| {
                 carillon_base::exit::report_disks();
                 stderr::print(format!("Error: {error:?}"));
                 ExitCode::FAILURE
@@ -168,7 +175,11 @@ fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
 }
 
 /// Runs the node until it receives SIGTERM or SIGINT, or must restart.
-fn run(config: Config, policy: DamagePolicy) -> anyhow::Result<ExitCode> {
+fn run(
+    config: Config,
+    policy: DamagePolicy,
+    existing_cluster: Option<String>,
+) -> anyhow::Result<ExitCode> {
     start_logging(&config.logging)?;
     carillon_node::permissions::set_umask();
     carillon_node::os_limits::raise()?;
@@ -205,7 +216,7 @@ fn run(config: Config, policy: DamagePolicy) -> anyhow::Result<ExitCode> {
                 _ = interrupt.recv() => {}
             }
         };
-        carillon_node::node::run(config, policy, Box::pin(stop)).await
+        carillon_node::node::run(config, policy, existing_cluster, Box::pin(stop)).await
     })?;
     // All acknowledged writes are durable, so remaining tasks can be dropped.
     runtime.shutdown_background();

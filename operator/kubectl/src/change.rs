@@ -85,13 +85,8 @@ pub(super) async fn restore(
 ) -> anyhow::Result<ExitCode> {
     let RestoreArguments { name, backup, .. } = arguments;
     let cluster = connection.cluster(name).await?;
-    // A restore in place that has not succeeded has left no cluster.
-    let unfinished = cluster
-        .spec
-        .restore
-        .and_then(|restore| restore.replaces_cluster);
     let id = cluster.status.and_then(|status| status.cluster_id);
-    let id = id.or(unfinished).ok_or_else(|| {
+    let id = id.ok_or_else(|| {
         let advice = "delete it, and create it again with spec.restore";
         advised(format!("{name} has not been created yet"), advice)
     })?;
@@ -101,14 +96,19 @@ pub(super) async fn restore(
         let status = found
             .status
             .filter(|one| one.phase == BackupPhase::Succeeded)?;
-        Some((found.spec, status.backup?, status.point_in_time?))
+        let ready = status
+            .conditions
+            .into_iter()
+            .find(|one| one.type_ == "Ready");
+        let state = ready.map(|ready| ready.message).unwrap_or_default();
+        Some((found.spec, status.backup?, status.point_in_time?, state))
     });
-    let (source, stored_name, time) = complete.ok_or_else(|| {
+    let (source, stored_name, time, state) = complete.ok_or_else(|| {
         let advice = "choose one from: kubectl get imbackups";
         advised(format!("there is no complete ImBackup {backup}"), advice)
     })?;
     let warning = format!(
-        "This deletes all data of {name}, and restores the data of {} as of {}.",
+        "This replaces all data of {name} by that of {} as of {}: {state}.",
         source.cluster, time.0
     );
     confirm::require(name, arguments.confirm.as_deref(), &warning)?;

@@ -1,4 +1,5 @@
-//! A local port that forwards to a port of any ready member, through the API server.
+//! A local port that forwards to a port of any ready member, through the API server. The
+//! admin port also leads to members that are not ready, if there is no other.
 //!
 //! A task owns the listener and one task for each connection. All of them end when the [`Forward`]
 //! is dropped. Each connection goes to one Pod and closes with it; the next connection goes to
@@ -19,7 +20,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use super::connect::Connection;
-use super::pods::{Choice, no_ready_member, selector, serving};
+use super::pods::{Choice, no_ready_member, reachable, selector};
 use carillon_cli::failure::{advised, because};
 
 /// Maximum number of concurrent connections.
@@ -63,10 +64,11 @@ impl Forward {
         };
         // Report an unusable cluster at once, with the cause.
         let pods = connection.member_pods(cluster).await?;
-        if serving(&pods).is_empty() {
+        let serving = reachable(&pods, port);
+        if serving.is_empty() {
             return Err(no_ready_member(cluster, &pods));
         }
-        if let Err(error) = route.reach(&serving(&pods)).await {
+        if let Err(error) = route.reach(&serving).await {
             return Err(match error {
                 PortForwardError::Kube(error) => {
                     connection.resource_error("get and create", "pods/portforward", error)
@@ -166,7 +168,7 @@ impl PodRoute {
             Ok(Err(error)) => return self.troubled(format!("cannot list the Pods: {error}")),
             Err(_) => return self.troubled("no answer from the API server".to_owned()),
         };
-        let serving = serving(&pods);
+        let serving = reachable(&pods, self.port);
         if serving.is_empty() {
             return self.troubled("no ready member".to_owned());
         }

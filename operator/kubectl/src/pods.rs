@@ -30,9 +30,23 @@ pub(super) fn name(pod: &Pod) -> &str {
 }
 
 /// Returns the Pods that are ready and not terminating.
-pub(super) fn serving(pods: &[Pod]) -> Vec<String> {
+fn serving(pods: &[Pod]) -> Vec<String> {
     let serve = pods.iter().filter(|pod| is_serving(pod));
     serve.map(|pod| name(pod).to_owned()).collect()
+}
+
+/// Returns the Pods that can answer at a port. Without a quorum no member is ready, and its recovery
+/// needs the admin API. A node that waits to join has not passed its startup probe, and has none.
+pub(super) fn reachable(pods: &[Pod], port: u16) -> Vec<String> {
+    let ready = serving(pods);
+    if !ready.is_empty() || port != ADMIN_PORT {
+        return ready;
+    }
+    let live = pods.iter().filter(|pod| {
+        pod.metadata.deletion_timestamp.is_none()
+            && container(pod).is_some_and(|node| node.started == Some(true))
+    });
+    live.map(|pod| name(pod).to_owned()).collect()
 }
 
 fn is_serving(pod: &Pod) -> bool {
@@ -180,6 +194,25 @@ mod tests {
         let unready = json!({"conditions": [{"type": "Ready", "status": "False"}]});
         let pods = [ready("chat-0"), ending, pod("chat-2", unready)];
         assert_eq!(serving(&pods), ["chat-0"]);
+    }
+
+    #[test]
+    fn admin_port_of_a_live_member_is_used_when_none_is_ready() {
+        let running = |name: &str, started: bool| {
+            let node = json!({
+                "name": "node", "image": "", "imageID": "", "ready": false, "restartCount": 0,
+                "started": started,
+            });
+            pod(name, json!({"containerStatuses": [node]}))
+        };
+        let pods = [
+            running("chat-0", false),
+            running("chat-1", true),
+            ready("chat-2"),
+        ];
+        assert_eq!(reachable(&pods, ADMIN_PORT), ["chat-2"]);
+        assert_eq!(reachable(&pods[..2], ADMIN_PORT), ["chat-1"]);
+        assert!(reachable(&pods[..2], CLIENT_PORT).is_empty());
     }
 
     #[test]

@@ -1,12 +1,14 @@
-//! `carillon kubernetes status`: the state of a cluster, its current operation, members with
-//! problems, conditions and the last events.
+//! `carillon kubernetes status`: the state of a cluster, its current operation, its members, its
+//! problems with their runbooks, conditions and the last events.
 //!
 //! The command reads the resource and its events. A pure function decides what to show.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use carillon_crds::ImCluster;
-use carillon_crds::cluster::{Condition, ImClusterStatus, MemberState, MemberStatus};
+use carillon_crds::cluster::{
+    Condition, ImClusterStatus, MemberState, MemberStatus, ProblemSeverity,
+};
 use k8s_openapi::api::events::v1::Event;
 use serde_json::json;
 
@@ -148,7 +150,19 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
 fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String {
     let of = |kind: &str| status.conditions.iter().find(|one| one.type_ == kind);
     if is_ready(cluster) {
-        return paint.good("matches its spec");
+        // A standby is never available.
+        let outage = of("Available").filter(|one| one.status != "True" && one.reason != "Standby");
+        return match (outage, of("Degraded").filter(|one| one.status == "True")) {
+            (Some(one), _) => paint.bad(&format!(
+                "matches its spec, but is unavailable: {}",
+                one.reason
+            )),
+            (None, Some(one)) => paint.warn(&format!(
+                "matches its spec, but is degraded: {}",
+                one.reason
+            )),
+            (None, None) => paint.good("matches its spec"),
+        };
     }
     if status.observed_generation != cluster.metadata.generation {
         return paint.warn("the operator has not observed the last change yet");
@@ -205,16 +219,40 @@ fn state(state: MemberState) -> &'static str {
     }
 }
 
-/// Returns conditions with problems, and the last events.
+/// Returns the problems that the nodes report, each with what to do and its runbook.
+fn problems(status: &ImClusterStatus, now_s: i64, paint: Paint) -> Vec<String> {
+    let Some(time) = &status.problems_time else {
+        return Vec::new();
+    };
+    let age = duration(u64::try_from(now_s - time.0.as_second()).unwrap_or_default());
+    let mut lines = vec![String::new(), format!("problems, as described {age} ago:")];
+    for problem in &status.problems {
+        let kind = printable(&problem.kind);
+        let kind = match problem.severity {
+            ProblemSeverity::Info => kind,
+            ProblemSeverity::Warning => paint.warn(&kind),
+            ProblemSeverity::Critical => paint.bad(&kind),
+        };
+        lines.extend([
+            format!("  {kind}: {}", printable(&problem.message)),
+            format!("    do:  {}", printable(&problem.action)),
+            format!("    see: {}", printable(&problem.runbook)),
+        ]);
+    }
+    lines
+}
+
+/// Returns the problems, conditions of concern, and the last events.
 fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<String> {
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let concern = |one: &&Condition| {
         let is = |(kind, status): &(&str, &str)| one.type_ == *kind && one.status == *status;
         OF_CONCERN.iter().any(is)
     };
-    let mut lines = Vec::new();
-    for one in conditions.filter(concern) {
-        if lines.is_empty() {
+    let status = cluster.status.as_ref();
+    let mut lines = status.map_or_else(Vec::new, |status| problems(status, now_s, paint));
+    for (number, one) in conditions.filter(concern).enumerate() {
+        if number == 0 {
             lines.push(String::new());
         }
         let what = format!("{}={} {}", one.type_, one.status, one.reason);
@@ -317,6 +355,32 @@ mod tests {
         );
         let lines = foot(&cluster, &[], NOW_S, Paint::off());
         assert_eq!(lines, ["", "Ready=False Draining: chat-1 is draining"]);
+    }
+
+    #[test]
+    fn ready_cluster_shows_its_problems_with_their_runbooks() {
+        let mut degraded = condition("Degraded", "True", 2);
+        degraded["reason"] = json!("DiskStalled");
+        let cluster = cluster(json!({
+            "observedGeneration": 2,
+            "problemsTime": "2027-01-15T07:59:00Z",
+            "problems": [{"kind": "DiskStalled", "severity": "Critical", "message": "a disk hangs",
+                          "action": "check it", "runbook": "docs/runbooks/CarillonDiskStalled.md"}],
+            "conditions": [condition("Ready", "True", 2), degraded],
+        }));
+        assert_eq!(
+            head(&cluster, "team", NOW_S, Paint::off())[0],
+            "chat in team: matches its spec, but is degraded: DiskStalled"
+        );
+        assert_eq!(
+            foot(&cluster, &[], NOW_S, Paint::off())[1..5],
+            [
+                "problems, as described 1m 0s ago:",
+                "  DiskStalled: a disk hangs",
+                "    do:  check it",
+                "    see: docs/runbooks/CarillonDiskStalled.md",
+            ]
+        );
     }
 
     #[test]

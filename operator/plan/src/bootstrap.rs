@@ -28,6 +28,23 @@ pub fn clear_ended(observed: &ObservedState, plan: &mut Plan) {
     }
 }
 
+/// Tells the Pods of the bootstrap members that the cluster exists. They keep their configuration,
+/// and would otherwise create a second cluster on emptied volumes.
+pub fn seal(observed: &ObservedState, plan: &mut Plan) {
+    let Some(cluster) = &observed.cluster_made else {
+        return;
+    };
+    for (member, pod) in &observed.pods {
+        if pod.bootstraps && !pod.is_sealed && !pod.terminating {
+            plan.step(Step::SealPod {
+                member: member.clone(),
+                uid: pod.uid.clone(),
+                cluster: cluster.clone(),
+            });
+        }
+    }
+}
+
 /// The bootstrap members create the cluster together. All of them must start once.
 pub fn create_cluster(
     desired: &DesiredState,

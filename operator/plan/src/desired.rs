@@ -50,7 +50,7 @@ pub struct Places {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Preflight {
     Passed,
-    /// The result is not known yet. No running member stops.
+    /// The result is not known yet. No Pod is replaced.
     Running,
     /// With the reason. No Pod is replaced.
     Failed(String),

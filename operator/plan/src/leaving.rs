@@ -247,7 +247,7 @@ fn delete_pod(member: &Member<'_>, plan: &mut Plan) {
 }
 
 /// Deletes the Pod of a member without data; by force if its Kubernetes node is unreachable.
-pub fn end_pod(member: &Member<'_>, pod: &Pod, observed: &ObservedState, plan: &mut Plan) {
+fn end_pod(member: &Member<'_>, pod: &Pod, observed: &ObservedState, plan: &mut Plan) {
     let host = pod.host.as_ref().and_then(|name| observed.hosts.get(name));
     // `bootstrap::clear_ended` deletes Pods whose Kubernetes node no longer exists.
     if host.is_some_and(|host| !host.ready && !host.out_of_service) {

@@ -9,7 +9,9 @@
 //! * A plan makes at most one member unavailable, and none while another member with replicas is
 //!   unavailable (module `rolling_update`).
 //! * A volume is deleted only after it was released. It is released only when the cluster has no
-//!   data on it (module `leaving`). Only a confirmed restore deletes data (module `restore`).
+//!   data on it (module `leaving`). Only a confirmed restore deletes data, once the restored
+//!   cluster serves (module `restore`).
+//! * The members create one cluster. Another ID needs a restore (module `volume_sets`).
 //! * However many volumes others delete, the operator runs at most twice the desired number of
 //!   members for them (module `members`).
 //! * If the observed state matches the desired one, the plan is empty: no steps and no blockers.
@@ -22,6 +24,7 @@
 //! optimizations.
 
 mod bootstrap;
+mod data_loss;
 mod desired;
 mod leaving;
 mod members;
@@ -33,13 +36,15 @@ mod rolling_update;
 mod standby;
 mod steps;
 pub mod versions;
+pub mod volume_sets;
 mod volumes;
 
 pub use desired::{DesiredState, Places, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
-    Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, MemberName, NodeId,
-    NodeObservation, NodeState, ObservedState, Pod, Revision, Uid, Volume, WarmClaim,
+    Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, Inactive,
+    InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Pod, Revision,
+    Uid, Volume, WarmClaim,
 };
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, Start, Step};
 
@@ -55,6 +60,11 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     }
     match &desired.preflight {
         Preflight::Passed => {}
+        Preflight::Running if observed.is_replaced => {
+            let reason = "a Pod reads and verifies all files of the backup";
+            plan.operation(OperationKind::Restoring, None, reason, None);
+            plan.blocker(BlockerKind::PreflightRunning, None, reason);
+        }
         Preflight::Running => {
             let reason = "a Pod checks the new spec";
             plan.operation(OperationKind::RollingUpdate, None, reason, None);
@@ -63,10 +73,20 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         Preflight::Failed(reason) => plan.blocker(BlockerKind::PreflightFailed, None, reason),
     }
     let members = Members::of(desired, observed);
+    bootstrap::seal(observed, &mut plan);
     bootstrap::clear_ended(observed, &mut plan);
     volumes::clear_stale(observed, &mut plan);
     if observed.is_replaced && desired.preflight == Preflight::Passed {
-        restore::delete_members(observed, &members, &mut plan);
+        restore::begin(desired, &mut plan);
+        return plan;
+    }
+    if restore::stop_inactive(desired, observed, &members, &mut plan) {
+        return plan;
+    }
+    restore::clear_inactive(desired, observed, &members, &mut plan);
+    if let Some(old) = &observed.replacing {
+        restore::run(desired, observed, &members, old, &mut plan);
+        volumes::grow(desired, &members, &mut plan);
         return plan;
     }
     volumes::grow(desired, &members, &mut plan);
@@ -86,11 +106,15 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     match &observed.cluster {
         Err(reason) => {
             rolling_update::replace_broken(desired, &members, observed, &mut plan);
-            volumes::report_data_loss(observed, &mut plan);
+            data_loss::report(desired, observed, &members, &mut plan);
             nodes::troubles(&members, &mut plan);
-            plan.blocker(BlockerKind::ClusterUnreachable, None, reason.clone());
+            let reason = format!("{reason}. {}", data_loss::advice(desired));
+            plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
         }
         Ok(cluster) => {
+            if cluster.meta_leader.is_none() {
+                data_loss::report(desired, observed, &members, &mut plan);
+            }
             volumes::mark(desired, &members, cluster, &mut plan);
             nodes::settings(desired, cluster, &mut plan);
             nodes::stale_nodes(&members, cluster, &mut plan);

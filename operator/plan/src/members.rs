@@ -1,9 +1,9 @@
 //! The members, their nodes, and which of them must be removed.
 //!
-//! A member is a name with a volume claim or a Pod. Its node is the first match of: the newest
-//! reachable node at its address, the node that its claim is marked with, and the newest node at
-//! its address. The last one is a guess. It prevents the deletion of data that may belong to the
-//! member, but never marks a node as lost.
+//! A member is a name with a volume claim or a Pod. Its node is the newest one at its address: a
+//! node with damaged data joins again under a new ID, on the same volume. For a claim without a
+//! mark, that is a guess until the node is reachable. It prevents the deletion of data that may
+//! belong to the member, but never marks a node as lost.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -153,7 +153,7 @@ impl<'a> Members<'a> {
             .into_iter()
             .map(|name| {
                 let claim = observed.claims.get(name);
-                let node = cluster.and_then(|cluster| node_of(cluster, name, claim));
+                let node = cluster.and_then(|cluster| node_of(cluster, name));
                 let mut member = Member {
                     name: name.clone(),
                     claim,
@@ -213,20 +213,10 @@ impl<'a> Members<'a> {
     }
 }
 
-fn node_of<'a>(
-    cluster: &'a ClusterObservation,
-    name: &MemberName,
-    claim: Option<&Claim>,
-) -> Option<&'a NodeObservation> {
-    let here = || {
-        let of_name = cluster.nodes.iter();
-        of_name.filter(|node| node.member.as_ref() == Some(name))
-    };
-    let newest_up = here().filter(|node| node.up).max_by_key(|node| node.id);
-    let marked = claim.and_then(|claim| claim.node);
-    newest_up
-        .or_else(|| here().find(|node| Some(node.id) == marked))
-        .or_else(|| here().max_by_key(|node| node.id))
+fn node_of<'a>(cluster: &'a ClusterObservation, name: &MemberName) -> Option<&'a NodeObservation> {
+    let nodes = cluster.nodes.iter();
+    let here = nodes.filter(|node| node.member.as_ref() == Some(name));
+    here.max_by_key(|node| (node.up, node.id))
 }
 
 fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDisposition {
@@ -240,7 +230,7 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
         };
     };
     let is_lost = member.node.is_some_and(|node| {
-        node.state == NodeState::Lost && !node.up && claim.node == Some(node.id)
+        node.state == NodeState::Lost && !node.up && claim.node.is_some_and(|id| id <= node.id)
     });
     if claim.released {
         MemberDisposition::Released

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// Name of a member. Its Pod and its Service have the same name, and its volume claims have the
-/// prefix `data-` or `warm-`.
+/// prefix `data-` or `warm-`, and the suffix of their set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberName(String);
 
@@ -62,8 +62,13 @@ pub struct ObservedState {
     pub now_s: u64,
     /// ID of the cluster once it exists: from the status, a volume, or the cluster itself.
     pub cluster_made: Option<String>,
-    /// The spec confirms that a restore replaces these members and their data.
+    /// The spec confirms that a restore replaces these members and their data. It has not begun.
     pub is_replaced: bool,
+    /// The cluster that these members replace by a restore, until they serve.
+    pub replacing: Option<String>,
+    /// The ID that the members report, if it is a wrong one. `cluster` is an error then.
+    pub other_cluster: Option<String>,
+    pub inactive: Inactive,
     /// Claims of data volumes.
     pub claims: BTreeMap<MemberName, Claim>,
     /// Claims of second volumes.
@@ -73,6 +78,23 @@ pub struct ObservedState {
     pub hosts: BTreeMap<HostName, Host>,
     /// The state of the cluster, or why it is unreachable.
     pub cluster: Result<ClusterObservation, String>,
+}
+
+/// The objects of other [sets of volumes](crate::volume_sets) than that of the members.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Inactive {
+    pub pods: BTreeMap<MemberName, Pod>,
+    /// Without those that are being deleted.
+    pub claims: Vec<InactiveClaim>,
+}
+
+/// A claim that no member uses, such as one of the cluster that a restore replaces.
+#[derive(Debug, Clone, PartialEq)]
+pub struct InactiveClaim {
+    pub name: String,
+    pub uid: Uid,
+    /// Its set has never served.
+    pub is_abandoned: bool,
 }
 
 /// One of a member's volumes.
@@ -126,9 +148,13 @@ pub struct Pod {
     pub host: Option<HostName>,
     /// The Pod is being deleted.
     pub terminating: bool,
-    /// The Pod was created to bootstrap the cluster. With an empty volume, its node does not join
-    /// an existing cluster.
+    /// The Pod was created to bootstrap the cluster. Its node can reach only the other bootstrap
+    /// members while its volume is empty.
     pub bootstraps: bool,
+    /// The Pod has the cluster's ID, so its node creates no other cluster.
+    pub is_sealed: bool,
+    /// The Pod is not ready, and its node has exited because its volume is empty.
+    pub lacks_data: bool,
     /// The Pod was created for a repair of the spread, and may not use the places of other members.
     pub needs_new_place: bool,
     /// The Pod has ended permanently, for example by an eviction, and will not run again.

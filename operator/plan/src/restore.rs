@@ -1,36 +1,140 @@
-//! Deletes the members that a restore in place replaces: first all Pods, then all volumes. After
-//! that there is no cluster, and the plan creates one from the backup.
+//! A restore in place (decision 0068):
+//!
+//! backup verified → new volumes created → old Pods deleted → new Pods restore the backup → the new
+//! cluster serves, and its claims are marked → it is healthy → old volumes deleted
+//!
+//! Until the claims are marked, a spec without the restore starts the old volumes again.
+//!
+//! Invariants:
+//! * No Pod is created while a Pod of another set of volumes exists.
+//! * Volumes that may have served are deleted only while another cluster serves with all replicas.
 
-use crate::leaving::end_pod;
+use crate::desired::{DesiredState, Preflight};
 use crate::members::Members;
-use crate::observed::{ObservedState, Volume};
+use crate::observed::{MemberName, ObservedState, Pod};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
+use crate::{bootstrap, nodes, volumes};
 
-pub fn delete_members(observed: &ObservedState, members: &Members<'_>, plan: &mut Plan) {
-    let step = "deleting the members of the old cluster";
-    plan.operation(OperationKind::Restoring, None, step, None);
-    plan.blocker(BlockerKind::Terminating, None, step);
-    for member in &members.all {
-        match member.pod {
-            Some(pod) if pod.terminating => end_pod(member, pod, observed, plan),
-            Some(pod) if !plan.deletes(&member.name) => plan.step(Step::DeletePod {
-                member: member.name.clone(),
-                uid: pod.uid.clone(),
-                force: false,
-                why: "spec.restore replaces the cluster".to_owned(),
-            }),
-            _ => {}
+const STOPPING: &str = "stopping the members that run on other volumes";
+
+/// Begins the restore after its preflight.
+pub fn begin(desired: &DesiredState, plan: &mut Plan) {
+    plan.operation(OperationKind::Restoring, None, "creating new volumes", None);
+    plan.step(Step::BeginRestore {
+        member: MemberName::new(&desired.cluster, 0),
+        bytes: desired.volume.bytes,
+    });
+}
+
+/// Deletes the Pods of inactive volumes. Returns whether there are any.
+pub fn stop_inactive(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+    plan: &mut Plan,
+) -> bool {
+    if observed.inactive.pods.is_empty() {
+        return false;
+    }
+    plan.operation(OperationKind::Restoring, None, STOPPING, None);
+    plan.blocker(BlockerKind::Terminating, None, STOPPING);
+    if observed.replacing.is_some() {
+        if desired.preflight != Preflight::Passed {
+            return true;
+        }
+        // The volumes come first: if a quota rejects them, the old members keep running.
+        bootstrap::bootstrap_members(desired, observed, members, plan);
+        plan.steps
+            .retain(|step| !matches!(step, Step::CreatePod { .. }));
+    }
+    for (member, pod) in &observed.inactive.pods {
+        let host = pod.host.as_ref().map(|name| observed.hosts.get(name));
+        let is_down = host.is_some_and(|host| host.is_none_or(|host| !host.ready));
+        if !pod.terminating || is_down {
+            delete_pod(member, pod, "spec.restore selects other volumes", plan);
         }
     }
-    if !observed.pods.is_empty() {
-        return;
+    true
+}
+
+/// Starts the members that restore the backup in place of the cluster `old`.
+pub fn run(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+    old: &str,
+    plan: &mut Plan,
+) {
+    let step = "the bootstrap members read the backup";
+    plan.operation(OperationKind::Restoring, None, step, None);
+    volumes::clear_unused(observed, plan);
+    nodes::troubles(members, plan);
+    // The Pods of any other spec could create an empty cluster.
+    if desired.preflight == Preflight::Passed {
+        bootstrap::bootstrap_members(desired, observed, members, plan);
+        for member in members.all.iter().filter(|member| !member.ready()) {
+            if let Some(pod) = member.pod.filter(|pod| !pod.terminating && !pod.ended)
+                && (member.outdated(desired) || !pod.bootstraps)
+            {
+                let why = "the restore continues with the new spec";
+                delete_pod(&member.name, pod, why, plan);
+            }
+        }
     }
-    // `volumes::clear_stale` deletes the second volumes afterwards.
-    for (member, claim) in observed.claims.iter().filter(|(_, one)| !one.terminating) {
-        plan.step(Step::DeleteVolume {
-            member: member.clone(),
-            volume: Volume::Data,
-            uid: claim.uid.clone(),
-        });
+    let mut whole = members.all.iter().filter(|member| member.whole());
+    let serving = whole.find_map(|member| Some((&member.name, member.claim?)));
+    let waits_for = match (&observed.cluster, serving) {
+        (Err(reason), _) => reason.clone(),
+        (Ok(cluster), _) if cluster.leaderless > 0 => {
+            format!("{} shards have no leader", cluster.leaderless)
+        }
+        (Ok(cluster), Some((member, claim))) => {
+            return plan.step(Step::CompleteRestore {
+                member: member.clone(),
+                uid: claim.uid.clone(),
+                cluster: cluster.id.clone(),
+                replaces: old.to_owned(),
+            });
+        }
+        (Ok(_), None) => "no member is ready".to_owned(),
+    };
+    let reason = format!(
+        "the restored cluster does not serve yet: {waits_for}. To start cluster {old} on its \
+         volumes again, set spec.restore back"
+    );
+    plan.blocker(BlockerKind::Restoring, None, reason);
+}
+
+/// Deletes inactive volumes that are no longer needed.
+pub fn clear_inactive(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+    plan: &mut Plan,
+) {
+    let whole = members.staying().filter(|member| member.whole()).count();
+    let is_healthy = observed.cluster.as_ref().is_ok_and(|cluster| {
+        let mut nodes = cluster.nodes.iter();
+        observed.cluster_made.is_some()
+            && cluster.leaderless == 0
+            && whole >= desired.replication_factor as usize
+            && nodes.all(|node| node.caught_up || node.replicas == 0)
+    });
+    for claim in &observed.inactive.claims {
+        if is_healthy || claim.is_abandoned {
+            plan.step(Step::DeleteInactiveVolume {
+                name: claim.name.clone(),
+                uid: claim.uid.clone(),
+            });
+        }
     }
+}
+
+fn delete_pod(member: &MemberName, pod: &Pod, why: &str, plan: &mut Plan) {
+    plan.step(Step::DeletePod {
+        member: member.clone(),
+        uid: pod.uid.clone(),
+        force: pod.terminating,
+        why: why.to_owned(),
+    });
 }

@@ -41,7 +41,7 @@ pub fn replace_broken(
     observed: &ObservedState,
     plan: &mut Plan,
 ) {
-    if desired.update_strategy.paused || matches!(desired.preflight, Preflight::Failed(_)) {
+    if desired.update_strategy.paused || desired.preflight != Preflight::Passed {
         return;
     }
     // Include members that are being removed: the cluster may need their data until the removal is
@@ -56,11 +56,11 @@ pub fn replace_broken(
         let Some(pod) = member.pod else { continue };
         // A bootstrap member that lost its volume after the cluster was created must join instead.
         // Its process exits after each start. Without any restart, the mark on its claim may just
-        // be late.
+        // be late. An emptied volume keeps its mark, and the other bootstrap members may be gone.
         let stray = observed.cluster_made.is_some()
             && pod.bootstraps
             && pod.restarts > 0
-            && member.claim.is_none_or(|claim| claim.node.is_none());
+            && (!member.has_data() || pod.lacks_data && observed.cluster.is_ok());
         let replaced = member.outdated(desired) || stray;
         if replaced && broken(member, pod, observed) && !pod.ended && !plan.deletes(&member.name) {
             plan.operation(

@@ -6,7 +6,7 @@
 //! are a standby.
 
 use crate::bootstrap;
-use crate::desired::DesiredState;
+use crate::desired::{DesiredState, Preflight};
 use crate::members::Members;
 use crate::observed::{ObservedState, Pod};
 use crate::rolling_update::NO_WARM;
@@ -26,6 +26,9 @@ pub fn plan(
         if !plan.has_blocker(&member.name) {
             plan.blocker(BlockerKind::Starting, Some(&member.name), reason);
         }
+    }
+    if desired.preflight != Preflight::Passed {
+        return;
     }
     // The first member replicates the other cluster. If it cannot, no member is ready. Otherwise
     // restart it last, because it starts the replication from the beginning.

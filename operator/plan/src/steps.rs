@@ -46,9 +46,32 @@ pub enum Step {
         volume: Volume,
         uid: Uid,
     },
+    /// Creates the first data volume of the set of a restore in place, which makes that set active.
+    BeginRestore {
+        member: MemberName,
+        bytes: u64,
+    },
+    /// Marks a claim with the restored cluster. After that, the restore cannot be withdrawn.
+    CompleteRestore {
+        member: MemberName,
+        uid: Uid,
+        cluster: String,
+        replaces: String,
+    },
+    /// Deletes a claim of another set of volumes than that of the members.
+    DeleteInactiveVolume {
+        name: String,
+        uid: Uid,
+    },
     CreatePod {
         member: MemberName,
         start: Start,
+    },
+    /// Gives the Pod of a bootstrap member the ID of its cluster, for each later start of its node.
+    SealPod {
+        member: MemberName,
+        uid: Uid,
+        cluster: String,
     },
     DeletePod {
         member: MemberName,
@@ -93,6 +116,9 @@ impl Step {
             | Step::GrowVolume { .. }
             | Step::ReleaseVolume { .. }
             | Step::DeleteVolume { .. }
+            | Step::BeginRestore { .. }
+            | Step::CompleteRestore { .. }
+            | Step::DeleteInactiveVolume { .. }
             | Step::RemoveNode { .. } => true,
             Step::SetNodeState { state, .. } => {
                 !matches!(state, NodeState::Active | NodeState::Cordoned)
@@ -100,6 +126,7 @@ impl Step {
             Step::CreateVolume { .. }
             | Step::MarkVolume { .. }
             | Step::CreatePod { .. }
+            | Step::SealPod { .. }
             | Step::UpdateClusterSettings { .. } => false,
         }
     }
@@ -129,6 +156,10 @@ pub enum BlockerKind {
     PreflightRunning,
     /// No volume is known to have the cluster's data.
     DataLost,
+    /// Too few volumes have the cluster's data for a quorum.
+    QuorumLost,
+    /// The cluster of a restore in place does not serve yet.
+    Restoring,
     /// The Kubernetes node of a member is not ready.
     KubernetesNodeNotReady,
     /// The cluster is unreachable.

@@ -47,19 +47,6 @@ pub fn clear_unused(observed: &ObservedState, plan: &mut Plan) {
     }
 }
 
-/// Reports that the volumes of an unreachable cluster are all new, as far as their marks tell.
-pub fn report_data_loss(observed: &ObservedState, plan: &mut Plan) {
-    // The claims of a new cluster get their marks a moment after it has its ID.
-    let may_have_data = observed.claims.values().any(|claim| claim.node.is_some())
-        || observed.pods.values().any(|pod| pod.bootstraps);
-    if !may_have_data {
-        let reason = "no volume claim is marked with the cluster's data. Unless one was restored or \
-                      has lost its labels, the data is gone: restore a backup with \
-                      'kubectl carillon restore'";
-        plan.blocker(BlockerKind::DataLost, None, reason);
-    }
-}
-
 /// Expands volumes to their desired size. This needs neither a drain nor a restart, so it also
 /// works when the disk is so full that the node cannot run.
 pub fn grow(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {

@@ -1,13 +1,13 @@
 //! Decides which backup a schedule creates, and which ones it purges. Pure.
 //!
 //! Invariants:
-//! * A schedule never purges its newest complete backup of a cluster ID in a store, nor one that
-//!   runs.
+//! * A schedule never purges its newest complete backup of a cluster ID in a store, nor the newest
+//!   verified one, nor one that runs.
 //! * A failed backup displaces no complete one.
 //! * The name of a backup follows from its scheduled time, so no time gets two.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::backup::{BackupPhase, ImBackupScheduleStatus, ImBackupSpec};
 use carillon_crds::schedule::Schedule;
@@ -128,10 +128,14 @@ fn expired<'a>(
     };
     // A cluster that was recreated empty must not displace the backups of the lost one.
     let mut counts = BTreeMap::<_, u32>::new();
+    let mut verified = BTreeSet::new();
     let complete = in_phase(BackupPhase::Succeeded).filter(|one| {
-        let count = counts.entry(stored_as(one).map(|(id, _)| id)).or_default();
+        let cluster_id = stored_as(one).map(|(id, _)| id);
+        let count = counts.entry(cluster_id).or_default();
         *count += 1;
-        *count > retention.keep_last.max(1)
+        let is_verified = one.status.iter().any(|one| one.verified_time.is_some());
+        let is_last_verified = is_verified && verified.insert(cluster_id);
+        *count > retention.keep_last.max(1) && !is_last_verified
     });
     let failed = in_phase(BackupPhase::Failed).skip(FAILED_KEPT);
     complete
@@ -146,6 +150,7 @@ fn backup(resource: &ImBackupSchedule, due: Timestamp) -> ImBackup {
         cluster: resource.spec.cluster.clone(),
         store: resource.spec.store.clone(),
         max_upload_rate: resource.spec.max_upload_rate.clone(),
+        verify: resource.spec.verify,
         purge: false,
     };
     let name = format!("{}-{}", resource.name_any(), due.strftime("%Y%m%d-%H%M"));
@@ -248,6 +253,19 @@ mod tests {
             night(10).parse().expect("a time"),
         );
         assert_eq!(plan.purge, [&backups[2], &backups[0]]);
+    }
+
+    #[test]
+    fn retention_keeps_the_newest_verified_backup() {
+        let mut backups = backups(&["Succeeded"; 4]);
+        for backup in &mut backups[..2] {
+            backup.status.get_or_insert_default().verified_time = Some(Time(Timestamp::UNIX_EPOCH));
+        }
+        let resource = nightly(json!({"retention": {"keepLast": 1}, "verify": true}));
+        let now = night(10).parse().expect("a time");
+        let plan = plan(&resource, &backups, true, now);
+        assert_eq!(plan.purge, [&backups[2], &backups[0]]);
+        assert!(plan.create.is_some_and(|backup| backup.spec.verify));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Derives the status of a backup, and the backups in the status of a cluster. Pure.
 
+use std::collections::BTreeMap;
+
 use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::cluster::BackupsStatus;
 use carillon_crds::{ImBackup, quantity};
@@ -17,6 +19,8 @@ const STALL_MAX: SignedDuration = SignedDuration::from_hours(1);
 /// The reason of `Ready` after an error that may pass.
 pub const RETRYING: &str = "Retrying";
 const RUNNING: (&str, &str) = ("Running", "the nodes copy their data");
+/// Maximum number of lost segments that a status names.
+const LOST_SEGMENTS_MAX: usize = 20;
 /// Number of characters of the UID in a name. Backups of the same second differ in them.
 const UID_CHARACTERS: usize = 8;
 
@@ -117,15 +121,66 @@ pub fn running(backup: &ImBackup, progress: BackupProgress, now: Timestamp) -> I
     status
 }
 
+pub fn verifying(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
+    let why = ("Verifying", "a node reads all files of the backup");
+    in_phase(backup, BackupPhase::Running, why, now)
+}
+
+fn verified_time(stored: &Backup) -> Option<Time> {
+    let at = Timestamp::from_millisecond(stored.verified_at_ms).ok();
+    at.filter(|_| stored.verified_at_ms > 0).map(time)
+}
+
 pub fn succeeded(backup: &ImBackup, done: &Backup, now: Timestamp) -> ImBackupStatus {
-    let why = ("Succeeded", "the backup is complete");
+    let (reason, mut message) = match done.lost_segments.len() {
+        0 => ("Succeeded", "the backup is complete".to_owned()),
+        lost => (
+            "SegmentsLost",
+            format!("the backup lacks the messages of {lost} lost segments of the cold tier"),
+        ),
+    };
+    if done.omits_uploads {
+        message.push_str("; it does not have the uploaded files");
+    }
+    let why = (reason, message.as_str());
+    let lost_segments = done.lost_segments.iter().take(LOST_SEGMENTS_MAX);
     ImBackupStatus {
+        verified_time: verified_time(done),
+        lost_segments: lost_segments.cloned().collect(),
+        omits_uploads: done.omits_uploads,
         percent: 100,
         last_progress_time: Some(time(now)),
         size: Some(size(done.bytes)),
         new_size: Some(size(done.new_bytes)),
         point_in_time: Timestamp::from_millisecond(done.taken_at_ms).ok().map(time),
         ..in_phase(backup, BackupPhase::Succeeded, why, now)
+    }
+}
+
+/// The status of a backup that has succeeded, given the complete backups in its store now.
+pub fn refreshed(
+    backup: &ImBackup,
+    in_store: &BTreeMap<String, Backup>,
+    now: Timestamp,
+) -> ImBackupStatus {
+    let before = backup.status.clone().unwrap_or_default();
+    let stored = before.backup.as_ref().and_then(|name| in_store.get(name));
+    let why = match stored.map(verified_time) {
+        None => ("Lost", "the store no longer has this backup"),
+        Some(None) if before.verified_time.is_some() => {
+            ("Damaged", "a later verification of this backup has failed")
+        }
+        Some(verified_time) => {
+            return ImBackupStatus {
+                verified_time,
+                ..before
+            };
+        }
+    };
+    ImBackupStatus {
+        point_in_time: None,
+        verified_time: None,
+        ..in_phase(backup, BackupPhase::Failed, why, now)
     }
 }
 
@@ -202,6 +257,40 @@ mod tests {
         backup.status = Some(running(&backup, progress, at("04:40")));
         assert_eq!(phase(&backup, false, "04:45"), BackupPhase::Pending);
         assert_eq!(phase(&backup, false, "04:55"), BackupPhase::Failed);
+    }
+
+    #[test]
+    fn status_shows_what_a_backup_lacks_and_follows_its_store() {
+        let backup = json!({
+            "metadata": {"name": "b"},
+            "spec": {"cluster": "chat", "store": "s3://b"},
+            "status": {"backup": "a/1"},
+        });
+        let mut backup: ImBackup = serde_json::from_value(backup).expect("valid");
+        let stored = |verified_at_ms| Backup {
+            lost_segments: vec!["segment".to_owned()],
+            omits_uploads: true,
+            verified_at_ms,
+            ..Backup::default()
+        };
+        let now = Timestamp::UNIX_EPOCH;
+        let status = succeeded(&backup, &stored(0), now);
+        assert_eq!(status.conditions[0].reason, "SegmentsLost");
+        assert!(status.conditions[0].message.contains("uploaded files"));
+        assert_eq!(status.lost_segments, ["segment"]);
+        backup.status = Some(status.clone());
+        let store = |verified_at_ms| BTreeMap::from([("a/1".to_owned(), stored(verified_at_ms))]);
+        assert_eq!(refreshed(&backup, &store(0), now), status);
+        let lost = refreshed(&backup, &BTreeMap::new(), now);
+        assert_eq!(
+            (lost.phase, lost.point_in_time),
+            (BackupPhase::Failed, None)
+        );
+        backup.status = Some(refreshed(&backup, &store(1_000), now));
+        assert_eq!(
+            refreshed(&backup, &store(0), now).phase,
+            BackupPhase::Failed
+        );
     }
 
     #[test]

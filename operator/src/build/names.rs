@@ -1,16 +1,42 @@
 //! Names of objects. They depend only on the name of the ImCluster, so the operator always
 //! finds its objects again.
 
+use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{MemberName, Volume};
 
 /// Maximum length of the cluster's own name in bytes.
 const CLUSTER_NAME_BYTES_MAX: usize = 64;
+const RESTORE_INFIX: &str = "-restore-";
 
 pub fn claim(member: &MemberName, volume: Volume) -> String {
     match volume {
         Volume::Data => format!("data-{member}"),
         Volume::Warm => format!("warm-{member}"),
     }
+}
+
+/// The end of the names of the claims in a set.
+pub fn set_suffix(set: &VolumeSet) -> String {
+    match set.0.as_str() {
+        "" => String::new(),
+        hash => format!("{RESTORE_INFIX}{hash}"),
+    }
+}
+
+pub fn claim_in(set: &VolumeSet, member: &MemberName, volume: Volume) -> String {
+    format!("{}{}", claim(member, volume), set_suffix(set))
+}
+
+/// The reverse of [`claim_in`].
+pub fn parse_claim(member: &MemberName, name: &str) -> Option<(VolumeSet, Volume)> {
+    [Volume::Data, Volume::Warm].into_iter().find_map(|volume| {
+        let suffix = name.strip_prefix(claim(member, volume).as_str())?;
+        let hash = suffix.strip_prefix(RESTORE_INFIX).filter(|hash| {
+            hash.len() == super::HASH_CHARACTERS && hash.bytes().all(|one| one.is_ascii_hexdigit())
+        });
+        let set = VolumeSet(hash.unwrap_or_default().to_owned());
+        (set_suffix(&set) == suffix).then_some((set, volume))
+    })
 }
 
 pub fn member_tls(member: &MemberName) -> String {

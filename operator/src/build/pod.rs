@@ -1,7 +1,8 @@
 //! The Pod and the volume claims of a member.
 
-use carillon_crds::cluster::{Media, Spread};
+use carillon_crds::cluster::Spread;
 use carillon_crds::{ImCluster, quantity};
+use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{MemberName, Revision, Start, Volume};
 use serde_json::{Value, json};
 
@@ -11,20 +12,19 @@ use super::config::{
 };
 use super::kinds::{CLAIM, Object, POD};
 use super::{
-    ADMIN_PORT, CLIENT_PORT, CLUSTER_LABEL, Context, FIELD_MANAGER, HTTP_PORT, LEAVING_LABEL,
-    MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION, PEER_PORT,
-    PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION,
-    VERSION_ANNOTATION, WEB_PORT, ZONE_KEY_ANNOTATION, names,
+    ADMIN_PORT, CLIENT_PORT, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, Context, FIELD_MANAGER,
+    HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION,
+    PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION, REVISION_ANNOTATION,
+    SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, ZONE_KEY_ANNOTATION, names,
+    stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
 const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 const PROGRAM: &str = "carillon-node";
 const HOST_VARIABLE: &str = "CARILLON_NODE__PLACEMENT__HOST";
-/// Prefix of the environment variables for the cold tier.
-const COLD_ENVIRONMENT: &str = "CARILLON_COLD_";
-/// Prefix of the environment variables for backups.
-const BACKUP_ENVIRONMENT: &str = "CARILLON_BACKUP_";
+/// On a preflight Pod: its own configuration.
+const CONFIG_ANNOTATION: &str = "carillon.dev/config";
 /// User ID of the node's process, and group of its volume.
 const USER: u32 = 10_001;
 /// Failed startup probes, two seconds apart, until Kubernetes restarts the container. Replaying a
@@ -87,6 +87,28 @@ fn effective_spec(context: &Context<'_>) -> String {
     json!(spec).to_string()
 }
 
+/// Makes a Pod mount the claims of this set. That is no part of its revision.
+pub fn mount_set(set: &VolumeSet, pod: &mut Object) {
+    if set.0.is_empty() {
+        return;
+    }
+    pod.body["metadata"]["annotations"][RESTORE_ANNOTATION] = json!(set.0);
+    let volumes = pod.body["spec"]["volumes"].as_array_mut();
+    for volume in volumes.into_iter().flatten() {
+        if matches!(volume["name"].as_str(), Some("data" | "warm"))
+            && let Value::String(name) = &mut volume["persistentVolumeClaim"]["claimName"]
+        {
+            name.push_str(&names::set_suffix(set));
+        }
+    }
+}
+
+/// Gives a claim its name in this set.
+pub fn move_to_set(set: &VolumeSet, claim: &mut Object) {
+    claim.name.push_str(&names::set_suffix(set));
+    claim.body["metadata"]["name"] = json!(claim.name);
+}
+
 /// Lets the Pod of a member with data start although the zones are uneven. Its volume may bind it
 /// to one zone, and then it would never start.
 pub fn relax_spread(context: &Context<'_>, pod: &mut Object) {
@@ -115,18 +137,20 @@ pub fn relax_selection(pod: &mut Object) {
 pub fn preflight_name(context: &Context<'_>, revision: &Revision, checks_backup: bool) -> String {
     let restore = super::restore_in_place(context.cluster).filter(|_| checks_backup);
     let size = &context.cluster.spec.storage.size;
-    let all = restore.map(|(_, restore)| super::hash((restore + size + &revision.0).as_bytes()));
+    let all = restore.map(|(_, restore)| super::hash((restore.0 + size + &revision.0).as_bytes()));
     names::preflight(context.name, all.as_ref().unwrap_or(&revision.0))
 }
 
 /// A Pod that runs the node's own check with the image, the configuration and the Secrets of the
 /// spec. It needs a Kubernetes node that the members may use, but none of their volumes or room.
-/// With `checks_backup` it also checks that the backup of `spec.restore` exists and fits.
+/// With `checks_backup` it also reads the whole backup of `spec.restore`, and checks that it fits.
+/// `new_stores` is a configuration with the stores to try.
 pub fn preflight(
     context: &Context<'_>,
     files: &NodeFiles,
     member: &MemberName,
     checks_backup: bool,
+    new_stores: Option<&NodeFiles>,
 ) -> Object {
     let name = preflight_name(context, &revision(context, files), checks_backup);
     let mut metadata = context.metadata(&name);
@@ -147,7 +171,7 @@ pub fn preflight(
         &[json!({"name": HOST_VARIABLE, "value": name})],
     );
     let (mut volumes, mut mounts) = (volumes(context, files, member), mounts(context));
-    if checks_backup {
+    if checks_backup || new_stores.is_some() {
         // The way to the store may need them, for a CA, a token or a NetworkPolicy.
         (volumes, mounts) = (pod["volumes"].take(), node["volumeMounts"].take());
         for (key, value) in &context.cluster.spec.pod_template.labels {
@@ -160,24 +184,36 @@ pub fn preflight(
     volumes.retain(|volume| sources.iter().any(|source| volume.get(source).is_some()));
     mounts.retain(|mount| volumes.iter().any(|volume| volume["name"] == mount["name"]));
     pod["volumes"] = json!(volumes);
+    // The check of a backup needs the whole configuration.
+    if let Some(files) = new_stores.filter(|_| !checks_backup) {
+        metadata["annotations"][CONFIG_ANNOTATION] = json!(files.join);
+        let config = json!({"name": "config", "downwardAPI": {"items": [{
+            "path": JOIN_FILE,
+            "fieldRef": {"fieldPath": format!("metadata.annotations['{CONFIG_ANNOTATION}']")},
+        }]}});
+        merge_by("name", &mut pod["volumes"], &[config]);
+    }
     let config = format!("{CONFIG_DIR}/{JOIN_FILE}");
-    let command = if checks_backup {
+    let mut command = if checks_backup {
         let bytes = quantity::bytes(&context.cluster.spec.storage.size).unwrap_or(u64::MAX);
         let disk = format!("--disk-bytes={bytes}");
         json!([PROGRAM, "--check-restore", disk, "--config", config])
     } else {
         json!([PROGRAM, "--check", "--config", config])
     };
+    if let Value::Array(words) = &mut command {
+        words.extend(new_stores.map(|_| json!("--check-stores")));
+    }
     pod["containers"] = json!([{
         "name": NODE_CONTAINER,
         "image": node["image"],
         "imagePullPolicy": node["imagePullPolicy"],
         "command": command,
         "env": node["env"],
-        "envFrom": node["envFrom"],
         "resources": {
             "requests": {"cpu": "10m", "memory": "32Mi"},
-            "limits": {"cpu": "1", "memory": "128Mi"},
+            // The verification holds four files of the backup at a time.
+            "limits": {"cpu": "1", "memory": if checks_backup { "512Mi" } else { "128Mi" }},
         },
         "terminationMessagePolicy": node["terminationMessagePolicy"],
         "securityContext": node["securityContext"],
@@ -363,7 +399,6 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         "imagePullPolicy": "IfNotPresent",
         "command": [PROGRAM, "--config", config],
         "env": environment(context, member, start),
-        "envFrom": credentials(context),
         "ports": ports,
         "resources": resources(context),
         "startupProbe": {
@@ -414,28 +449,19 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
             "value": format!("{host}:{PEER_PORT}"),
         }),
     ];
-    if let Some(media) = &context.cluster.spec.media {
-        all.extend(media_environment(media));
-    }
-    if let Some(cold) = &context.cluster.spec.cold {
-        all.extend(place_environment(
-            COLD_ENVIRONMENT,
-            &cold.region,
-            &cold.endpoint,
-        ));
-    }
-    if let Some(backups) = &context.cluster.spec.backups {
-        all.extend(place_environment(
-            BACKUP_ENVIRONMENT,
-            &backups.region,
-            &backups.endpoint,
-        ));
-    }
+    all.extend(stores::environment(&context.cluster.spec));
     match start {
-        Start::Bootstrap { node } => all.push(json!({
-            "name": "CARILLON_NODE__NODE_ID",
-            "value": node.0.to_string(),
-        })),
+        Start::Bootstrap { node } => {
+            // The kubelet reads the annotation again for each start of the container.
+            let path = format!("metadata.annotations['{CLUSTER_ID_ANNOTATION}']");
+            all.extend([
+                json!({"name": "CARILLON_NODE__NODE_ID", "value": node.0.to_string()}),
+                json!({
+                    "name": "CARILLON_EXISTING_CLUSTER",
+                    "valueFrom": {"fieldRef": {"fieldPath": path}},
+                }),
+            ]);
+        }
         Start::Join => all.push(json!({
             "name": "CARILLON_NODE__JOIN__TOKEN",
             "valueFrom": {"secretKeyRef": {
@@ -447,53 +473,6 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
         })),
     }
     Value::Array(all)
-}
-
-/// Credentials for the cold tier and for backups. Uploaded files have their own.
-fn credentials(context: &Context<'_>) -> Value {
-    let spec = &context.cluster.spec;
-    let cold = spec.cold.as_ref().and_then(|cold| cold.secret.as_ref());
-    let backups = spec.backups.as_ref();
-    let backups = backups.and_then(|backups| backups.secret.as_ref());
-    let all = [(COLD_ENVIRONMENT, cold), (BACKUP_ENVIRONMENT, backups)];
-    let from = all.into_iter().filter_map(|(prefix, secret)| {
-        Some(json!({"prefix": prefix, "secretRef": {"name": secret?.name}}))
-    });
-    Value::Array(from.collect())
-}
-
-/// Region and endpoint of an S3 store, in variables that begin with `prefix`.
-fn place_environment(
-    prefix: &str,
-    region: &Option<String>,
-    endpoint: &Option<String>,
-) -> Vec<Value> {
-    let plain = endpoint.as_ref().filter(|at| at.starts_with("http://"));
-    let all = [
-        ("AWS_REGION", region.as_deref()),
-        ("AWS_ENDPOINT", endpoint.as_deref()),
-        ("AWS_ALLOW_HTTP", plain.map(|_| "true")),
-    ];
-    let set = all.into_iter().filter_map(|(name, value)| {
-        Some(json!({"name": format!("{prefix}{name}"), "value": value?}))
-    });
-    set.collect()
-}
-
-/// Environment for the store of uploaded files. Without a Secret, the credentials come from the
-/// Pod's identity.
-fn media_environment(media: &Media) -> Vec<Value> {
-    let mut all = place_environment("", &media.region, &media.endpoint);
-    if let Some(secret) = &media.secret {
-        // Use only the credentials, so that the Secret cannot override other settings of the node.
-        all.extend(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|key| {
-            json!({
-                "name": key,
-                "valueFrom": {"secretKeyRef": {"name": secret.name, "key": key}},
-            })
-        }));
-    }
-    all
 }
 
 fn mounts(context: &Context<'_>) -> Value {
@@ -517,11 +496,12 @@ fn mounts(context: &Context<'_>) -> Value {
     if spec.webhooks.is_some() {
         all.push(read("webhooks", WEBHOOKS_DIR));
     }
+    all.extend(stores::mounts(spec));
     Value::Array(all)
 }
 
 /// Only the owner and its group, which includes the node's user, may read secrets.
-const SECRET_MODE: u32 = 0o440;
+pub(super) const SECRET_MODE: u32 = 0o440;
 
 fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Value {
     let spec = &context.cluster.spec;
@@ -572,6 +552,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
             },
         }));
     }
+    all.extend(stores::volumes(spec));
     Value::Array(all)
 }
 

@@ -17,6 +17,7 @@ pub use self::backups::BackupProgress;
 use super::report::{self, Answers};
 use super::{Admin, AdminError, ClusterReport, Connect, Credentials, Endpoint, MemberAddresses};
 use crate::build::{ADMIN_PORT, FIELD_MANAGER};
+use crate::problems::{self, Diagnosis};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between the connection attempts to two members.
@@ -232,6 +233,14 @@ impl Admin for GrpcAdmin {
             drains,
         };
         Ok(report::parse(addresses, &answers))
+    }
+
+    async fn diagnose(&self) -> Result<Diagnosis, AdminError> {
+        let mut client = self.client.clone();
+        let answer = client
+            .list_problems(request(proto::ListProblemsRequest {}))
+            .await;
+        Ok(problems::parse(answer.map_err(admin_error)?.into_inner()))
     }
 
     async fn set_node_state(

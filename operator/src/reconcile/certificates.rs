@@ -11,15 +11,15 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
-use kube::api::ListParams;
 
-use super::{PAGE, ReconcileError, Reconciler, now_s, shared};
+use super::{ReconcileError, Reconciler, now_s, shared};
 use crate::apply_cache::{ApplyCache, PendingRotation};
-use crate::build::{CLUSTER_LABEL, Context};
+use crate::build::Context;
 use crate::cluster::{Connect, Credentials};
 use crate::observe::{self, Objects};
 use crate::rotation::{self, Answers, RotationStep, TrustCheck};
 use crate::secrets::{CaSecret, Secrets};
+use crate::watches;
 
 /// Maximum number of rotation steps in one reconciliation, so that the rest of it is not delayed.
 const STEPS_MAX: u32 = 4;
@@ -116,11 +116,8 @@ impl<C: Connect> Reconciler<C> {
     ) -> Result<Answers, ReconcileError> {
         let credentials = secrets.proof(ca_secret, operator, check)?;
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), context.namespace);
-        let ours = ListParams::default()
-            .labels(&format!("{CLUSTER_LABEL}={}", context.name))
-            .limit(PAGE);
         let objects = Objects {
-            pods: shared(pods.list(&ours).await?.items),
+            pods: shared(watches::list(&pods, context.name, watches::trim_pod).await?),
             ..Objects::default()
         };
         let kubernetes = observe::parse(context.cluster, &objects);

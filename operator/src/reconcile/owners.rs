@@ -2,6 +2,7 @@
 //! of Pods, claims and the CA Secret.
 
 use carillon_crds::ImCluster;
+use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{MemberName, Plan, Step, Volume};
 use kube::{Resource, ResourceExt};
 
@@ -16,10 +17,15 @@ use crate::observe::Objects;
 use crate::ownership;
 
 /// The objects that the Pod of a member is or uses.
-fn used_by(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Vec<(Kind, String)> {
+fn used_by(
+    context: &Context<'_>,
+    files: &NodeFiles,
+    set: &VolumeSet,
+    member: &MemberName,
+) -> Vec<(Kind, String)> {
     let mut all = vec![
         (POD, member.to_string()),
-        (CLAIM, names::claim(member, Volume::Data)),
+        (CLAIM, names::claim_in(set, member, Volume::Data)),
         (SERVICE, member.to_string()),
         (SECRET, names::member_tls(member)),
         (SECRET, names::join_secret(context.name)),
@@ -27,7 +33,7 @@ fn used_by(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Vec
         (CONFIG_MAP, names::config(context.name, &files.hash())),
     ];
     let warm = context.cluster.spec.storage.warm.as_ref();
-    all.extend(warm.map(|_| (CLAIM, names::claim(member, Volume::Warm))));
+    all.extend(warm.map(|_| (CLAIM, names::claim_in(set, member, Volume::Warm))));
     all
 }
 
@@ -53,11 +59,12 @@ impl<C: Connect> Reconciler<C> {
         &self,
         context: &Context<'_>,
         files: &NodeFiles,
+        set: &VolumeSet,
         planned: &mut Plan,
     ) -> Result<Option<NameConflict>, ApplyError> {
         let mut first = None;
         for member in planned.created_pods() {
-            let used = used_by(context, files, &member);
+            let used = used_by(context, files, set, &member);
             if let Some(conflict) = self.first_conflict(context.cluster, used).await? {
                 planned.skip_creation(&member);
                 first.get_or_insert(conflict);

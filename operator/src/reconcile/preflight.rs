@@ -2,19 +2,20 @@
 
 use std::time::Instant;
 
+use carillon_crds::{ImCluster, ImClusterSpec};
 use carillon_operator_plan::{DesiredState, MemberName, ObservedState, Preflight, Uid};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::{ReconcileError, Reconciler};
 use crate::apply_cache::ApplyCache;
-use crate::build::config::NodeFiles;
+use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::POD;
 use crate::build::{Context, pod};
 use crate::cluster::Connect;
 use crate::observe::Kubernetes;
 use crate::queue::key;
-use crate::{apply, maintenance, preflight};
+use crate::{apply, maintenance, preflight, specs};
 
 /// Returns a running member that must stop for the spec, unless another one shows that it works.
 /// Before a restore in place, returns any member.
@@ -32,6 +33,50 @@ fn needs_check<'a>(desired: &DesiredState, observed: &'a ObservedState) -> Optio
         pod.revision != desired.revision && !desired.tolerated.contains(&pod.revision)
     });
     outdated.map(|(member, _)| member)
+}
+
+/// Returns the member whose certificate the preflight Pod uses, while the spec needs such a Pod. New
+/// stores and a change of the last good spec need it even if no member runs.
+fn member_to_check(
+    context: &Context<'_>,
+    (desired, observed): (&DesiredState, &ObservedState),
+    kubernetes: &Kubernetes,
+) -> Option<MemberName> {
+    if let Some(member) = needs_check(desired, observed) {
+        return Some(member.clone());
+    }
+    let mut pods = observed.pods.values();
+    if pods.any(|pod| pod.revision == desired.revision) {
+        return None;
+    }
+    let has_changed = specs::last_good(context.cluster, observed).is_some_and(|(spec, image)| {
+        let cluster = with_spec(context, spec);
+        let good = Context {
+            cluster: &cluster,
+            version: cluster.spec.version.clone(),
+            image,
+            ..context.clone()
+        };
+        config::files(&good).is_ok_and(|files| pod::revision(&good, &files) != desired.revision)
+    });
+    let is_new = has_changed || specs::unchecked_stores(context.cluster, kubernetes).is_some();
+    let first = kubernetes.members().pop_first();
+    is_new.then(|| first.unwrap_or_else(|| MemberName::new(context.name, 0)))
+}
+
+fn with_spec(context: &Context<'_>, spec: ImClusterSpec) -> ImCluster {
+    ImCluster {
+        spec,
+        ..context.cluster.clone()
+    }
+}
+
+/// Whether the change may go on if its preflight Pod cannot run. A restore in place and the first
+/// use of a cold tier cannot be undone.
+fn may_skip(cluster: &ImCluster, observed: &ObservedState, kubernetes: &Kubernetes) -> bool {
+    let adds_cold_tier = specs::cold_store(cluster, kubernetes).is_none()
+        && specs::unchecked_stores(cluster, kubernetes).is_some_and(|spec| spec.cold.is_some());
+    !observed.is_replaced && !adds_cold_tier
 }
 
 impl<C: Connect> Reconciler<C> {
@@ -81,23 +126,26 @@ impl<C: Connect> Reconciler<C> {
         kubernetes: &Kubernetes,
         cache: &mut ApplyCache,
     ) -> Preflight {
+        let member = member_to_check(context, (desired, observed), kubernetes);
         if !cache.has_passed_preflight(&desired.revision) {
             let mut pods = observed.pods.iter();
             let outdated = pods.find(|(_, pod)| pod.revision != desired.revision);
-            let outdated = outdated.map(|(member, _)| member);
+            // A new cluster has no ServiceAccount yet, so the API server would reject its Pod.
+            let missing = member.as_ref().filter(|_| observed.cluster_made.is_some());
+            let outdated = outdated.map(|(member, _)| member).or(missing);
             if let Err(error) = preflight::check(&self.client, context, files, outdated).await {
                 return Preflight::Failed(error.to_string());
             }
             cache.preflight_passed = Some((desired.revision.clone(), Instant::now()));
         }
         let is_skipped = cache.preflight_pod_rejected.as_ref() == Some(&desired.revision);
-        if (is_skipped && !observed.is_replaced) || needs_check(desired, observed).is_none() {
+        let may_skip = may_skip(context.cluster, observed, kubernetes);
+        if (is_skipped && may_skip) || member.is_none() {
             return Preflight::Passed;
         }
         let name = pod::preflight_name(context, &desired.revision, observed.is_replaced);
         let mut pods = kubernetes.preflight_pods.iter();
         let pod = pods.find(|pod| pod.name_any() == name && !preflight::has_expired(pod, observed));
-        let may_skip = !observed.is_replaced;
         pod.map_or(Preflight::Running, |pod| preflight::result(pod, may_skip))
     }
 
@@ -110,7 +158,7 @@ impl<C: Connect> Reconciler<C> {
         kubernetes: &Kubernetes,
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
-        let member = needs_check(desired, observed);
+        let member = member_to_check(context, (desired, observed), kubernetes);
         let name = pod::preflight_name(context, &desired.revision, observed.is_replaced);
         for pod in &kubernetes.preflight_pods {
             let is_void = preflight::was_evicted(pod) || preflight::has_expired(pod, observed);
@@ -135,11 +183,26 @@ impl<C: Connect> Reconciler<C> {
             return Ok(());
         };
         self.must_lead()?;
-        let pod = pod::preflight(context, files, member, observed.is_replaced);
+        let new_stores = specs::unchecked_stores(context.cluster, kubernetes).map(|spec| {
+            config::files(&Context {
+                cluster: &with_spec(context, spec),
+                ..context.clone()
+            })
+        });
+        let new_stores = new_stores.transpose()?;
+        let pod = pod::preflight(
+            context,
+            files,
+            &member,
+            observed.is_replaced,
+            new_stores.as_ref(),
+        );
         match self.applier.create(context.cluster, &pod).await {
             // A quota or a policy may allow the members, but not this Pod. No data is deleted
             // without its check.
-            Err(error) if error.is_forbidden() && !observed.is_replaced => {
+            Err(error)
+                if error.is_forbidden() && may_skip(context.cluster, observed, kubernetes) =>
+            {
                 cache.preflight_pod_rejected = Some(desired.revision.clone());
                 let note = format!("the rollout continues without its preflight Pod: {error}");
                 self.events

@@ -1,61 +1,82 @@
 //! Runs the steps of a plan.
 
 use carillon_crds::ImCluster;
+use carillon_operator_plan::volume_sets::VolumeSet;
 use carillon_operator_plan::{
-    DesiredState, MemberDisposition, MemberName, Members, ObservedState, Plan, Preflight, Start,
-    Step, Volume, plan,
+    DesiredState, MemberDisposition, MemberName, Members, Plan, Preflight, Start, Step, Volume,
+    plan,
 };
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
-use kube::api::ListParams;
 use kube::core::Resource;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::{Observation, PAGE, ReconcileError, Reconciler, context, shared};
+use super::{Observation, ReconcileError, Reconciler, context, shared};
 use crate::apply;
 use crate::apply_cache::ApplyCache;
 use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::{CLAIM, Object, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, Context, LEAVING_LABEL, NODE_ANNOTATION,
-    RELEASED_ANNOTATION, RESTORE_ANNOTATION, WARM_ANNOTATION, names, objects, pod,
-    restore_in_place,
+    CLUSTER_ID_ANNOTATION, Context, LEAVING_LABEL, NODE_ANNOTATION, RELEASED_ANNOTATION,
+    REPLACES_ANNOTATION, WARM_ANNOTATION, names, objects, pod, restore_in_place,
 };
 use crate::cluster::{Admin, AdminError, Connect};
 use crate::observe::Objects;
 use crate::placement;
 use crate::resolve::{self, Target};
+use crate::specs::{self, StoredCluster};
+use crate::watches;
 
-/// Marks an object of a cluster that comes from a restore in place, so that this restore spares it.
-fn mark_restore(cluster: &ImCluster, observed: &ObservedState, object: &mut Object) {
-    if let Some((_, restore)) = restore_in_place(cluster).filter(|_| !observed.is_replaced) {
-        object.body["metadata"]["annotations"][RESTORE_ANNOTATION] = json!(restore);
+/// Puts a new claim into its set. `replaces` is the cluster that a running restore replaces.
+fn assign_claim(set: &VolumeSet, replaces: Option<&str>, claim: &mut Object) {
+    pod::move_to_set(set, claim);
+    if let Some(old) = replaces {
+        claim.body["metadata"]["annotations"][REPLACES_ANNOTATION] = json!(old);
     }
 }
 
-/// If the preflight has rejected the spec, returns the one that a ready member runs with. A Pod that
-/// dies meanwhile starts with that one.
+/// Until the spec has passed the preflight, returns the last good one, or else that of a ready member.
+/// A Pod that dies meanwhile starts with that one.
 fn running_spec<A>(
     cluster: &ImCluster,
     (desired, observation): (&DesiredState, &Observation<A>),
 ) -> Option<(ImCluster, Target)> {
-    let Preflight::Failed(_) = desired.preflight else {
+    if desired.preflight == Preflight::Passed {
         return None;
-    };
-    let mut pods = observation.observed.pods.values();
-    let ready = pods.find(|pod| pod.ready_since_s.is_some() && pod.revision != desired.revision)?;
-    let (spec, image) = observation.kubernetes.specs.get(&ready.revision)?;
+    }
+    let (spec, image) = specs::last_good(cluster, &observation.observed).or_else(|| {
+        let mut pods = observation.observed.pods.values();
+        let ready =
+            pods.find(|pod| pod.ready_since_s.is_some() && pod.revision != desired.revision)?;
+        let (spec, image) = observation.kubernetes.specs.get(&ready.revision)?;
+        Some((serde_json::from_str(spec).ok()?, image.clone()))
+    })?;
     let cluster = ImCluster {
-        spec: serde_json::from_str(spec).ok()?,
-        metadata: cluster.metadata.clone(),
-        status: None,
+        spec,
+        ..cluster.clone()
     };
     let target = Target {
         version: cluster.spec.version.clone(),
-        image: image.clone(),
+        image,
         unsupported_upgrade: None,
     };
     Some((cluster, target))
+}
+
+/// Removes the steps that would create a member with a store that has not passed the preflight.
+pub(super) fn skip_unchecked_members<A>(
+    cluster: &ImCluster,
+    (desired, observation): (&DesiredState, &Observation<A>),
+    planned: &mut Plan,
+) {
+    if desired.preflight != Preflight::Passed
+        && running_spec(cluster, (desired, observation)).is_none()
+        && specs::unchecked_stores(cluster, &observation.kubernetes).is_some()
+    {
+        for member in planned.created_pods() {
+            planned.skip_creation(&member);
+        }
+    }
 }
 
 impl<C: Connect> Reconciler<C> {
@@ -175,7 +196,7 @@ impl<C: Connect> Reconciler<C> {
         cache: &ApplyCache,
     ) -> Result<Option<(ImCluster, Observation<C::Admin>)>, ReconcileError> {
         let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-        let clusters: Api<ImCluster> = Api::namespaced(self.client.clone(), &namespace);
+        let clusters: Api<StoredCluster> = Api::namespaced(self.client.clone(), &namespace);
         let Some(fresh) = clusters.get_opt(&name).await? else {
             return Ok(None);
         };
@@ -183,15 +204,14 @@ impl<C: Connect> Reconciler<C> {
         if (fresh.uid(), fresh.meta().generation) != (cluster.uid(), cluster.meta().generation) {
             return Ok(None);
         }
-        let ours = ListParams::default()
-            .labels(&format!("{CLUSTER_LABEL}={name}"))
-            .limit(PAGE);
+        // An invalid spec may have been replaced with the last valid one.
+        let fresh = fresh.with_spec(cluster.spec.clone());
         let pods: Api<Pod> = Api::namespaced(self.client.clone(), &namespace);
         let claims: Api<PersistentVolumeClaim> = Api::namespaced(self.client.clone(), &namespace);
         let hosts: Api<Node> = Api::all(self.client.clone());
         let mut objects = Objects {
-            pods: shared(pods.list(&ours).await?.items),
-            claims: shared(claims.list(&ours).await?.items),
+            pods: shared(watches::list(&pods, &name, watches::trim_pod).await?),
+            claims: shared(watches::list(&claims, &name, watches::trim_claim).await?),
             ..Objects::default()
         };
         let mut found = Vec::new();
@@ -212,7 +232,7 @@ impl<C: Connect> Reconciler<C> {
     ) -> Result<(), ReconcileError> {
         let (cluster, observed) = (context.cluster, &observation.observed);
         let mut pod = pod::pod(context, files, member, start);
-        mark_restore(cluster, observed, &mut pod);
+        pod::mount_set(&observation.kubernetes.selection.active, &mut pod);
         let claim = observed.claims.get(member);
         if claim.is_some_and(|claim| claim.node.is_some()) {
             pod::relax_spread(context, &mut pod);
@@ -241,6 +261,7 @@ impl<C: Connect> Reconciler<C> {
         tracing::info!(?step, "running step");
         let admin = observation.admin.as_ref();
         let admin = admin.ok_or_else(|| AdminError::Unreachable("no member answered".to_owned()));
+        let set = &observation.kubernetes.selection.active;
         match step {
             Step::CreateVolume {
                 member,
@@ -249,12 +270,44 @@ impl<C: Connect> Reconciler<C> {
             } => {
                 // The volume must fit the Pod that the member gets.
                 let running = running_spec(cluster, (desired, observation));
+                let running = running.filter(|(running, _)| {
+                    *volume == Volume::Data || running.spec.storage.warm.is_some()
+                });
                 let context = running.as_ref().map_or(context, |(cluster, target)| {
                     super::context(cluster, &name, namespace, target)
                 });
                 let mut claim = pod::claim(&context, member, *volume, *bytes);
-                mark_restore(cluster, &observation.observed, &mut claim);
+                assign_claim(set, observation.observed.replacing.as_deref(), &mut claim);
                 self.applier.create(cluster, &claim).await?;
+            }
+            Step::BeginRestore { member, bytes } => {
+                if let Some((old, new_set)) = restore_in_place(cluster) {
+                    let mut claim = pod::claim(&context, member, Volume::Data, *bytes);
+                    assign_claim(&new_set, Some(old), &mut claim);
+                    self.applier.create(cluster, &claim).await?;
+                }
+            }
+            Step::CompleteRestore {
+                member,
+                uid,
+                cluster,
+                replaces,
+            } => {
+                let marks = json!({CLUSTER_ID_ANNOTATION: cluster, REPLACES_ANNOTATION: replaces});
+                let change = json!({"metadata": {"annotations": marks}});
+                let name = names::claim_in(set, member, Volume::Data);
+                apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
+            }
+            Step::DeleteInactiveVolume { name, uid } => {
+                apply::delete(client, namespace, CLAIM, name, uid, None).await?;
+            }
+            Step::SealPod {
+                member,
+                uid,
+                cluster,
+            } => {
+                let change = json!({"metadata": {"annotations": {CLUSTER_ID_ANNOTATION: cluster}}});
+                apply::merge(client, namespace, POD, member.as_str(), uid, change).await?;
             }
             Step::CreatePod { member, start } => {
                 let states = (desired, observation);
@@ -283,7 +336,7 @@ impl<C: Connect> Reconciler<C> {
             } => {
                 let size = carillon_crds::quantity::text(*bytes);
                 let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
-                let name = names::claim(member, *volume);
+                let name = names::claim_in(set, member, *volume);
                 match apply::merge(client, namespace, CLAIM, &name, uid, change).await {
                     Err(error) if error.is_forbidden() => {
                         return Err(ReconcileError::NotExpandable(error));
@@ -307,12 +360,12 @@ impl<C: Connect> Reconciler<C> {
                     annotations[WARM_ANNOTATION] = json!("true");
                 }
                 let change = json!({"metadata": {"annotations": annotations}});
-                let name = names::claim(member, Volume::Data);
+                let name = names::claim_in(set, member, Volume::Data);
                 apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
             }
             Step::ReleaseVolume { member, uid } => {
                 let change = json!({"metadata": {"annotations": {RELEASED_ANNOTATION: "true"}}});
-                let name = names::claim(member, Volume::Data);
+                let name = names::claim_in(set, member, Volume::Data);
                 apply::merge(client, namespace, CLAIM, &name, uid, change).await?;
             }
             Step::DeleteVolume {
@@ -320,7 +373,7 @@ impl<C: Connect> Reconciler<C> {
                 volume,
                 uid,
             } => {
-                let name = names::claim(member, *volume);
+                let name = names::claim_in(set, member, *volume);
                 apply::delete(client, namespace, CLAIM, &name, uid, None).await?;
             }
             Step::DeletePod {

@@ -61,7 +61,7 @@ fn media(change: impl Fn(&mut Value)) -> (Option<toml::Value>, Vec<Value>) {
     let env = env.expect("container has an environment").iter();
     let env = env.filter(|one| {
         let name = one["name"].as_str();
-        name.is_some_and(|name| name.starts_with("AWS_"))
+        name.is_some_and(|name| name.starts_with("CARILLON_MEDIA_"))
     });
     let join: toml::Table = files.join.parse().expect("valid TOML");
     (join.get("media").cloned(), env.cloned().collect())
@@ -78,19 +78,15 @@ fn nodes_get_media_store_settings() {
         orphan_ttl = "86400s"
         retention = "31536000s"
     };
-    let from_secret = |name: &str| {
-        let key = json!({"name": "bucket", "key": name});
-        json!({"name": name, "valueFrom": {"secretKeyRef": key}})
-    };
     let (section, env) = media(|_| ());
     assert_eq!(section, Some(toml::Value::Table(wanted)));
     let wanted = [
-        json!({"name": "AWS_REGION", "value": "eu-central-1"}),
-        json!({"name": "AWS_ENDPOINT", "value": "http://minio.storage.svc:9000"}),
-        json!({"name": "AWS_ALLOW_HTTP", "value": "true"}),
-        from_secret("AWS_ACCESS_KEY_ID"),
-        from_secret("AWS_SECRET_ACCESS_KEY"),
-    ];
+        ("AWS_REGION", "eu-central-1"),
+        ("AWS_ENDPOINT", "http://minio.storage.svc:9000"),
+        ("AWS_ALLOW_HTTP", "true"),
+        ("CREDENTIALS_DIR", "/etc/carillon/stores/media"),
+    ]
+    .map(|(name, value)| json!({"name": format!("CARILLON_MEDIA_{name}"), "value": value}));
     assert_eq!(env, wanted);
 }
 
@@ -123,17 +119,29 @@ fn nodes_get_cold_tier_and_backup_settings() {
         retention = "604800s"
     };
     assert_eq!(join.get("log_archive"), Some(&toml::Value::Table(archive)));
-    let from = json!([
-        {"prefix": "CARILLON_COLD_", "secretRef": {"name": "old"}},
-        {"prefix": "CARILLON_BACKUP_", "secretRef": {"name": "backups"}},
-    ]);
-    assert_eq!(node["envFrom"], from);
+    let has = |list: &Value, item: Value| list.as_array().is_some_and(|all| all.contains(&item));
+    let ca = json!({"name": "company", "items": [{"key": "root.pem", "path": "private-ca.pem"}]});
+    let sources = json!([{"secret": {"name": "old"}}, {"secret": ca}]);
+    let volume =
+        json!({"name": "cold-store", "projected": {"sources": sources, "defaultMode": 0o440}});
+    assert!(has(&pod.body["spec"]["volumes"], volume));
+    let mount =
+        json!({"name": "cold-store", "mountPath": "/etc/carillon/stores/cold", "readOnly": true});
+    assert!(has(&node["volumeMounts"], mount));
     let env = node["env"]
         .as_array()
         .expect("container has an environment");
     for (name, value) in [
         ("CARILLON_COLD_AWS_REGION", "eu-west-1"),
         ("CARILLON_COLD_AWS_ALLOW_HTTP", "true"),
+        (
+            "CARILLON_COLD_CA_FILE",
+            "/etc/carillon/stores/cold/private-ca.pem",
+        ),
+        (
+            "CARILLON_BACKUP_CREDENTIALS_DIR",
+            "/etc/carillon/stores/backup",
+        ),
         ("CARILLON_BACKUP_AWS_REGION", "eu-north-1"),
         (
             "CARILLON_COLD_AWS_ENDPOINT",

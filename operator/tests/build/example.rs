@@ -61,6 +61,7 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
                 "region": "eu-west-1",
                 "endpoint": "http://minio.storage.svc:9000",
                 "secret": {"name": "old"},
+                "ca": {"name": "company", "key": "root.pem"},
                 "hotShardSizeMax": "1Gi", "offloadAfterByKind": {"direct": "never", "channel": "744h"}, "excludedConversations": ["news"]
             },
             "backups": {

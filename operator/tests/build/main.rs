@@ -5,3 +5,4 @@ mod example;
 mod objects;
 mod observation;
 mod pods;
+mod specs;

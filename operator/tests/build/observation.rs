@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use carillon_operator::build::pod;
+use carillon_operator::build::{CLUSTER_ID_ANNOTATION, REPLACES_ANNOTATION, pod, restore_in_place};
 use carillon_operator::observe::{self, Objects};
-use carillon_operator_plan::{MemberName, Start};
+use carillon_operator_plan::{MemberName, Start, Volume};
 use serde_json::{Value, json};
 
 use crate::example::{cluster, context, files};
@@ -32,6 +32,43 @@ fn sidecars_and_copies_of_a_pod_are_not_the_node() {
     assert_eq!(seen.running, [("0.3.0".to_owned(), context.image)]);
     assert_eq!(seen.pods[&member].restarts, 1);
     assert_eq!(seen.last_exits[&member], "OOMKilled (exit code 137)");
+}
+
+#[test]
+fn restore_in_place_uses_its_own_claims_until_it_is_withdrawn() {
+    let mut cluster = cluster(|object| {
+        object["spec"]["restore"]["replacesCluster"] = json!("old");
+        object["status"] = json!({"clusterId": "old"});
+    });
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let (_, set) = restore_in_place(&cluster).expect("a restore in place");
+    let mut old = pod::claim(&context, &member, Volume::Data, 1 << 30);
+    let mut new = old.clone();
+    old.body["metadata"]["annotations"][CLUSTER_ID_ANNOTATION] = json!("old");
+    new.body["metadata"]["annotations"][REPLACES_ANNOTATION] = json!("old");
+    pod::move_to_set(&set, &mut new);
+    let mut pod = pod::pod(&context, &files(&context), &member, &Start::Join);
+    pod::mount_set(&set, &mut pod);
+    let mounted = &pod.body["spec"]["volumes"][0]["persistentVolumeClaim"];
+    assert_eq!(mounted["claimName"], new.name);
+    let claim = |body: Value| Arc::new(serde_json::from_value(body).expect("a claim"));
+    let objects = Objects {
+        pods: vec![Arc::new(serde_json::from_value(pod.body).expect("a Pod"))],
+        claims: vec![claim(old.body), claim(new.body)],
+        ..Objects::default()
+    };
+    let seen = observe::parse(&cluster, &objects);
+    assert_eq!(seen.selection.replacing.as_deref(), Some("old"));
+    let kept = &seen.inactive.claims[0];
+    assert_eq!((&kept.name, kept.is_abandoned), (&old.name, false));
+    assert!(seen.pods.contains_key(&member));
+
+    cluster.spec.restore = None;
+    let seen = observe::parse(&cluster, &objects);
+    assert_eq!(seen.selection.cluster.as_deref(), Some("old"));
+    let dropped = &seen.inactive.claims[0];
+    assert_eq!((&dropped.name, dropped.is_abandoned), (&new.name, true));
+    assert!(seen.inactive.pods.contains_key(&member));
 }
 
 /// kind, k3s and most own clusters have no zones.

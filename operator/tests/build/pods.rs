@@ -100,7 +100,7 @@ fn drain_and_stop_fit_into_the_termination_grace_period() {
 fn pod_template_is_merged_by_name() {
     let cluster = cluster(|object| {
         object["spec"]["podTemplate"] = json!({
-            "env": [{"name": "AWS_REGION", "value": "mars"}],
+            "env": [{"name": "CARILLON_MEDIA_AWS_REGION", "value": "mars"}],
             "sidecars": [{"name": "agent", "image": "agent:1"}],
             "volumes": [{"name": "scratch", "emptyDir": {}}],
             "securityContext": {},
@@ -120,7 +120,10 @@ fn pod_template_is_merged_by_name() {
         items.filter(|item| item[key] == value).cloned().collect()
     };
     let (node, template) = (&spec["containers"][0], &cluster.spec.pod_template);
-    assert_eq!(with(&node["env"], "name", "AWS_REGION"), template.env);
+    assert_eq!(
+        with(&node["env"], "name", "CARILLON_MEDIA_AWS_REGION"),
+        template.env
+    );
     assert_eq!(
         with(&spec["containers"], "name", "agent"),
         template.sidecars

@@ -1,14 +1,14 @@
 //! A schedule backs a cluster up, another namespace restores it, and the retention purges it. A
-//! restore in place replaces the cluster's data.
+//! restore in place replaces the cluster's data, but only when the new cluster serves.
 
 use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_crds::backup::BackupPhase;
+use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster};
 use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, message, reason};
-use carillon_e2e::{Cluster, Order, turn, until, until_gone};
+use carillon_e2e::{Bed, Cluster, Order, turn, until, until_gone};
 use carillon_tests::harness::skip;
 use carillon_tests::rpc;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -17,6 +17,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 
 use crate::command::command;
+use crate::disks::empty_volume;
 use crate::standby::{ANN, backups, client, credentials, reads, said};
 
 const SCHEDULE: &str = "minutely";
@@ -31,6 +32,54 @@ fn one_node(endpoint: &str) -> Value {
 async fn listing(endpoint: &str, prefix: &str) -> anyhow::Result<String> {
     let answer = reqwest::get(format!("{endpoint}/chat?list-type=2&prefix={prefix}")).await?;
     Ok(answer.error_for_status()?.text().await?)
+}
+
+/// Deletes the objects with this prefix whose key contains `part`, as an expiry rule would.
+async fn expire(endpoint: &str, prefix: &str, part: &str) -> anyhow::Result<()> {
+    // The store checks no signature, but rejects anonymous writes.
+    const AUTHORIZATION: &str = "AWS4-HMAC-SHA256 Credential=test/20270101/us-east-1/s3/aws4_request, \
+                                 SignedHeaders=host, Signature=0";
+    let objects = listing(endpoint, prefix).await?;
+    let keys = objects.split("<Key>").skip(1);
+    let keys = keys.filter_map(|rest| Some(rest.split_once("</Key>")?.0));
+    let keys: Vec<&str> = keys.filter(|key| key.contains(part)).collect();
+    ensure!(!keys.is_empty(), "no key has {part}: {objects}");
+    let client = reqwest::Client::new();
+    for key in keys {
+        let request = client.delete(format!("{endpoint}/chat/{key}"));
+        let answer = request
+            .header("authorization", AUTHORIZATION)
+            .send()
+            .await?;
+        answer.error_for_status()?;
+    }
+    Ok(())
+}
+
+/// Waits until a backup is in this phase.
+async fn reaches(
+    chat: &ChatCluster,
+    name: &str,
+    phase: BackupPhase,
+) -> anyhow::Result<ImBackupStatus> {
+    let (all, what) = (chat.namespace.api::<ImBackup>(), format!("to be {phase:?}"));
+    let is_in_phase = |seen: &ImBackup| seen.status.iter().any(|one| one.phase == phase);
+    let seen = until(&all, name, &what, BACKUP_LIMIT, is_in_phase).await?;
+    seen.status.context("no status")
+}
+
+async fn remove_status(chat: &ChatCluster, name: &str) -> anyhow::Result<()> {
+    let (all, patch) = (
+        chat.namespace.api::<ImBackup>(),
+        Patch::Merge(json!({"status": null})),
+    );
+    all.patch_status(name, &PatchParams::default(), &patch)
+        .await?;
+    Ok(())
+}
+
+fn id(seen: ImCluster) -> Option<String> {
+    seen.status?.cluster_id
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +152,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
 
     let schedule = json!({
         "metadata": {"name": SCHEDULE},
-        "spec": {"cluster": NAME, "store": store, "schedule": "* * * * *", "retention": {"keepLast": 1}},
+        "spec": {"cluster": NAME, "store": store, "schedule": "* * * * *", "verify": true, "retention": {"keepLast": 1}},
     });
     chat.namespace.create::<ImBackupSchedule>(schedule).await?;
     until_gone(&all, "first", BACKUP_LIMIT).await?;
@@ -131,6 +180,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     let last = complete.pop().context("no backup is left")?;
     let (last_name, last) = (last.name_any(), last.status.context("no status")?);
     ensure!(last.percent == 100 && last.size.is_some(), "{last:?}");
+    ensure!(last.verified_time.is_some(), "{last:?}");
     let has_backup = |seen: &ImCluster| {
         let backups = seen.status.as_ref().and_then(|one| one.backups.as_ref());
         backups
@@ -149,39 +199,102 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     spec["restore"] = json!({"store": store, "backup": last.backup});
     let restored =
         ChatCluster::create_with(&cluster, "restored", &spec, vec![credentials()]).await?;
-    restored.ready().await?;
-    reads(&restored, "kept").await?;
-    tokio::try_join!(
-        restore_in_place(&chat, &store, &last_name),
-        restore_after_data_loss(&restored),
-    )?;
+    let elsewhere = async {
+        restored.ready().await?;
+        reads(&restored, "kept").await?;
+        restore_after_data_loss(&restored).await
+    };
+    let in_place = async {
+        let later = rpc::as_user(ANN, said("later"));
+        client(&chat).await?.send_message(later).await?;
+        restore_of_expired_backup_changes_nothing(&chat, &endpoint).await?;
+        restore_that_cannot_start_is_withdrawn(&chat, &spec["restore"]).await?;
+        restore_in_place(&chat, &last_name).await
+    };
+    tokio::try_join!(elsewhere, in_place)?;
     restored.remove().await?;
     chat.remove().await
 }
 
-/// Deletes the only volume of a restored cluster, and restores the same backup again.
+/// A restored cluster loses its only volume, and restores the same backup again.
 async fn restore_after_data_loss(chat: &ChatCluster) -> anyhow::Result<()> {
-    let (claims, now) = (
-        chat.namespace.api::<PersistentVolumeClaim>(),
-        DeleteParams::default(),
-    );
-    claims.delete("data-chat-0", &now).await?;
+    if let Some(bed) = Bed::find() {
+        // The Pod has created the cluster, and must not create another one.
+        let before = id(chat.ready().await?);
+        empty_volume(&bed, chat, "chat-0").await?;
+        restore_lost_cluster(chat, before).await?;
+    }
+    let before = id(chat.ready().await?);
+    let (now, all) = (DeleteParams::default(), ListParams::default());
+    let claims = chat.namespace.api::<PersistentVolumeClaim>();
+    claims.delete_collection(&now, &all).await?;
     chat.namespace.api::<Pod>().delete("chat-0", &now).await?;
+    restore_lost_cluster(chat, before).await
+}
+
+async fn restore_lost_cluster(chat: &ChatCluster, lost: Option<String>) -> anyhow::Result<()> {
     let is_lost = |seen: &ImCluster| reason(seen) == "DataLost";
     let seen = chat
         .until("to report the loss", READY_LIMIT, is_lost)
         .await?;
-    let id = seen.status.and_then(|status| status.cluster_id);
-    chat.becomes(json!({"restore": {"replacesCluster": id}}))
+    ensure!(id(seen) == lost, "the status has another cluster");
+    chat.becomes(json!({"restore": {"replacesCluster": lost}}))
         .await?;
     reads(chat, "kept").await
 }
 
-async fn restore_in_place(chat: &ChatCluster, store: &str, backup: &str) -> anyhow::Result<()> {
-    let id = |seen: ImCluster| seen.status.and_then(|status| status.cluster_id);
+/// Also checks that a backup is not made again after the loss of its status and of its files.
+async fn restore_of_expired_backup_changes_nothing(
+    chat: &ChatCluster,
+    endpoint: &str,
+) -> anyhow::Result<()> {
+    const BACKUP: &str = "expiring";
+    let prefix = format!("{:08x}", rand::random::<u32>());
+    let store = format!("s3://chat/{prefix}");
+    let backup = json!({"metadata": {"name": BACKUP}, "spec": {"cluster": NAME, "store": store}});
+    chat.namespace.create::<ImBackup>(backup).await?;
+    let first = reaches(chat, BACKUP, BackupPhase::Succeeded).await?;
+    remove_status(chat, BACKUP).await?;
+    let again = reaches(chat, BACKUP, BackupPhase::Succeeded).await?;
+    ensure!(again.point_in_time == first.point_in_time, "{again:?}");
+
+    expire(endpoint, &prefix, "/state/").await?;
     let old_id = id(chat.ready().await?);
-    let later = || rpc::as_user(ANN, said("later"));
-    client(chat).await?.send_message(later()).await?;
+    let restore = json!({"store": store, "backup": first.backup, "replacesCluster": old_id});
+    chat.change(json!({"restore": restore})).await?;
+    let has_failed = |seen: &ImCluster| message(seen, "Stalled").contains("cannot be restored");
+    chat.until("to find the damage", READY_LIMIT, has_failed)
+        .await?;
+    reads(chat, "later").await?;
+
+    expire(endpoint, &prefix, "/").await?;
+    remove_status(chat, BACKUP).await?;
+    reaches(chat, BACKUP, BackupPhase::Failed).await.map(drop)
+}
+
+async fn restore_that_cannot_start_is_withdrawn(
+    chat: &ChatCluster,
+    restore: &Value,
+) -> anyhow::Result<()> {
+    let old_id = id(chat.namespace.api::<ImCluster>().get(NAME).await?);
+    let mut restore = restore.clone();
+    restore["replacesCluster"] = json!(old_id);
+    // The preflight Pod has its own requests, so only the new member finds no Kubernetes node.
+    let cpu = |amount: &str| json!({"requests": {"cpu": amount}});
+    chat.change(json!({"restore": restore, "resources": cpu("1000")}))
+        .await?;
+    let is_stuck = |seen: &ImCluster| reason(seen) == "PodNotStarting";
+    chat.until("to say why it waits", READY_LIMIT, is_stuck)
+        .await?;
+    let seen = chat
+        .becomes(json!({"restore": null, "resources": cpu("50m")}))
+        .await?;
+    ensure!(id(seen) == old_id, "the old cluster has not returned");
+    reads(chat, "later").await
+}
+
+async fn restore_in_place(chat: &ChatCluster, backup: &str) -> anyhow::Result<()> {
+    let old_id = id(chat.ready().await?);
     let restore = async |confirmation: &str| {
         let mut command = command()?;
         command.args([
@@ -204,14 +317,6 @@ async fn restore_in_place(chat: &ChatCluster, store: &str, backup: &str) -> anyh
     };
     ensure!(!restore("yes").await?.status.success());
 
-    // A backup that does not exist deletes nothing.
-    let missing = json!({"store": store, "backup": "no/backup", "replacesCluster": old_id});
-    chat.change(json!({"restore": missing})).await?;
-    let has_failed = |seen: &ImCluster| message(seen, "Stalled").contains("has no backup");
-    chat.until("to miss the backup", READY_LIMIT, has_failed)
-        .await?;
-    reads(chat, "later").await?;
-
     let restored = restore(NAME).await?;
     ensure!(restored.status.success(), "{restored:?}");
     ensure!(
@@ -219,7 +324,10 @@ async fn restore_in_place(chat: &ChatCluster, store: &str, backup: &str) -> anyh
         "the old cluster still runs"
     );
     reads(chat, "kept").await?;
-    let again = client(chat).await?.send_message(later()).await?;
+    let claims = chat.namespace.api::<PersistentVolumeClaim>();
+    until_gone(&claims, "data-chat-0", READY_LIMIT).await?;
+    let later = rpc::as_user(ANN, said("later"));
+    let again = client(chat).await?.send_message(later).await?;
     ensure!(
         !again.get_ref().duplicate,
         "a message after the backup has survived"

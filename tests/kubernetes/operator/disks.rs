@@ -1,12 +1,13 @@
 //! Volumes grow while they are in use, even when they are full.
 
-use std::path::Path;
+use std::fs;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
-use carillon_e2e::chat::{Kind, Test, Trial, is, is_ready};
-use carillon_e2e::{until_gone, while_operators_are_killed};
+use carillon_e2e::chat::{ChatCluster, Kind, Test, Trial, is, is_ready};
+use carillon_e2e::{Bed, until_gone, while_operators_are_killed};
 use carillon_tests::harness::fill_disk_except;
 use carillon_tests::harness::skip;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
@@ -69,16 +70,41 @@ fn volumes(seen: &ImCluster) -> Vec<Option<&str>> {
     members.map(|member| member.volume.as_deref()).collect()
 }
 
-/// Fills a member's volume on the test bed with a file, until `left_bytes` are free.
-async fn fill_volume(trial: &Trial, member: &str, left_bytes: u64) -> anyhow::Result<()> {
-    let claims = trial.chat.namespace.api::<PersistentVolumeClaim>();
+/// Returns the directory of a member's first data volume on the test bed.
+async fn volume_directory(chat: &ChatCluster, member: &str) -> anyhow::Result<PathBuf> {
+    let claims = chat.namespace.api::<PersistentVolumeClaim>();
     let claim = claims.get(&format!("data-{member}")).await?.spec;
     let name = claim.and_then(|spec| spec.volume_name);
-    let all = Api::<PersistentVolume>::all(trial.cluster.client.clone());
+    let all = Api::<PersistentVolume>::all(claims.into_client());
     let volume = all.get(&name.context("the claim is not bound")?).await?;
     let local = volume.spec.and_then(|spec| spec.local);
-    let directory = local.context("the volume is not local")?.path;
-    fill_disk_except(&Path::new(&directory).join("ballast"), left_bytes)
+    Ok(local.context("the volume is not local")?.path.into())
+}
+
+/// Fills a member's volume on the test bed with a file, until `left_bytes` are free.
+async fn fill_volume(trial: &Trial, member: &str, left_bytes: u64) -> anyhow::Result<()> {
+    let directory = volume_directory(&trial.chat, member).await?;
+    fill_disk_except(&directory.join("ballast"), left_bytes)
+}
+
+/// Deletes all files of a member, and kills its container. Its Pod and its claim stay.
+pub async fn empty_volume(bed: &Bed, chat: &ChatCluster, member: &str) -> anyhow::Result<()> {
+    let directory = volume_directory(chat, member).await?;
+    let pod = chat.namespace.api::<Pod>().get(member).await?;
+    let host = pod.spec.and_then(|spec| spec.node_name);
+    let containers = pod.status.and_then(|status| status.container_statuses);
+    let id = containers.and_then(|mut all| all.pop()?.container_id);
+    let (host, id) = host.zip(id).context("the container does not run")?;
+    // A running node would write new files.
+    bed.signal_container(&host, &id, "STOP").await?;
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        match path.is_dir() {
+            true => fs::remove_dir_all(path)?,
+            false => fs::remove_file(path)?,
+        }
+    }
+    bed.kill_container(&host, &id).await
 }
 
 /// Volumes that messages and logs nearly fill grow automatically, up to `maxSize`.

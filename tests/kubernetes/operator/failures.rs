@@ -5,17 +5,24 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
-use carillon_e2e::chat::{ChatCluster, Kind, READY_LIMIT, Test, Trial, is, is_ready, message};
+use carillon_e2e::chat::{
+    ChatCluster, Kind, NAME, READY_LIMIT, Test, Trial, is, is_ready, message,
+};
 use carillon_e2e::{
-    Cluster, Fault, Order, is_running, turn, until, until_any, until_gone,
+    Bed, Cluster, Fault, Order, is_running, turn, until, until_any, until_gone,
     while_operators_are_killed,
 };
 use carillon_tests::harness::skip;
+use carillon_tests::rpc;
 use futures_util::future::try_join_all;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Api;
 use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
 use serde_json::json;
+
+use crate::command::command;
+use crate::disks::empty_volume;
+use crate::standby::{ANN, client, reads, said};
 
 /// Time limit until a member has restarted, caught up and serves clients.
 const HEAL_LIMIT: Duration = Duration::from_secs(120);
@@ -206,15 +213,44 @@ async fn concurrent_node_drains_respect_disruption_budget() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
-async fn last_member_is_not_evicted_and_does_not_delay_its_namespace() -> anyhow::Result<()> {
-    let _turn = turn(3, Order::Normal).await?;
+async fn last_member_is_not_evicted_recovers_its_cluster_and_does_not_delay_its_namespace()
+-> anyhow::Result<()> {
+    let _turn = turn(3, Order::First).await?;
     let Some(cluster) = Cluster::with_operators("the last member").await? else {
         return Ok(());
     };
     // A drain that waited for other members would take most of this time.
     let spec = json!({"podTemplate": {"terminationGracePeriodSeconds": 600}});
     let chat = ChatCluster::create(&cluster, "last", &spec).await?;
-    chat.ready().await?;
+    let before = ids(&chat.ready().await?);
+    let kept = rpc::as_user(ANN, said("kept"));
+    client(&chat).await?.send_message(kept).await?;
+    if let Some(bed) = Bed::find() {
+        // The node rebuilds its data under a new ID. Ready needs the removal of the old one.
+        empty_volume(&bed, &chat, "chat-1").await?;
+        let is_rebuilt = |seen: &ImCluster| is_ready(seen) && ids(seen) != before;
+        let seen = chat
+            .until("to rebuild chat-1", REPLACE_LIMIT, is_rebuilt)
+            .await?;
+        ensure!(ids(&seen) == [1, 4, 3].map(Some), "{:?}", seen.status);
+    }
+
+    leave_one_member(&chat).await?;
+    let pods = chat.namespace.api::<Pod>();
+    let evicted = pods.evict("chat-2", &EvictParams::default()).await;
+    ensure!(
+        matches!(&evicted, Err(kube::Error::Api(rejected)) if rejected.code == 429),
+        "{evicted:?}"
+    );
+    recover_from_last_member(&chat).await?;
+
+    leave_one_member(&chat).await?;
+    chat.namespace.remove().await?;
+    until_gone(&pods, "chat-2", HEAL_LIMIT).await
+}
+
+/// Pauses the operator, and kills the Pods of all members but `chat-2`.
+async fn leave_one_member(chat: &ChatCluster) -> anyhow::Result<()> {
     chat.change(json!({"paused": true})).await?;
     chat.until("to be paused", HEAL_LIMIT, |seen| {
         is(seen, "Paused", "True")
@@ -227,17 +263,49 @@ async fn last_member_is_not_evicted_and_does_not_delay_its_namespace() -> anyhow
     for member in ["chat-0", "chat-1"] {
         pods.delete(member, &at_once).await?;
     }
-    until(&pods, "chat-2", "to lose its quorum", HEAL_LIMIT, |pod| {
-        !is_running(pod)
-    })
-    .await?;
-    let evicted = pods.evict("chat-2", &EvictParams::default()).await;
-    ensure!(
-        matches!(&evicted, Err(kube::Error::Api(rejected)) if rejected.code == 429),
-        "{evicted:?}"
+    let is_unready = |pod: &Pod| !is_running(pod);
+    let waited = until(
+        &pods,
+        "chat-2",
+        "to lose its quorum",
+        HEAL_LIMIT,
+        is_unready,
     );
-    chat.namespace.remove().await?;
-    until_gone(&pods, "chat-2", HEAL_LIMIT).await
+    waited.await.map(drop)
+}
+
+/// Deletes the volumes of the killed members, and follows the advice in the status.
+async fn recover_from_last_member(chat: &ChatCluster) -> anyhow::Result<()> {
+    let claims = chat.namespace.api::<PersistentVolumeClaim>();
+    for claim in ["data-chat-0", "data-chat-1"] {
+        claims.delete(claim, &DeleteParams::default()).await?;
+        until_gone(&claims, claim, HEAL_LIMIT).await?;
+    }
+    chat.change(json!({"paused": false})).await?;
+    let advises =
+        |seen: &ImCluster| message(seen, "Stalled").contains("admin chat recover-cluster");
+    chat.until("to advise a recovery", HEAL_LIMIT, advises)
+        .await?;
+    // The plugin must find the survivor among Pods that run, and that cannot answer.
+    let pods = chat.namespace.api::<Pod>();
+    let runs = |pod: &Pod| {
+        pod.status
+            .iter()
+            .any(|one| one.phase.as_deref() == Some("Running"))
+    };
+    until(&pods, "chat-0", "to run", HEAL_LIMIT, runs).await?;
+    let namespace = chat.namespace.name.as_str();
+    let mut recover = command()?;
+    recover.args(["kubernetes", "--namespace", namespace, "admin", NAME]);
+    recover.args(["recover-cluster", "--unsafe", "--confirm"]);
+    let recovered = recover.arg(format!("{namespace}.{NAME}")).output().await?;
+    ensure!(recovered.status.success(), "{recovered:?}");
+    let has_recovered = |seen: &ImCluster| is_ready(seen) && is(seen, "ShardsHealthy", "True");
+    let seen = chat
+        .until("to have all replicas", REPLACE_LIMIT, has_recovered)
+        .await?;
+    ensure!(ids(&seen).len() == 3, "{:?}", seen.status);
+    reads(chat, "kept").await
 }
 
 /// Returns the Kubernetes node of each member.

@@ -5,11 +5,14 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
 use carillon_e2e::chat::{ChatCluster, NAME, is, message, reason, spec};
-use carillon_e2e::{Bed, Cluster, Order, turn, until};
+use carillon_e2e::{Bed, Cluster, Order, is_running, turn, until};
+use carillon_tests::harness::skip;
 use http::Request;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ResourceQuota, Secret};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
+
+use crate::standby::{backups, credentials};
 
 const SAID_LIMIT: Duration = Duration::from_secs(120);
 
@@ -195,6 +198,8 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
         chat.becomes(right).await?;
         ensure!(uids().await? == before, "{said}, but the member restarted");
     }
+    misspell_time_zone(&chat).await?;
+    misspell_cold_store(&chat).await?;
 
     if Bed::find().is_some() {
         chat.change(json!({"storage": {"size": "2Gi"}})).await?;
@@ -216,4 +221,56 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
     chat.until("to report the loss", SAID_LIMIT, is_lost)
         .await?;
     chat.remove().await
+}
+
+/// Deletes the only Pod while the spec is wrong. It must return, and the status must show both.
+async fn recovers_despite(chat: &ChatCluster, expected: &str, said: &str) -> anyhow::Result<()> {
+    let is_rejected = |seen: &ImCluster| {
+        reason(seen) == expected
+            && message(seen, "Stalled").contains(said)
+            && is(seen, "Available", "True")
+    };
+    chat.until(said, SAID_LIMIT, is_rejected).await?;
+    let pods = chat.namespace.api::<Pod>();
+    let old = pods.get("chat-0").await?;
+    pods.delete("chat-0", &DeleteParams::default().grace_period(1))
+        .await?;
+    let is_new = |pod: &Pod| pod.metadata.uid != old.metadata.uid && is_running(pod);
+    let new = until(&pods, "chat-0", "to run again", SAID_LIMIT, is_new).await?;
+    let revision = |pod: Pod| pod.metadata.annotations?.remove("carillon.dev/revision");
+    ensure!(
+        revision(new) == revision(old),
+        "{said}, but the Pod has another spec"
+    );
+    chat.until(said, SAID_LIMIT, is_rejected).await.map(drop)
+}
+
+async fn misspell_time_zone(chat: &ChatCluster) -> anyhow::Result<()> {
+    let window = |window: Value| json!({"updateStrategy": {"maintenanceWindow": window}});
+    let wrong = json!({"schedule": "@daily", "duration": "1h", "timeZone": "Europe/Berln"});
+    chat.change(window(wrong)).await?;
+    recovers_despite(chat, "InvalidSpec", "maintenanceWindow").await?;
+    chat.becomes(window(json!(null))).await.map(drop)
+}
+
+/// The store can be removed and corrected, until a member uses it.
+async fn misspell_cold_store(chat: &ChatCluster) -> anyhow::Result<()> {
+    let Ok(endpoint) = std::env::var("CARILLON_S3") else {
+        skip("a misspelt store: CARILLON_S3 is not set");
+        return Ok(());
+    };
+    chat.namespace.create::<Secret>(credentials()).await?;
+    let cold = |bucket: &str| {
+        let mut cold = backups(&endpoint);
+        cold["store"] = json!(format!("s3://{bucket}/{}", chat.namespace.name));
+        json!({"cold": cold})
+    };
+    chat.change(cold("chta")).await?;
+    recovers_despite(chat, "PreflightFailed", "cold.store").await?;
+    chat.change(json!({"cold": null})).await?;
+    let status = chat.becomes(cold("chat")).await?.status;
+    ensure!(status.is_some_and(|status| status.cold_store.is_some()));
+    let removed = chat.change(json!({"cold": null})).await;
+    ensure!(removed.is_err(), "a store that is in use was removed");
+    Ok(())
 }

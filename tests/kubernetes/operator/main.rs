@@ -12,6 +12,7 @@ mod maintenance;
 mod memory;
 mod moves;
 mod neighbours;
+mod problems;
 mod retain;
 mod rolling_update;
 mod routes;

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
-use kube::{Resource, ResourceExt as _};
+use kube::{Api, Resource, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::command::command;
@@ -89,6 +89,38 @@ where
     Ok(())
 }
 
+/// Creates four clusters with a megabyte of junk each. The operator must survive them.
+async fn create_huge_clusters(cluster: &Cluster, namespace: &Namespace) -> anyhow::Result<()> {
+    let junk = vec![json!({"a": 0}); 125_000];
+    let huge = spec(&json!({"podTemplate": {"affinity": {"junk": junk}}}))?;
+    let names = ["huge-a", "huge-b", "huge-c", "huge-d"];
+    for name in names {
+        let object = json!({
+            "apiVersion": "carillon.dev/v1alpha1",
+            "kind": "ImCluster",
+            "metadata": {"name": name},
+            "spec": huge,
+        });
+        namespace.create::<ImCluster>(object).await?;
+    }
+    for name in names {
+        let text = reports(namespace, name, "InvalidSpec").await?;
+        ensure!(text.contains("too large"), "{text}");
+    }
+    let operators = ListParams::default().labels("app.kubernetes.io/name=carillon-operator");
+    let pods = Api::<Pod>::all(cluster.client.clone());
+    for pod in pods.list(&operators).await? {
+        let status = json!(pod.status).to_string();
+        ensure!(!status.contains("OOMKilled"), "{status}");
+    }
+    // Each new operator would have to list them.
+    let all = namespace.api::<ImCluster>();
+    for name in names {
+        all.delete(name, &DeleteParams::default()).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn foreign_objects_are_neither_changed_nor_used() -> anyhow::Result<()> {
@@ -139,5 +171,7 @@ async fn foreign_objects_are_neither_changed_nor_used() -> anyhow::Result<()> {
     reports(&namespace, "db", "PodNotStarting").await?;
     let exposed = namespace.api::<Service>().get_opt("exposed").await?;
     ensure!(exposed.is_some(), "the operator deleted a foreign Service");
+
+    create_huge_clusters(&cluster, &namespace).await?;
     namespace.remove().await
 }

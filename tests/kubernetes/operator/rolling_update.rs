@@ -173,16 +173,13 @@ async fn failing_image_stops_rollout_at_canary() -> anyhow::Result<()> {
             let one = |seen: &ImCluster| updated(seen) == 1;
             chat.until("one member to be updated", STEP_LIMIT, one)
                 .await?;
-            let failed = |seen: &ImCluster| reason(seen) == "CanaryFailed";
+            let failed =
+                |seen: &ImCluster| reason(seen) == "CanaryFailed" && is(seen, "Available", "True");
             let seen = tokio::select! {
                 seen = chat.until("to report the failed canary", STEP_LIMIT, failed) => seen?,
                 error = call_until_success(chat, &faulty) => return error,
             };
             println!("{}", message(&seen, "Ready"));
-            ensure!(
-                is(&seen, "Available", "True"),
-                "the cluster is not available"
-            );
             ensure!(
                 updated(&seen) == 1,
                 "the rollout continued after the failure: {:?}",

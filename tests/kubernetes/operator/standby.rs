@@ -11,11 +11,14 @@ use carillon_proto::v1;
 use carillon_tests::access::Chat;
 use carillon_tests::harness::skip;
 use carillon_tests::rpc;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 use crate::command::command;
+use crate::problems::reports_problem;
 use crate::rolling_update::second_image;
 
 pub const ANN: &str = "standby-ann";
@@ -72,6 +75,19 @@ pub async fn reads(chat: &ChatCluster, text: &str) -> anyhow::Result<()> {
     }
 }
 
+/// Changes the Secret so that the store fails. The store of the tests accepts any key, so this sets
+/// another address.
+async fn break_credentials(chat: &ChatCluster) -> anyhow::Result<()> {
+    let (secrets, pods) = (chat.namespace.api::<Secret>(), chat.namespace.api::<Pod>());
+    let parameters = PatchParams::default();
+    let wrong = Patch::Merge(json!({"stringData": {"AWS_ENDPOINT": "http://127.0.0.1:1"}}));
+    secrets.patch(CREDENTIALS, &parameters, &wrong).await?;
+    // After a change of a Pod, the kubelet updates its files at once.
+    let changed = Patch::Merge(json!({"metadata": {"annotations": {"changed": "true"}}}));
+    pods.patch("chat-0", &parameters, &changed).await?;
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<()> {
@@ -114,6 +130,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             here.send_message(rpc::as_user(ANN, said("later"))).await?;
             reads(&standby, "later").await?;
 
+            break_credentials(&trial.chat).await?;
             let mut promote = command()?;
             promote.args(["kubernetes", "--namespace", &standby.namespace.name]);
             let promoted = promote.args(["admin", NAME, "promote"]).output().await?;
@@ -126,7 +143,11 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             reads(&standby, "later").await?;
             let sent = there.send_message(rpc::as_user(ANN, said("there"))).await;
             sent.context("the promoted cluster rejected a message")?;
-            standby.remove().await
+            standby.remove().await?;
+
+            // The node has read the changed Secret without a restart.
+            reports_problem(&trial.chat, "ArchiveLagging").await?;
+            trial.chat.ready().await.map(drop)
         })
         .await
 }

@@ -57,10 +57,20 @@ impl Bed {
 
     /// Kills the process of a container. `node` and `container_id` are as in its Pod.
     pub async fn kill_container(&self, node: &str, container_id: &str) -> anyhow::Result<()> {
+        self.signal_container(node, container_id, "KILL").await
+    }
+
+    /// Sends a signal, such as `STOP`, to the process of a container.
+    pub async fn signal_container(
+        &self,
+        node: &str,
+        container_id: &str,
+        signal: &str,
+    ) -> anyhow::Result<()> {
         let number = node.trim_start_matches("node");
         let id = container_id.trim_start_matches("containerd://");
         let command =
-            format!("shell {number} ctr --namespace k8s.io tasks kill --signal KILL {id}");
+            format!("shell {number} ctr --namespace k8s.io tasks kill --signal {signal} {id}");
         self.run("node", &Vec::from_iter(command.split(' '))).await
     }
 

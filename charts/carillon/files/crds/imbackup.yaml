@@ -34,6 +34,11 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: Time since all files were found intact.
+      jsonPath: .status.verifiedTime
+      name: Verified
+      priority: 1
+      type: date
     - description: Value for spec.restore.backup of an ImCluster.
       jsonPath: .status.backup
       name: Backup
@@ -75,6 +80,11 @@ spec:
                 maxLength: 255
                 pattern: ^(s3|gs|az)://[A-Za-z0-9][A-Za-z0-9._-]*(/[A-Za-z0-9._=-]+)*/?$
                 type: string
+              verify:
+                description: |-
+                  Reads all files after the copy. The backup succeeds only if they are intact. It has no
+                  effect on a backup that has ended.
+                type: boolean
             required:
             - cluster
             - store
@@ -136,6 +146,13 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              lostSegments:
+                description: |-
+                  Segments that were lost in the cold tier, and that the backup lacks: the first 20. Their
+                  messages cannot be restored.
+                items:
+                  type: string
+                type: array
               newSize:
                 description: Size of the files that no earlier backup has, rounded up.
                 nullable: true
@@ -145,6 +162,9 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              omitsUploads:
+                description: 'The cluster has uploaded files. No backup has them: copy their bucket separately.'
+                type: boolean
               percent:
                 default: 0
                 description: Progress of the copy in percent.
@@ -167,6 +187,11 @@ spec:
                 type: string
               size:
                 description: Size of all files so far, rounded up.
+                nullable: true
+                type: string
+              verifiedTime:
+                description: When all its files were last read and found intact.
+                format: date-time
                 nullable: true
                 type: string
             type: object

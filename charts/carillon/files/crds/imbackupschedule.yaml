@@ -96,6 +96,10 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              verify:
+                default: false
+                description: Verifies each backup, as in an ImBackup. A damaged one fails, and displaces no other.
+                type: boolean
             required:
             - cluster
             - schedule

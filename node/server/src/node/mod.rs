@@ -211,20 +211,23 @@ impl GroupRegistry for Groups {
     }
 }
 
-/// Runs a node until `stop` resolves or an operator requests a restart.
+/// Runs a node until `stop` resolves or an operator requests a restart. With the ID of an
+/// `existing_cluster`, the node creates no cluster.
 ///
 /// Boxed, so that the node is compiled in this crate, and not again in each caller.
 pub fn run(
     config: Config,
     policy: DamagePolicy,
+    existing_cluster: Option<String>,
     stop: LocalBoxFuture<'static, ()>,
 ) -> LocalBoxFuture<'static, anyhow::Result<ExitReason>> {
-    Box::pin(run_until(config, policy, stop))
+    Box::pin(run_until(config, policy, existing_cluster, stop))
 }
 
 async fn run_until(
     mut config: Config,
     policy: DamagePolicy,
+    existing_cluster: Option<String>,
     mut stop: LocalBoxFuture<'static, ()>,
 ) -> anyhow::Result<ExitReason> {
     // Bind the ports first, so that a port in use is an error before anything else happens.
@@ -249,6 +252,14 @@ async fn run_until(
         never = close_connections(&peer_listener) => match never {},
         () = &mut stop => return Ok(ExitReason::Stopped),
     };
+    if let Some(cluster) = existing_cluster.filter(|_| data.identity.cluster_id().is_none()) {
+        // The operator recognizes the beginning of this text.
+        anyhow::bail!(
+            "the data directory is empty, and no node of cluster {cluster} has offered to rebuild \
+             it; mount its disk, or start the other nodes. If all have lost their data, restore a \
+             backup"
+        );
+    }
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
     let peers = Arc::new(Peers {

@@ -136,7 +136,12 @@ async fn events(connection: &Connection, name: &str) -> anyhow::Result<Vec<Event
 fn is_of(cluster: &str, name: &str) -> bool {
     let volume = ["data-", "warm-"].iter();
     let member = volume.filter_map(|volume| name.strip_prefix(volume)).next();
-    let name = member.unwrap_or(name);
+    let restored = member.and_then(|member| member.rsplit_once("-restore-"));
+    let restored = restored.filter(|(member, _)| member.len() > cluster.len());
+    let name = restored
+        .map(|(member, _)| member)
+        .or(member)
+        .unwrap_or(name);
     let Some(rest) = name.strip_prefix(cluster) else {
         return false;
     };
@@ -323,6 +328,7 @@ mod tests {
             "chat",
             "chat-0",
             "data-chat-1",
+            "data-chat-1-restore-0123abcdef",
             "warm-chat-12",
             "chat-client",
         ] {

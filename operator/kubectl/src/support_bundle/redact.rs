@@ -9,9 +9,15 @@ use serde_json::Value;
 
 /// Replacement for a secret.
 pub(super) const HIDDEN: &str = "(redacted)";
-/// Annotations with a complete object or spec. They would repeat everything that is redacted
+/// Keys with a complete object or spec. They would repeat everything that is redacted
 /// elsewhere.
-const COPIES: [&str; 2] = [LAST_APPLIED, "carillon.dev/spec"];
+const COPIES: [&str; 5] = [
+    LAST_APPLIED,
+    "carillon.dev/spec",
+    "carillon.dev/config",
+    "lastValidSpec",
+    "lastGoodSpec",
+];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// Parts of names whose values are secrets.
 const SECRET_NAMES: [&str; 10] = [

@@ -1,5 +1,6 @@
 //! Tests of single decisions of `plan`. The observed state changes only when a test changes it.
 
+mod data_loss;
 mod moves;
 mod placement;
 mod volumes;
@@ -18,7 +19,7 @@ fn member(index: u32) -> MemberName {
     MemberName::new("chat", index)
 }
 
-fn desired(nodes: u32) -> DesiredState {
+pub fn desired(nodes: u32) -> DesiredState {
     DesiredState {
         cluster: "chat".to_owned(),
         nodes,
@@ -49,13 +50,15 @@ fn desired(nodes: u32) -> DesiredState {
     }
 }
 
-fn pod(index: u32) -> Pod {
+pub fn pod(index: u32) -> Pod {
     Pod {
         uid: Uid(format!("pod-{index}")),
         revision: Revision("new".to_owned()),
         host: Some(HostName(format!("host-{index}"))),
         terminating: false,
         bootstraps: false,
+        is_sealed: false,
+        lacks_data: false,
         needs_new_place: false,
         ended: false,
         started: true,
@@ -67,7 +70,7 @@ fn pod(index: u32) -> Pod {
     }
 }
 
-fn claim(index: u32) -> Claim {
+pub fn claim(index: u32) -> Claim {
     Claim {
         uid: Uid(format!("claim-{index}")),
         requested_bytes: 10 << 30,
@@ -104,7 +107,7 @@ fn node(index: u32) -> NodeObservation {
 }
 
 /// A healthy cluster.
-fn observed(nodes: u32) -> ObservedState {
+pub fn observed(nodes: u32) -> ObservedState {
     let host = |index| {
         let host = Host {
             zone: String::new(),
@@ -117,6 +120,9 @@ fn observed(nodes: u32) -> ObservedState {
         now_s: NOW_S,
         cluster_made: Some("one".to_owned()),
         is_replaced: false,
+        replacing: None,
+        other_cluster: None,
+        inactive: Default::default(),
         claims: (0..nodes)
             .map(|index| (member(index), claim(index)))
             .collect(),

@@ -12,6 +12,8 @@ use crate::kubernetes::Pod;
 use crate::world::{World, WrongPlan};
 
 const SHARDS: usize = 8;
+/// The error of a bootstrap member whose volume is empty, and that reaches no other one.
+pub const NO_DATA: &str = "the volume is empty";
 /// Maximum number of replicas that move in one tick.
 const MOVES_PER_TICK: usize = 2;
 
@@ -70,7 +72,7 @@ impl World {
             }
             (Some(id), _) => id,
             (None, Start::Bootstrap { node }) if !self.cluster.made => *node,
-            (None, Start::Bootstrap { .. }) => return Err("the disk was lost".to_owned()),
+            (None, Start::Bootstrap { .. }) => return Err(self.rebuild(name)),
             (None, Start::Join) if answers => self.join(name),
             (None, Start::Join) => return Err("no node answers".to_owned()),
         };
@@ -83,6 +85,34 @@ impl World {
             node.caught_up_at_s = self.now_s + 1 + self.rng.below(10);
         }
         Ok(())
+    }
+
+    /// Lets a bootstrap member with an empty volume join under a new ID, if the cluster does without
+    /// its old node. The new node is down until the next start. Returns why the process does not run.
+    fn rebuild(&mut self, name: &MemberName) -> String {
+        let nodes = || self.cluster.nodes.iter();
+        let is_peer = |member: &MemberName| member.index() < self.desired.replication_factor;
+        if !nodes().any(|(id, node)| self.up(*id) && is_peer(&node.member)) {
+            return NO_DATA.to_owned();
+        }
+        let mut old = nodes().filter(|(_, node)| &node.member == name).peekable();
+        if self.answers() && old.peek().is_some() && old.all(|(id, _)| self.may_lose(*id)) {
+            let id = self.join(name);
+            self.claims.get_mut(name).expect("a claim").data = Some(id);
+        }
+        "the node rebuilds its data".to_owned()
+    }
+
+    /// `recover-cluster --unsafe`: all nodes that are down are lost, with their replicas.
+    pub fn recover(&mut self) {
+        for (id, node) in &mut self.cluster.nodes {
+            if node.up_since_s.is_none() {
+                node.state = NodeState::Lost;
+                for shard in &mut self.cluster.shards {
+                    shard.remove(id);
+                }
+            }
+        }
     }
 
     fn join(&mut self, name: &MemberName) -> NodeId {
@@ -259,6 +289,11 @@ impl World {
                 .copied()
                 .filter(|id| !shard.contains(id))
                 .min_by_key(|id| self.cluster.replicas(*id));
+            let is_short = shard.len() < self.desired.replication_factor as usize;
+            if let Some(to) = to.filter(|_| is_short) {
+                self.cluster.shards[index].insert(to);
+                return;
+            }
             let balance = || {
                 let fullest = shard
                     .iter()

@@ -14,7 +14,7 @@ pub fn happen(world: &mut World) {
     let fragile = world.claims.values().any(|claim| claim.terminating)
         || world.warm.values().any(|claim| claim.terminating);
     match world.rng.below(400) {
-        8..=14 | 25..=32 if fragile => {}
+        8..=14 | 25..=32 | 35..=36 if fragile => {}
         0..=7 => edit(world),
         8..=11 => delete_pod(world),
         12..=14 => host_dies(world),
@@ -26,7 +26,23 @@ pub fn happen(world: &mut World) {
         32 => drained_by_hand(world),
         33 => change_pool(world),
         34 => world.cluster.memory_full_before_s = world.now_s,
+        35..=36 if whole(world) => {
+            if let Some(name) = some_pod(world) {
+                empty_volume(world, &name);
+            }
+        }
         _ => {}
+    }
+}
+
+/// Deletes the files on a member's volumes, and kills its container. The claims stay.
+pub fn empty_volume(world: &mut World, name: &MemberName) {
+    world.note(format!("the volume of {name} is emptied"));
+    if let (Some(claim), Some(pod)) = (world.claims.get_mut(name), world.pods.get_mut(name)) {
+        (claim.data, claim.warm_data) = (None, None);
+        (pod.running, pod.ready_since_s) = (false, None);
+        pod.restarts += 1;
+        pod.starts_at_s = world.now_s + 2;
     }
 }
 

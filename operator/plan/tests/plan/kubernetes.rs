@@ -6,6 +6,7 @@ use carillon_operator_plan::{
     self as plan, HostName, MemberName, NodeId, Places, Revision, Start, Uid,
 };
 
+use crate::cluster::NO_DATA;
 use crate::world::World;
 
 /// Time after which the Pods of an unreachable Kubernetes node are evicted.
@@ -41,6 +42,7 @@ pub struct Pod {
     pub uid: Uid,
     pub revision: Revision,
     pub start: Start,
+    pub is_sealed: bool,
     /// Whether the Pod has a second volume.
     pub warm: bool,
     pub host: Option<HostName>,
@@ -271,6 +273,8 @@ impl World {
                 host: pod.host.clone(),
                 terminating: pod.gone_at_s.is_some(),
                 bootstraps: matches!(pod.start, Start::Bootstrap { .. }),
+                is_sealed: pod.is_sealed,
+                lacks_data: pod.trouble.as_deref() == Some(NO_DATA),
                 needs_new_place: !pod.excluded.is_empty(),
                 ended: pod.ended,
                 started: pod.running,

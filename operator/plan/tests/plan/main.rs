@@ -10,6 +10,7 @@ mod faults;
 mod invariants;
 mod kubernetes;
 mod operator;
+mod restores;
 #[path = "../../../../node/control/tests/controller/rng.rs"]
 mod rng;
 mod world;
@@ -87,6 +88,33 @@ fn members_are_bounded_while_all_claims_are_deleted() {
             world.tick();
             assert!(world.pods.len() <= 2 * nodes, "{}", world.told());
         }
+        invariants::convergence::check(&mut world);
+    }
+}
+
+#[test]
+fn cluster_heals_after_its_recovery_from_one_survivor() {
+    for seed in seeds().into_iter().step_by(PRUNING_STEP) {
+        println!("seed {seed}");
+        let mut world = World::new(seed, WrongPlan::None);
+        (world.desired.nodes, world.desired.replication_factor) = (3, 3);
+        invariants::convergence::check(&mut world);
+        let mut lost: Vec<_> = world.pods.keys().cloned().collect();
+        let survivor = lost.remove(world.rng.below(3) as usize);
+        let uid = world.pods[&survivor].uid.clone();
+        for name in lost {
+            faults::empty_volume(&mut world, &name);
+            if world.rng.chance(50) {
+                world.claims.get_mut(&name).expect("a claim").terminating = true;
+                world.pods.remove(&name);
+            }
+        }
+        (0..100).for_each(|_| world.tick());
+        let blockers = operator::decide(&world.desired, &world.observe()).blockers;
+        let mut reasons = blockers.iter().map(|blocker| &blocker.reason);
+        assert!(reasons.any(|reason| reason.contains("admin chat recover-cluster")));
+        assert_eq!(world.pods[&survivor].uid, uid, "{}", world.told());
+        world.recover();
         invariants::convergence::check(&mut world);
     }
 }

@@ -137,6 +137,7 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
                     uid: world.uid(),
                     revision: desired.revision.clone(),
                     start,
+                    is_sealed: false,
                     warm: desired.warm.is_some(),
                     host: None,
                     excluded: excluded_hosts(world, &member, desired, observed),
@@ -152,6 +153,14 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
                 world.pods.insert(member, pod);
             }
         }
+        Step::SealPod { member, uid, .. } => {
+            if let Some(pod) = world.pods.get_mut(&member).filter(|pod| pod.uid == uid) {
+                pod.is_sealed = true;
+            }
+        }
+        Step::BeginRestore { .. }
+        | Step::CompleteRestore { .. }
+        | Step::DeleteInactiveVolume { .. } => panic!("the spec has no restore: {step:?}"),
         Step::DeletePod {
             member, uid, force, ..
         } => delete_pod(world, &member, &uid, force),

@@ -1,5 +1,6 @@
 //! The admin calls for backups. They last as long as the object store needs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carillon_proto::admin as proto;
@@ -35,6 +36,10 @@ fn store_error(status: Status) -> AdminError {
     }
 }
 
+fn interrupted(why: &str) -> AdminError {
+    AdminError::BackupInterrupted(why.to_owned())
+}
+
 impl GrpcAdmin {
     /// Connects to a member for the calls of this module.
     pub async fn for_long_calls(
@@ -44,43 +49,85 @@ impl GrpcAdmin {
         connect(endpoints, credentials, LONG_CALL_TIMEOUT).await
     }
 
-    /// Creates or continues a backup, or returns it if it is complete. Dropping the future
-    /// interrupts it.
+    /// The ID of the member's cluster.
+    pub async fn cluster_id(&self) -> Result<String, AdminError> {
+        let asked = request(proto::GetClusterRequest {});
+        let answer = self.client.clone().get_cluster(asked).await;
+        Ok(answer.map_err(admin_error)?.into_inner().cluster_id)
+    }
+
+    /// Creates or continues a backup. Returns `None` if it was completed before. Dropping the
+    /// future interrupts it.
     pub async fn create_backup(
         &self,
         store: &str,
-        cluster_id: &str,
         name: &str,
         bytes_per_s_max: Option<u64>,
         progress: &watch::Sender<BackupProgress>,
-    ) -> Result<proto::Backup, AdminError> {
+    ) -> Result<Option<proto::Backup>, AdminError> {
         let asked = proto::CreateBackupRequest {
             store: store.to_owned(),
             name: name.to_owned(),
             bytes_per_s_max: bytes_per_s_max.unwrap_or_default(),
         };
-        let interrupted = |why: &str| AdminError::BackupInterrupted(why.to_owned());
         let mut answers = match self.client.clone().create_backup(request(asked)).await {
             Ok(answers) => answers.into_inner(),
-            Err(status) if has_reason(&status, "BACKUP_EXISTS") => {
-                let mut all = self.list_backups(store).await?.backups.into_iter();
-                let found = all.find(|one| one.cluster_id == cluster_id && one.name == name);
-                return found.ok_or_else(|| interrupted("the backup was deleted meanwhile"));
-            }
+            Err(status) if has_reason(&status, "BACKUP_EXISTS") => return Ok(None),
             Err(status) => return Err(store_error(status)),
         };
         loop {
             let answer = answers.message().await;
             let answer = answer.map_err(|status| interrupted(status.message()))?;
             let answer = answer.ok_or_else(|| interrupted("the member has stopped"))?;
-            if let Some(done) = answer.done {
-                return Ok(done);
+            if answer.done.is_some() {
+                return Ok(answer.done);
             }
             progress.send_replace(BackupProgress {
                 percent: answer.slots * 100 / SLOTS,
                 bytes: answer.bytes,
             });
         }
+    }
+
+    /// Reads all files of a backup, and returns the problem of one that is missing or damaged.
+    pub async fn verify_backup(
+        &self,
+        store: &str,
+        cluster_id: &str,
+        name: &str,
+    ) -> Result<Option<String>, AdminError> {
+        let asked = proto::VerifyBackupRequest {
+            store: store.to_owned(),
+            cluster_id: cluster_id.to_owned(),
+            name: name.to_owned(),
+        };
+        let answers = self.client.clone().verify_backup(request(asked)).await;
+        let mut answers = answers.map_err(store_error)?.into_inner();
+        let (mut problem, mut is_complete) = (None, false);
+        // Read on after a problem: the node marks each damaged file, so that it is copied again.
+        loop {
+            let answer = answers.message().await;
+            let Some(answer) = answer.map_err(|status| interrupted(status.message()))? else {
+                break;
+            };
+            is_complete = answer.files == answer.files_total;
+            problem = problem.or(answer.problems.into_iter().next());
+        }
+        match is_complete {
+            true => Ok(problem),
+            false => Err(interrupted("the member has stopped")),
+        }
+    }
+
+    /// The complete backups in a store, by `CLUSTER/NAME`.
+    pub async fn complete_backups(
+        &self,
+        store: &str,
+    ) -> Result<BTreeMap<String, proto::Backup>, AdminError> {
+        let all = self.list_backups(store).await?.backups.into_iter();
+        let complete = all.filter(|one| !one.unfinished);
+        let named = complete.map(|one| (format!("{}/{}", one.cluster_id, one.name), one));
+        Ok(named.collect())
     }
 
     pub(super) async fn list_backups(

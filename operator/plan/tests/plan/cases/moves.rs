@@ -1,4 +1,4 @@
-//! Moves to other volumes and places, and restores in place.
+//! Moves to other volumes and places.
 
 use carillon_operator_plan::{Members, MoveReason, Places};
 
@@ -108,39 +108,4 @@ fn spread_is_repaired_only_when_there_is_a_better_place() {
     // A rollout does not wait for a place.
     pod_of(&mut seen, 0).revision = Revision("old".to_owned());
     assert_eq!(leaving(&desired, &seen), [(3, None)]);
-}
-
-#[test]
-fn restore_deletes_pods_and_then_volumes_after_its_preflight() {
-    let mut seen = observed(3);
-    seen.is_replaced = true;
-    for preflight in [
-        Preflight::Running,
-        Preflight::Failed("no backup".to_owned()),
-    ] {
-        assert!(!disrupts(
-            &DesiredState {
-                preflight,
-                ..desired(3)
-            },
-            &seen
-        ));
-    }
-    let steps = plan(&desired(3), &seen).steps;
-    assert!(matches!(
-        steps[..],
-        [
-            Step::DeletePod { .. },
-            Step::DeletePod { .. },
-            Step::DeletePod { .. }
-        ]
-    ));
-    seen.pods.clear();
-    let steps = plan(&desired(3), &seen).steps;
-    assert!(
-        steps.len() == 3
-            && steps
-                .iter()
-                .all(|step| matches!(step, Step::DeleteVolume { .. }))
-    );
 }

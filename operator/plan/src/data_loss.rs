@@ -1,0 +1,56 @@
+//! Tells the user what to do when the cluster has lost too many volumes to heal itself. The
+//! operator never recovers or restores a cluster on its own: both can lose messages.
+
+use crate::desired::DesiredState;
+use crate::members::{Member, Members};
+use crate::observed::ObservedState;
+use crate::steps::{BlockerKind, Plan};
+
+const RESTORE: &str = "restore a backup with 'kubectl carillon restore'";
+
+fn recover(desired: &DesiredState) -> String {
+    let name = &desired.cluster;
+    format!(
+        "recover the cluster from the others with 'kubectl carillon admin {name} recover-cluster'"
+    )
+}
+
+/// Advice for any cluster without a quorum. Kubernetes does not show all damage of a volume.
+pub fn advice(desired: &DesiredState) -> String {
+    let recover = recover(desired);
+    format!("If most members have lost their data, {recover}; if all have, {RESTORE}")
+}
+
+/// Reports a loss that the marks of the claims or the errors of the nodes show.
+pub fn report(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+    plan: &mut Plan,
+) {
+    // The claims of a new cluster get their marks a moment after it has its ID.
+    let may_have_data = |member: &&Member<'_>| {
+        (member.has_data() || member.pod.is_some_and(|pod| pod.bootstraps))
+            && !member.pod.is_some_and(|pod| pod.lacks_data)
+    };
+    let survivors = members.all.iter().filter(may_have_data).count();
+    if let Some(other) = &observed.other_cluster {
+        let reason = format!(
+            "the members have the data of another cluster, {other}. Give them their own volumes \
+             back, or {RESTORE}"
+        );
+        plan.blocker(BlockerKind::DataLost, None, reason);
+    } else if survivors == 0 {
+        let reason = format!(
+            "each volume is empty, or its claim is not marked with the cluster's data. Unless one \
+             was restored or has lost its labels, the data is gone: {RESTORE}"
+        );
+        plan.blocker(BlockerKind::DataLost, None, reason);
+    } else if 2 * survivors <= desired.replication_factor as usize {
+        let reason = format!(
+            "most members have lost their volumes. If you cannot get them back, {}, or {RESTORE}",
+            recover(desired)
+        );
+        plan.blocker(BlockerKind::QuorumLost, None, reason);
+    }
+}

@@ -1,0 +1,95 @@
+//! Selects the volumes that the members use, and the cluster that they must form (decision 0068).
+//!
+//! A restore in place creates a second set of volumes beside that of the old cluster. The marks on
+//! the claims decide between the sets, so the choice survives the loss of the status.
+//!
+//! Invariant: the cluster's ID changes only to that of a set that is marked as its replacement.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The volumes of one cluster: the hash of the restore in place that has created them. It is empty
+/// for the first volumes of an ImCluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VolumeSet(pub String);
+
+/// What the data claims of a set say about it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SetMarks {
+    /// The cluster whose data the set has. A restore gets this mark only when its cluster serves.
+    pub cluster: Option<String>,
+    /// The cluster that the set was created to replace.
+    pub replaces: Option<String>,
+    /// The set has a claim that is not being deleted.
+    pub has_claim: bool,
+}
+
+/// The result of [`select`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// The set that the members use.
+    pub active: VolumeSet,
+    /// ID of the cluster on the active set, if it is known.
+    pub cluster: Option<String>,
+    /// The spec confirms that a restore replaces that cluster, and the restore has not begun.
+    pub is_replaced: bool,
+    /// The cluster that the active set replaces, until the restored one serves.
+    pub replacing: Option<String>,
+    /// Inactive sets that have never served, such as that of a withdrawn restore.
+    pub abandoned: BTreeSet<VolumeSet>,
+}
+
+/// Selects one of the sets that have a claim or a Pod. `known` is the ID in the status. `restore` is
+/// the restore in place of the spec: the ID of the cluster that it replaces, and its set.
+pub fn select(
+    sets: &BTreeMap<VolumeSet, SetMarks>,
+    known: Option<&str>,
+    restore: Option<(&str, &VolumeSet)>,
+) -> Selection {
+    let is_known = |id: &Option<String>| known.is_some() && id.as_deref() == known;
+    let is_current = |marks: &SetMarks| {
+        let mut served = sets.values().filter(|other| other.cluster.is_some());
+        marks.cluster.is_some()
+            && (known.is_none() || is_known(&marks.cluster) || is_known(&marks.replaces))
+            && !served.any(|other| other.replaces == marks.cluster)
+    };
+    let is_attempt = |marks: &SetMarks| marks.cluster.is_none() && is_known(&marks.replaces);
+    let candidates = sets.iter().filter(|(_, marks)| !is_attempt(marks));
+    // Claims without marks are new, or have lost their annotations.
+    let current = candidates.min_by_key(|(_, marks)| (!is_current(marks), marks.cluster.is_some()));
+    let marked = current.filter(|(_, marks)| is_current(marks));
+    let marked = marked.and_then(|(_, marks)| marks.cluster.as_deref());
+    let mut selection = Selection {
+        active: current.map(|(set, _)| set.clone()).unwrap_or_default(),
+        cluster: marked.or(known).map(str::to_owned),
+        ..Selection::default()
+    };
+    if let Some((_, set)) = restore.filter(|(id, _)| Some(*id) == marked.or(known)) {
+        if sets.get(set).is_some_and(|marks| marks.has_claim) {
+            selection.active = set.clone();
+            selection.replacing = selection.cluster.take();
+        } else {
+            selection.is_replaced = true;
+        }
+    }
+    if marked.is_some() {
+        let unmarked = sets.iter().filter(|(_, marks)| marks.cluster.is_none());
+        selection.abandoned = unmarked.map(|(set, _)| set.clone()).collect();
+        selection.abandoned.remove(&selection.active);
+    }
+    selection
+}
+
+impl Selection {
+    /// Returns the ID of the members' cluster once it exists. `answered` is the ID that a member
+    /// reports.
+    pub fn cluster_made(&self, answered: Option<&str>) -> Option<String> {
+        let id = self.cluster.as_deref().or(answered);
+        id.filter(|_| self.replacing.is_none()).map(str::to_owned)
+    }
+
+    /// Whether a member that reports this ID belongs to a wrong cluster.
+    pub fn rejects(&self, answered: &str) -> bool {
+        self.cluster.as_deref().is_some_and(|id| id != answered)
+            || self.replacing.as_deref() == Some(answered)
+    }
+}

@@ -1,0 +1,183 @@
+//! Decides which spec the operator uses (decision 0022). Pure.
+//!
+//! The status has two earlier specs, so that they outlive the operator and all Pods:
+//! * The *last valid* spec replaces an invalid one.
+//! * The *last good* spec is one that a ready member has run. New Pods get it until the preflight of
+//!   a newer one has passed.
+
+use carillon_crds::limits::{SPEC_BYTES_MAX, SPEC_VALUES_MAX};
+use carillon_crds::validate::validate;
+use carillon_crds::{ImCluster, ImClusterSpec, ImClusterStatus};
+use carillon_operator_plan::{DesiredState, ObservedState, Preflight};
+use kube::api::ObjectMeta;
+use kube::{Resource, ResourceExt};
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+
+use crate::build::{Context, stores};
+use crate::observe::{self, Kubernetes, Objects};
+
+/// On an ImCluster: the preflight tries no store. A Pod without sidecars may be unable to reach one.
+const SKIP_STORE_CHECK_ANNOTATION: &str = "carillon.dev/skip-store-check";
+
+/// An ImCluster with any spec. The spec stays text, which takes far less memory than its values.
+#[derive(Resource, Deserialize, Clone, Debug)]
+#[resource(inherit = ImCluster)]
+pub struct StoredCluster {
+    pub metadata: ObjectMeta,
+    /// `None` if it is too large.
+    #[serde(default, deserialize_with = "small_json")]
+    spec: Option<String>,
+    pub status: Option<ImClusterStatus>,
+}
+
+fn count_values(value: &Value) -> usize {
+    match value {
+        Value::Array(all) => 1 + all.iter().map(count_values).sum::<usize>(),
+        Value::Object(all) => 1 + all.values().map(count_values).sum::<usize>(),
+        _ => 1,
+    }
+}
+
+fn small_json<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    // `size_limits` has replaced a very large spec with null.
+    let spec = Option::<Value>::deserialize(deserializer)?;
+    let spec = spec.filter(|spec| count_values(spec) <= SPEC_VALUES_MAX);
+    let text = spec.map(|spec| spec.to_string());
+    Ok(text.filter(|text| text.len() <= SPEC_BYTES_MAX))
+}
+
+fn parse(text: &str) -> Option<ImClusterSpec> {
+    serde_json::from_str(text).ok()
+}
+
+impl StoredCluster {
+    /// Returns the ImCluster with this spec in place of its own.
+    pub fn with_spec(&self, spec: ImClusterSpec) -> ImCluster {
+        ImCluster {
+            metadata: self.metadata.clone(),
+            spec,
+            status: self.status.clone(),
+        }
+    }
+
+    fn spec(&self) -> Result<ImClusterSpec, String> {
+        let text = self.spec.as_ref().ok_or_else(|| {
+            format!(
+                "it is too large or nested too deeply; a spec may have {} KiB and \
+                 {SPEC_VALUES_MAX} values",
+                SPEC_BYTES_MAX >> 10
+            )
+        })?;
+        serde_json::from_str(text).map_err(|error| format!("spec: {error}"))
+    }
+
+    /// Returns the ImCluster with its own spec if that is readable, valid or not.
+    pub fn readable(&self) -> Option<ImCluster> {
+        let own = self.spec().ok().map(|spec| self.with_spec(spec));
+        own.or_else(|| self.last_valid())
+    }
+
+    /// Returns the ImCluster with its own spec.
+    ///
+    /// # Errors
+    /// What is wrong with the spec, also in view of what its Pods run.
+    pub fn valid(&self, objects: &Objects) -> Result<ImCluster, String> {
+        let cluster = self.with_spec(self.spec()?);
+        let mut mistakes: Vec<_> = validate(&cluster).iter().map(ToString::to_string).collect();
+        let pods = Objects {
+            pods: objects.pods.clone(),
+            ..Objects::default()
+        };
+        let wanted = cluster.spec.cold.as_ref().map(|cold| &cold.store);
+        let used = cold_store(&cluster, &observe::parse(&cluster, &pods));
+        if let Some(used) = used.filter(|used| Some(used) != wanted) {
+            mistakes.push(format!(
+                "spec.cold.store: must be {used}: the members use it for old messages"
+            ));
+        }
+        match mistakes.is_empty() {
+            true => Ok(cluster),
+            false => Err(mistakes.join("; ")),
+        }
+    }
+
+    /// Returns the ImCluster with its last valid spec. Pauses and the deletion policy protect data,
+    /// so they come from its own spec.
+    pub fn last_valid(&self) -> Option<ImCluster> {
+        let mut spec = parse(self.status.as_ref()?.last_valid_spec.as_ref()?)?;
+        if let Ok(own) = self.spec() {
+            spec.paused = own.paused;
+            spec.update_strategy.paused = own.update_strategy.paused;
+            spec.deletion_policy = own.deletion_policy;
+        }
+        Some(self.with_spec(spec))
+    }
+}
+
+fn of_pods(kubernetes: &Kubernetes) -> impl Iterator<Item = ImClusterSpec> {
+    let specs = kubernetes.specs.values();
+    specs.filter_map(|(spec, _)| parse(spec))
+}
+
+/// The store of the cold tier, once a Pod has had one.
+pub fn cold_store(cluster: &ImCluster, kubernetes: &Kubernetes) -> Option<String> {
+    let status = cluster.status.as_ref();
+    let known = status.and_then(|status| status.cold_store.clone());
+    known.or_else(|| of_pods(kubernetes).find_map(|spec| spec.cold.map(|cold| cold.store)))
+}
+
+/// Returns the spec with only the stores that the preflight must try, if there are any. A Pod gets
+/// only stores that have passed.
+pub fn unchecked_stores(cluster: &ImCluster, kubernetes: &Kubernetes) -> Option<ImClusterSpec> {
+    let skips = cluster.annotations().get(SKIP_STORE_CHECK_ANNOTATION);
+    if skips.is_some_and(|value| value == "true") {
+        return None;
+    }
+    let status = cluster.status.as_ref();
+    let good = status.and_then(|status| parse(status.last_good_spec.as_ref()?));
+    let used: Vec<ImClusterSpec> = of_pods(kubernetes).chain(good).collect();
+    stores::only_new(&cluster.spec, &used)
+}
+
+/// Returns the last good spec as JSON. A cluster that is being restored has none: the Pods of an
+/// earlier spec could create an empty cluster.
+fn last_good_text<'a>(cluster: &'a ImCluster, observed: &ObservedState) -> Option<&'a str> {
+    let is_standby = cluster.spec.restore.as_ref().is_some_and(|one| one.standby);
+    let exists = observed.cluster_made.is_some() && observed.replacing.is_none();
+    let text = cluster.status.as_ref()?.last_good_spec.as_deref();
+    text.filter(|_| exists || is_standby)
+}
+
+/// Returns the last good spec, and its image.
+pub fn last_good(cluster: &ImCluster, observed: &ObservedState) -> Option<(ImClusterSpec, String)> {
+    let spec = parse(last_good_text(cluster, observed)?)?;
+    let image = spec.image.clone()?;
+    Some((spec, image))
+}
+
+/// Returns the last good spec for the status.
+pub fn next_good(
+    context: &Context<'_>,
+    desired: &DesiredState,
+    observed: &ObservedState,
+) -> Option<String> {
+    // A withdrawn restore needs it again. Otherwise the old cluster would wait for its stores' check.
+    if observed.replacing.is_some() {
+        return context.cluster.status.as_ref()?.last_good_spec.clone();
+    }
+    let mut pods = observed.pods.values();
+    let runs = pods.any(|pod| {
+        let matches = pod.revision == desired.revision || desired.tolerated.contains(&pod.revision);
+        matches && pod.ready_since_s.is_some()
+    });
+    if !runs || observed.is_replaced || desired.preflight != Preflight::Passed {
+        return last_good_text(context.cluster, observed).map(str::to_owned);
+    }
+    let spec = ImClusterSpec {
+        version: context.version.clone(),
+        image: Some(context.image.clone()),
+        ..context.cluster.spec.clone()
+    };
+    Some(json!(spec).to_string())
+}
