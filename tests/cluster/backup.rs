@@ -324,6 +324,17 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
     let error = String::from_utf8_lossy(&checked.stderr);
     ensure!(error.contains(reason), "{checked:?}");
 
+    // A damaged manifest stops no other backup.
+    let manifest = store
+        .path()
+        .join(&first.cluster_id)
+        .join("fourth/manifest.json");
+    std::fs::write(manifest, "")?;
+    later.push(try_backup(&admin, &address(&store), "fifth").await?);
+    let list = admin.list_backups(&address(&store)).await?.backups;
+    let unfinished = list.iter().filter(|one| one.unfinished);
+    ensure!(unfinished.map(|one| &*one.name).eq(["fourth"]), "{list:?}");
+
     for backup in later.iter().chain([&second]) {
         delete(&admin, &store, backup).await?;
     }
@@ -434,6 +445,9 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     tiers::offloaded_small_group(&cluster, "other").await?;
     let (admin, al) = (admin(&cluster)?, api(&cluster, "al")?);
     let before = timeline(&al, "victim").await?;
+    let older = try_backup(&admin, &address(&store), "older").await?;
+    // The next backup cannot know that this one has the segment.
+    std::fs::remove_dir_all(store.path().join(&older.cluster_id).join("older/slots"))?;
     std::fs::remove_file(file)?;
     // No client has read it.
     let problem = cluster
@@ -445,6 +459,12 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     ensure!(
         backup.lost_segments == [name] && backup.segments > 0,
         "{backup:?}"
+    );
+    delete(&admin, &store, &older).await?;
+    let kept = files_in(store.path())?;
+    ensure!(
+        kept.iter().any(|one| one.ends_with(name)),
+        "the last copy is deleted"
     );
     let erased = super::erasure::erase(&admin, "stranger", false).await?;
     ensure!(erased.ranges_lost > 0, "{erased:?}");
@@ -482,4 +502,42 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     );
     cluster.wait_no_problems().await?;
     cluster.check_checksums(OFFLOAD_LIMIT).await
+}
+
+/// One node restores other data than the others, because the backup's files were replaced by hand.
+#[tokio::test(flavor = "multi_thread")]
+async fn scrub_names_the_replica_that_differs() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let source = Cluster::start(options).await?;
+    let one = try_backup(&admin(&source)?, &address(&store), "one").await?;
+    create_groups(&source).await?;
+    try_backup(&admin(&source)?, &address(&store), "two").await?;
+    drop(source);
+    let id = one.cluster_id;
+    let settings = format!("backup = \"{id}/one\"\n[store]\nscrub_interval = \"5s\"");
+    let mut options = restored(&store, &cold, &settings);
+    options.shards = 1;
+    let mut cluster = Cluster::unstarted(options)?;
+    cluster.arm(&[3], "restore.fetched")?;
+    cluster.spawn_all()?;
+    cluster.wait_exit(3, START_FAILURE_LIMIT).await?;
+    cluster.disarm()?;
+    for node in [1, 2] {
+        cluster.wait_ready(node, START_FAILURE_LIMIT).await?;
+    }
+    let backups = store.path().join(id);
+    std::fs::remove_dir_all(backups.join("one/slots"))?;
+    for file in ["manifest.json", "slots"] {
+        std::fs::rename(
+            backups.join("two").join(file),
+            backups.join("one").join(file),
+        )?;
+    }
+    cluster.restart(3).await?;
+    let differ = |one: &proto::Problem| one.kind() == proto::ProblemKind::ReplicasDiffer;
+    let problem = cluster.wait_problem(differ).await?;
+    ensure!(problem.node_ids == [3], "{problem:?}");
+    Ok(())
 }

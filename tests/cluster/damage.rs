@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_proto::admin::Event;
+use carillon_proto::admin::{Event, ProblemKind};
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT, copy_files};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
@@ -114,13 +114,15 @@ async fn node_with_damaged_data_is_rebuilt() {
                 victim = wait_rebuilt(cluster, victim).await?;
             }
         }
-        // Only the scrub reads the log of a running node.
+        // Only the scrub reads the log of a running node. The shard needs it while node 1 is down.
+        cluster.kill9(1).await?;
         let data = cluster.node(victim).data_dir();
         Damage::Zeroed.inflict(data, "log/*.segment", data)?;
-        let victim = wait_rebuilt(cluster, victim).await?;
         cluster
-            .wait_log(victim, "scrub found damage", Duration::ZERO)
+            .wait_problem(|one| one.kind() == ProblemKind::DataDamaged)
             .await?;
+        load.wait_progress().await?;
+        let victim = wait_rebuilt(cluster, victim).await?;
         let events = cluster.events().await?;
         let names_damage = |event: &&Event| event.message.contains("has damaged data");
         let cases = CASES.iter().flat_map(|(_, damages)| *damages).count();
@@ -128,8 +130,18 @@ async fn node_with_damaged_data_is_rebuilt() {
             events.iter().filter(names_damage).count() > cases,
             "{events:#?}"
         );
-        // These files are not needed.
+        let (foreign, own) = (snapshot(cluster, 1)?, tempfile::tempdir()?);
         cluster.kill9(victim).await?;
+        let data = cluster.node(victim).data_dir().to_owned();
+        copy_files(&data, own.path())?;
+        Damage::Foreign.inflict(&data, "", foreign.path())?;
+        cluster.spawn(victim)?;
+        ensure!(!cluster.wait_exit(victim, RESTART_LIMIT).await?.success());
+        cluster
+            .wait_log(victim, "belongs to node 1", Duration::ZERO)
+            .await?;
+        Damage::Older.inflict(&data, "", own.path())?;
+        // These files are not needed.
         for pattern in ["log/watermark", "log/lock", "snapshots"] {
             Damage::Missing.inflict(cluster.node(victim).data_dir(), pattern, Path::new(""))?;
         }

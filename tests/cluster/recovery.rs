@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_client::AdminClient;
 use carillon_core::UserId;
 use carillon_core::slots::SLOTS;
 use carillon_proto::admin::{NodeState, ProblemKind, ShardStatus, UpdateClusterSettingsRequest};
@@ -241,13 +242,18 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
         // The old leader keeps its id, so its last entry looks like that of a recovery.
         let survivor = before.meta_leader_node_id;
         let lost = [survivor % 3 + 1, (survivor + 1) % 3 + 1];
-        lose(cluster, load, lost).await?;
+        cluster.kill9(lost[0]).await?;
+        load.wait_progress_within(PROGRESS_LIMIT).await?;
+        // Like a machine without power, it does not even reject connections.
+        cluster.pause(lost[1])?;
         cluster.kill9(survivor).await?;
         cluster.spawn(survivor)?;
         let advice = cluster
             .wait_problem(|one| one.kind() == ProblemKind::MetaGroupUnavailable)
             .await?;
         ensure!(advice.action.contains("recover-cluster"), "{advice:?}");
+        let admin = AdminClient::new(&[cluster.node(survivor).addresses().client.clone()])?;
+        admin.plan_shard_recovery(0).await?;
         recover(cluster, &[0, 1]).await?;
         let user = (0..).map(|number| format!("user{number}"));
         let mut user =
@@ -264,7 +270,9 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
         load.wait_progress_within(PROGRESS_LIMIT).await?;
         let after = cluster.overview(survivor).await?;
         ensure!(after.history_generation != before.history_generation);
-        // Together they are a majority of the old meta group and of the old shards.
+        // Together they would be a majority of the old meta group and of the old shards.
+        cluster.resume(lost[1])?;
+        cluster.wait_exit(lost[1], RESTART_LIMIT).await?;
         cluster.spawn_all()?;
         for old in lost {
             let new = eventually(MOVES_LIMIT, async || cluster.rebuilt_id(old).await).await?;

@@ -106,6 +106,15 @@ impl Bucket {
         *lock(&self.state.faults) = Some(StdRng::seed_from_u64(seed));
     }
 
+    /// Deletes every third object whose name has this part, like an expiry rule.
+    pub fn expire(&self, part: &str) {
+        let mut objects = lock(&self.state.objects);
+        let named = objects.iter_mut().filter(|(name, _)| name.contains(part));
+        for (_, object) in named.step_by(3) {
+            object.until.get_or_insert(SystemTime::UNIX_EPOCH);
+        }
+    }
+
     /// Stops the faults.
     pub fn recover(&self) {
         *lock(&self.state.faults) = None;

@@ -34,8 +34,12 @@ impl AdminService {
                 replica_id,
                 node_id,
             };
-            let end = self.last_log_position(META_SHARD.0, replica).await;
             let status = statuses.get(&node_id).and_then(Option::as_ref);
+            // A second wait for a silent node would use up the caller's deadline.
+            let end = match status {
+                Some(_) => self.last_log_position(META_SHARD.0, replica).await,
+                None => None,
+            };
             let own = status.iter().flat_map(|status| &status.replicas);
             let mut own = own.filter(|one| one.shard_id == META_SHARD.0);
             let own = own.find_map(|one| one.status).unwrap_or_default();
@@ -43,7 +47,7 @@ impl AdminService {
                 node_id: node_id.0,
                 replica_id: replica_id.0,
                 node_state: node_state_to_proto(meta.node_state(node_id)).into(),
-                reachable: end.is_some() || status.is_some(),
+                reachable: status.is_some(),
                 role: status.map_or(Role::Unknown, |_| own.role()).into(),
                 voter: false,
                 last: end.and_then(|end| end.last),

@@ -250,6 +250,12 @@ impl<'a> Diagnosis<'a> {
     }
 
     fn down(&self, node: NodeId) -> Problem {
+        if self.has(Kind::MetaGroupUnavailable, node) {
+            let message = format!(
+                "node {node} is unreachable, and the cluster cannot replace it without a quorum"
+            );
+            return Problem::new(Kind::NodeDown, Warning, message, "restart it");
+        }
         let mut silences = self
             .answers()
             .flat_map(|(_, status)| &status.unreachable_nodes);

@@ -125,6 +125,8 @@ impl<'a> Injector<'a> {
                 Err(error) => println!("a backup failed: {error}"),
             }
         }
+        // The backups of later rounds must not rely on these files.
+        self.bucket.expire("backups/");
         Ok(())
     }
 }

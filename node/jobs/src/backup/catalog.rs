@@ -47,7 +47,11 @@ impl BackupStore {
         for cluster in self.directories(&[]).await? {
             for name in self.directories(&[&cluster]).await? {
                 let manifest = self.manifest(&cluster, &name).await?;
-                if manifest.is_some() || self.is_in_progress(&cluster, &name).await?.is_some() {
+                // A backup with a damaged manifest is listed as unfinished.
+                if manifest.is_some()
+                    || self.is_in_progress(&cluster, &name).await?.is_some()
+                    || self.has_manifest(&cluster, &name).await?
+                {
                     backups.push(BackupInfo {
                         verified_at_ms: self.verified_at_ms(&cluster, &name).await?,
                         cluster: cluster.clone(),
@@ -88,13 +92,21 @@ impl BackupStore {
         self.remove(&self.path(&[cluster, name, IN_PROGRESS])).await
     }
 
+    /// Whether a backup has a manifest, which may be damaged.
+    async fn has_manifest(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
+        Ok(self
+            .read(&self.path(&[cluster, name, MANIFEST]))
+            .await?
+            .is_some())
+    }
+
     /// Whether a backup with this name was completed, even if it was deleted since.
     ///
     /// # Errors
     /// When the store does not answer.
     pub async fn is_name_used(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
         // A deletion writes the second file before it deletes the first.
-        Ok(self.manifest(cluster, name).await?.is_some()
+        Ok(self.has_manifest(cluster, name).await?
             || self
                 .read(&self.path(&[cluster, DELETED, name]))
                 .await?
@@ -107,19 +119,20 @@ impl BackupStore {
     /// When the store does not answer. Some files may already be deleted. The call may be repeated.
     pub async fn delete(&self, cluster: &str, names: &[String]) -> anyhow::Result<DeletionResult> {
         for name in names {
-            let manifest = self.path(&[cluster, name, MANIFEST]);
-            if self.read(&manifest).await?.is_some() {
+            if self.has_manifest(cluster, name).await? {
                 self.write(&self.path(&[cluster, DELETED, name]), Bytes::new())
                     .await?;
             }
             // Delete the manifest first: without it the backup no longer exists.
-            self.remove(&manifest).await?;
+            self.remove(&self.path(&[cluster, name, MANIFEST])).await?;
             self.abandon(cluster, name).await?;
         }
         // A backup that starts after this uses only files that a manifest refers to.
         let files = self.files(&[cluster]).await?;
         let mut needed: HashSet<Path> = HashSet::new();
         let mut oldest_ms = i64::MAX;
+        // An older backup may have the last copy of a segment that a later one lacks.
+        let mut lost_segments = HashSet::new();
         for name in self.directories(&[cluster]).await? {
             if self.is_in_progress(cluster, &name).await? == Some(true) {
                 return Ok(DeletionResult {
@@ -127,17 +140,19 @@ impl BackupStore {
                     cleanup_deferred: true,
                 });
             }
+            needed.insert(self.path(&[cluster, &name, MANIFEST]));
             let Some(manifest) = self.manifest(cluster, &name).await? else {
                 continue;
             };
+            lost_segments.extend(manifest.lost_segments.iter().cloned());
             if manifest.is_archive_base {
                 oldest_ms = oldest_ms.min(manifest.at_ms);
             }
-            needed.extend([MANIFEST, VERIFIED].map(|file| self.path(&[cluster, &name, file])));
+            needed.insert(self.path(&[cluster, &name, VERIFIED]));
             for &slots in &manifest.parts {
                 let path = self.part_path(cluster, &name, manifest.at_ms, slots);
                 // A backup that has lost this list must not keep all later ones from being deleted.
-                let part = self.read_json(&path).await?;
+                let part = self.read_intact_json(&path).await?;
                 needed.insert(path);
                 for file in files_of(part.as_slice()) {
                     needed.extend([
@@ -169,6 +184,7 @@ impl BackupStore {
             .into_iter()
             .filter(|file| !needed.contains(&file.location) && !is_needed_by_archive(file))
             .filter(|file| !file.location.prefix_matches(&tombstones))
+            .filter(|file| !lost_segments.contains(file.location.filename().unwrap_or_default()))
             .map(|file| Ok(file.location))
             .collect();
         let deleted = self.store.delete_stream(stream::iter(unneeded).boxed());

@@ -103,8 +103,7 @@ impl Copier {
             for &slots in base.parts.iter().filter(|slots| is_here(slots)) {
                 let path = backup_store.part_path(&cluster, &command.base, base.at_ms, slots);
                 // Without the list, its files are copied again.
-                let bytes = backup_store.read(&path).await?;
-                parts.extend(bytes.and_then(|bytes| serde_json::from_slice::<Part>(&bytes).ok()));
+                parts.extend(backup_store.read_intact_json::<Part>(&path).await?);
             }
             let files = files_of(&parts);
             let unusable = backup_store.unusable(&cluster, &files).await?;

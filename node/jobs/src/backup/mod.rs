@@ -121,6 +121,22 @@ impl BackupStore {
             .with_context(|| format!("{path} is damaged"))
     }
 
+    /// Like [`Self::read_json`], but a file that is no JSON counts as missing: one damaged backup must
+    /// not stop the work on all others. JSON of another shape may be from a later release.
+    async fn read_intact_json<T: DeserializeOwned>(
+        &self,
+        path: &Path,
+    ) -> anyhow::Result<Option<T>> {
+        let is_damage = |error: &serde_json::Error| !error.is_data();
+        match self.read_json(path).await {
+            Err(error) if error.downcast_ref().is_some_and(is_damage) => {
+                tracing::warn!(%path, "a file of a backup is damaged; delete that backup");
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
     async fn write(&self, path: &Path, bytes: Bytes) -> anyhow::Result<()> {
         let written = self.store.put(path, bytes.into()).await;
         written.with_context(|| format!("cannot write {path}"))?;
@@ -140,13 +156,14 @@ impl BackupStore {
             .await
     }
 
-    /// The manifest of a backup; `None` if the backup does not exist or is unfinished.
+    /// The manifest of a backup; `None` if the backup does not exist or is unfinished, or if the
+    /// manifest is damaged.
     ///
     /// # Errors
     /// When the store does not answer, or a later release wrote the manifest.
     pub async fn manifest(&self, cluster: &str, name: &str) -> anyhow::Result<Option<Manifest>> {
         let path = self.path(&[cluster, name, MANIFEST]);
-        let manifest: Option<Manifest> = self.read_json(&path).await?;
+        let manifest: Option<Manifest> = self.read_intact_json(&path).await?;
         if let Some(manifest) = &manifest {
             anyhow::ensure!(
                 manifest.format == FORMAT,
@@ -171,8 +188,8 @@ impl BackupStore {
         slots: (u16, u16),
     ) -> anyhow::Result<Part> {
         let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
-        let part = self.read_json(&path).await?;
-        part.with_context(|| format!("{path} is missing"))
+        let part = self.read_intact_json(&path).await?;
+        part.with_context(|| format!("{path} is missing or damaged"))
     }
 
     /// The completed backups of a cluster, oldest first.

@@ -167,8 +167,8 @@ impl BackupStore {
         cluster: &str,
         name: &str,
     ) -> anyhow::Result<Option<i64>> {
-        let bytes = self.read(&self.path(&[cluster, name, VERIFIED])).await?;
-        let record = bytes.and_then(|bytes| serde_json::from_slice::<Verification>(&bytes).ok());
+        let path = self.path(&[cluster, name, VERIFIED]);
+        let record: Option<Verification> = self.read_intact_json(&path).await?;
         Ok(record.map(|record| record.at_ms))
     }
 
@@ -188,13 +188,9 @@ impl BackupStore {
         let (mut parts, mut is_intact) = (Vec::new(), true);
         for &slots in &manifest.parts {
             let path = self.part_path(cluster, name, manifest.at_ms, slots);
-            match self
-                .read(&path)
-                .await?
-                .map(|bytes| serde_json::from_slice(&bytes))
-            {
-                Some(Ok(part)) => parts.push(part),
-                _ => {
+            match self.read_intact_json(&path).await? {
+                Some(part) => parts.push(part),
+                None => {
                     is_intact = false;
                     report(
                         0,

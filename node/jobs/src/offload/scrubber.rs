@@ -18,7 +18,9 @@ use crate::offload::collector::{QUERY_TIMEOUT, referred_to};
 /// Minimum interval at which a node checks whether a problem of the cold tier has ended.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 /// After a review the node also waits this many times as long as it took.
-const REVIEW_PAUSE_TIMES: u32 = 20;
+const REVIEW_PAUSE_TIMES: u32 = 10;
+/// The longest of these pauses.
+const REVIEW_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 async fn needed(gateway: &Gateway) -> anyhow::Result<BTreeSet<SegmentId>> {
     Ok(referred_to(gateway, Instant::now() + QUERY_TIMEOUT).await?)
@@ -35,8 +37,8 @@ pub async fn watch_cold_tier(cold: Arc<ColdTier>, gateway: Arc<Gateway>) {
         {
             cold.review_lost(&needed).await;
         }
-        let took = began.elapsed().min(QUERY_TIMEOUT);
-        sleep(REVIEW_INTERVAL + took * REVIEW_PAUSE_TIMES).await;
+        let pause = (began.elapsed() * REVIEW_PAUSE_TIMES).min(REVIEW_PAUSE_MAX);
+        sleep(REVIEW_INTERVAL + pause).await;
         if cold.has_read_failed() {
             cold.probe().await;
         }

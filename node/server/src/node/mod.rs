@@ -311,6 +311,7 @@ async fn run_until(
     tokio::spawn(node.clone().watch_progress());
     tokio::spawn(node.clone().export_problems());
     tokio::spawn(node.clone().record_rewinds());
+    tokio::spawn(node.clone().exit_when_revoked());
     node.spawn_cold_tier();
     if let Some(archive) = node.config.log_archive.clone() {
         tokio::spawn(run_log_archiver(node.job_context(), archive));

@@ -5,11 +5,13 @@
 //! and stays until the meta group has recorded the event. So both continue after a crash.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use carillon_base::clock;
 use carillon_codec::Record as _;
 use carillon_control::map::{META_SHARD, RecordRewind};
 use carillon_core::ids::NodeId;
+use carillon_routing::identity::IdentityError;
 use carillon_store::{Store, StoreError};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -19,6 +21,8 @@ use crate::node::replicas::TRY_TIMEOUT;
 use crate::node::{Node, RETRY_INTERVAL};
 
 const RECORD_KEY: &[u8] = b"rewind";
+/// Interval at which a node that misses a peer asks whether its identity is revoked.
+const REVOCATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The rewind that the meta group may not have recorded yet.
 pub(super) fn read(store: &Store) -> anyhow::Result<Option<RecordRewind>> {
@@ -80,6 +84,26 @@ impl Node {
         match self.services.router.meta(rewind, deadline).await {
             Ok(Ok(_)) => self.store_rewind(None).await,
             _ => Ok(()),
+        }
+    }
+
+    /// Ends the process if the meta group was recovered without this node, which was only paused or
+    /// cut off. With another such node it could go on as the old cluster.
+    pub(super) async fn exit_when_revoked(self: Arc<Self>) {
+        loop {
+            sleep(REVOCATION_CHECK_INTERVAL).await;
+            // The survivors have no link to a revoked node.
+            let (cluster, meta) = (self.cluster(), self.cluster().meta());
+            let mut nodes = meta.map.nodes.iter().map(|node| node.node_id);
+            if nodes.all(|node| cluster.is_up(node) || meta.is_superseded(node)) {
+                continue;
+            }
+            let checked = self
+                .identity
+                .check_with_peers(&self.config, &self.watermarks);
+            if let Err(error @ IdentityError::Revoked { .. }) = checked.await {
+                die_of(&error.into());
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use crate::harness::Cluster;
 
 /// Time limit for a problem to appear, and to disappear.
 const DIAGNOSIS_LIMIT: Duration = Duration::from_secs(30);
-/// A node that takes longer for its diagnosis is paused.
+/// Time limit for the diagnosis of one node.
 const ANSWER_LIMIT: Duration = Duration::from_secs(6);
 
 impl Cluster {

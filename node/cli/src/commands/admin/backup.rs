@@ -50,7 +50,7 @@ enum BackupCommand {
     List,
     /// Verify that a backup can be restored
     ///
-    /// It reads the whole backup. The exit code is 1 if files are damaged.
+    /// It reads the whole backup. The exit code is 1 if files are damaged, or if it lacks segments.
     Verify(VerifyArguments),
     /// Repair cold-tier files from backups
     Repair,
@@ -253,7 +253,14 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
         return Ok(output::line("no backups")?);
     }
     let mut table = output::table(&[
-        "cluster", "name", "backup", "time", "size", "new", "verified", "lacks",
+        "cluster id",
+        "cluster",
+        "name",
+        "time",
+        "size",
+        "new",
+        "verified",
+        "lacks",
     ]);
     for backup in all {
         let [at, size, new] = match backup.unfinished {
@@ -295,14 +302,15 @@ async fn verify(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let VerifyArguments { name, cluster } = arguments;
-    let name = match name {
-        Some(name) => name,
-        None => {
-            let mut all = own(admin, &store, cluster.as_deref()).await?;
-            let newest = all.pop().context("this cluster has no backups")?;
-            newest.name
-        }
-    };
+    let mut all = own(admin, &store, cluster.as_deref()).await?;
+    all.retain(|backup| name.as_ref().is_none_or(|name| *name == backup.name));
+    let backup = all.pop().ok_or_else(|| {
+        crate::failure::advised(
+            "this cluster has no such backup",
+            "run `carillon admin backup list`; for a backup of another cluster, add --cluster ID",
+        )
+    })?;
+    let (name, lost) = (backup.name, backup.lost_segments.len());
     let request = proto::VerifyBackupRequest {
         store,
         cluster_id: cluster.unwrap_or_default(),
@@ -325,7 +333,13 @@ async fn verify(
     if output == Output::Json {
         let mut value = to_value(&all);
         value["name"] = name.into();
+        value["lost_segments"] = backup.lost_segments.into();
         output::json(&value)?;
+    } else if problems.is_empty() && lost > 0 {
+        output::line(&format!(
+            "backup {name} can be restored, but lacks {lost} cold-tier segments that were lost; \
+             repair or abandon them, and create a new backup"
+        ))?;
     } else if problems.is_empty() {
         output::line(&format!("backup {name} is valid: {files} files"))?;
     } else {
@@ -338,7 +352,7 @@ async fn verify(
             problems.len()
         ))?;
     }
-    Ok(match problems.is_empty() {
+    Ok(match problems.is_empty() && lost == 0 {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     })

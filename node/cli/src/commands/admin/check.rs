@@ -93,6 +93,13 @@ async fn compare(
     // The meta group (0) has no state in the store to compare.
     for shard in shards.iter().filter(|shard| shard.shard_id != 0) {
         bar.set_message(format!("shard {}", shard.shard_id));
+        if !shard.available {
+            problems.push(format!(
+                "shard {}: not compared, because it has no quorum",
+                shard.shard_id
+            ));
+            continue;
+        }
         match admin.checksum_shard(shard.shard_id).await {
             Ok(answer) if answer.consistent => {}
             Ok(answer) if answer.replicas.len() < shard.replicas.len() => {

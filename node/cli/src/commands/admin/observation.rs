@@ -70,7 +70,7 @@ impl ClusterResponses {
         {
             0 => format!(
                 "{} and {}",
-                counted(self.nodes.len(), "node"),
+                counted(self.nodes.iter().filter(|node| node.up).count(), "node"),
                 counted(self.shards.len(), "shard")
             ),
             count => counted(count, "problem"),

@@ -109,11 +109,10 @@ pub async fn cluster(
         .context("cannot get the cluster's status")?
         .cluster_name;
     let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
-    let down: Vec<u64> = nodes
-        .iter()
-        .filter(|node| !node.up)
-        .map(|node| node.node_id)
-        .collect();
+    let [up, down] = [true, false].map(|is_up| {
+        let nodes = nodes.iter().filter(|node| node.up == is_up);
+        Vec::from_iter(nodes.map(|node| node.node_id))
+    });
     let shards = unavailable(admin).await?;
     let is_gone = |shard: &&proto::ShardStatus| {
         shard
@@ -130,9 +129,11 @@ pub async fn cluster(
     let summary =
         json!({ "nodes_down": down, "shards_unavailable": ids, "shards_without_replica": gone });
     let plan = format!(
-        "nodes that do not answer, and are marked as lost: {down:?}\n\
+        "nodes that remain: {up:?}\n\
+         nodes that do not answer, and would be marked as lost: {down:?}\n\
          shards without a quorum (0 is the meta group): {ids:?}\n\
-         Messages that only those nodes had are lost, and all devices read their history again."
+         A recovery loses the messages that only the lost nodes had, and all devices read their \
+         history again."
     );
     let done = |text: &str| match output {
         Output::Json => output::json(&summary),
@@ -148,7 +149,7 @@ pub async fn cluster(
         ));
     }
     if !arguments.unsafely {
-        let advice = "If their disks still exist, start them instead. Else run: carillon admin recover-cluster --unsafe";
+        let advice = "Nothing was changed. If the nodes still have their disks, start them. Else run: carillon admin recover-cluster --unsafe";
         return Ok(done(&format!("{plan}\n{advice}"))?);
     }
     let outcome = "the cluster was not recovered";
