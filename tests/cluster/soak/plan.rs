@@ -56,8 +56,6 @@ pub struct Round {
     /// The seed of the object store's errors, if it fails in this round.
     pub store_errors: Option<u64>,
     pub duration: Duration,
-    /// The faults then last until the cluster reports them.
-    pub is_diagnosed: bool,
 }
 
 /// A cluster, and what happens to it.
@@ -163,7 +161,6 @@ impl Plan {
             faults,
             store_errors: rng.random_bool(0.25).then(|| rng.random()),
             duration: Duration::from_millis(rng.random_range(DURATION_MS)),
-            is_diagnosed: rng.random_bool(0.5),
         }
     }
 }

@@ -135,24 +135,29 @@ fn chat(cluster: &Cluster) -> Result<Chat> {
     rpc::chat(&cluster.client_addresses()[0])
 }
 
-/// Holds the faults of a round until the problems explain them. Clients must not fail without a
-/// problem, and a single fault of a node with replicas must be named.
+/// Holds the faults of a round until problems name them. Clients must not fail without a problem.
 async fn check_diagnosis(cluster: &Cluster, load: &Load, round: &Round) -> Result<()> {
     let is_hit = |node: &u64| round.faults.iter().any(|(hit, _)| hit == node);
-    let crashed = cluster.crashed_ids();
-    let witness = cluster
-        .up_ids()
-        .into_iter()
-        .find(|node| !is_hit(node) && !crashed.contains(node));
-    let Some(witness) = witness.filter(|_| round.is_diagnosed && round.crash.is_none()) else {
+    let witness = cluster.up_ids().into_iter().find(|node| !is_hit(node));
+    // A failpoint may end each node that could answer.
+    let Some(witness) = witness.filter(|_| round.crash.is_none()) else {
         return Ok(());
     };
-    if let [(node, fault)] = round.faults[..] {
-        let shards = cluster.shards_seen_by(witness).await?;
-        let mut replicas = shards.iter().skip(1).flat_map(|shard| &shard.replicas);
-        // A node that is being emptied may have nothing to write.
-        if round.operations.is_empty() && replicas.any(|replica| replica.node_id == node) {
-            fault.wait_diagnosed(cluster, node).await?;
+    let is_alone = round.faults.len() == 1 && round.operations.is_empty();
+    for (node, fault) in &round.faults {
+        let must_show = match fault {
+            // These show with the next write, which needs a replica with a quorum.
+            Fault::HangingDisk | Fault::FailingDisk => {
+                let shards = cluster.shards_seen_by(witness).await?;
+                let mut replicas = shards.iter().skip(1).flat_map(|shard| &shard.replicas);
+                is_alone && replicas.any(|replica| replica.node_id == *node)
+            }
+            // The node at the other end may be down.
+            Fault::LinkCut => is_alone,
+            _ => true,
+        };
+        if must_show {
+            fault.wait_diagnosed(cluster, *node).await?;
             count("DiagnosedFault", 1);
         }
     }
