@@ -24,6 +24,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
 use serde_json::{Value, json};
 
+/// Only the owner and its group, which includes the node's user, may read secrets.
+const SECRET_MODE: u32 = 0o440;
+
 /// Ports of a node.
 pub const CLIENT_PORT: u16 = 7400;
 pub const PEER_PORT: u16 = 7500;

@@ -35,7 +35,7 @@ impl AdminService {
                 node_id,
             };
             let status = statuses.get(&node_id).and_then(Option::as_ref);
-            // A second wait for a silent node would use up the caller's deadline.
+            // A second wait for an unreachable node would exceed the deadline.
             let end = match status {
                 Some(_) => self.last_log_position(META_SHARD.0, replica).await,
                 None => None,

@@ -48,7 +48,7 @@ impl AdminService {
             let status = replica_status(&statuses, shard_id, replica);
             let end = match meta.node_state(replica.node_id) {
                 None | Some(NodeState::Lost) => None,
-                // A second wait for a silent node would use up the caller's deadline.
+                // A second wait for an unreachable node would exceed the deadline.
                 _ if statuses.get(&replica.node_id).is_none_or(Option::is_none) => None,
                 Some(_) => self.last_log_position(shard_id, replica).await,
             };

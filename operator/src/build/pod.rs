@@ -15,8 +15,8 @@ use super::{
     ADMIN_PORT, CLIENT_PORT, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, Context, FIELD_MANAGER,
     HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION,
     PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION, REVISION_ANNOTATION,
-    SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, ZONE_KEY_ANNOTATION, names,
-    stores,
+    SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT,
+    ZONE_KEY_ANNOTATION, names, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -499,9 +499,6 @@ fn mounts(context: &Context<'_>) -> Value {
     all.extend(stores::mounts(spec));
     Value::Array(all)
 }
-
-/// Only the owner and its group, which includes the node's user, may read secrets.
-pub(super) const SECRET_MODE: u32 = 0o440;
 
 fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Value {
     let spec = &context.cluster.spec;

@@ -5,7 +5,7 @@ use carillon_crds::ImClusterSpec;
 use carillon_crds::cluster::{SecretKey, SecretRef};
 use serde_json::{Value, json};
 
-use super::pod::SECRET_MODE;
+use super::SECRET_MODE;
 
 const STORES_DIR: &str = "/etc/carillon/stores";
 /// Not `ca.crt`, which the Secret with the credentials may have, too.
