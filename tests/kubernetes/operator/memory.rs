@@ -16,6 +16,12 @@ use crate::command::printed;
 const MESSAGES: u64 = 10_000;
 const MESSAGES_LIMIT: Duration = Duration::from_secs(240);
 
+/// Returns the sum of the members' restarts.
+fn restarts(seen: &ImCluster) -> u32 {
+    let members = seen.status.iter().flat_map(|status| &status.members);
+    members.map(|member| member.restarts).sum()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
@@ -28,6 +34,8 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
         .disrupts_nodes()
         .run(async |trial| {
             let (chat, pods) = (&trial.chat, trial.chat.namespace.api::<Pod>());
+            // Other tests may have powered off Kubernetes nodes since the cluster was created.
+            let before = restarts(&chat.ready().await?);
             // Default caches would need minutes to reach the limit, so also read what the node chose.
             let log = pods.logs("chat-0", &LogParams::default()).await?;
             let fitted = log.lines().find(|line| line.contains("fitted caches"));
@@ -37,8 +45,8 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
                 .load
                 .wait_acknowledged(MESSAGES, MESSAGES_LIMIT)
                 .await?;
-            let members = chat.ready().await?.status.context("no status")?.members;
-            ensure!(members.iter().all(|one| one.restarts == 0), "{members:?}");
+            let seen = chat.ready().await?;
+            ensure!(restarts(&seen) == before, "{:?}", seen.status);
             // The operator restarts members by these figures.
             let nodes = printed(trial, &["admin", NAME, "nodes", "-o", "json"]).await?;
             let node = &serde_json::from_str::<serde_json::Value>(&nodes)?["nodes"][0];
@@ -58,10 +66,7 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
             let id = containers.and_then(|mut all| all.pop()?.container_id);
             let (host, id) = host.zip(id).context("the container does not run")?;
             bed.kill_container(&host, &id).await?;
-            let has_restarted = |seen: &ImCluster| {
-                let mut members = seen.status.iter().flat_map(|status| &status.members);
-                is_ready(seen) && members.any(|one| one.restarts == 1)
-            };
+            let has_restarted = |seen: &ImCluster| is_ready(seen) && restarts(seen) > before;
             chat.until("to report the restart", READY_LIMIT, has_restarted)
                 .await?;
             let screen = printed(trial, &["status", NAME]).await?;
