@@ -10,13 +10,15 @@
 //!
 //! Owner of the state: the node's meta records in the state store.
 
+mod error;
+mod records;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_control::map::{ClusterVersion, MetaState, NodeInfo, ShardMap, SupportedVersions};
+use carillon_control::map::{ClusterVersion, MetaState, NodeInfo, SupportedVersions};
 use carillon_control::placement::Zone;
 use carillon_core::ids::NodeId;
-use carillon_core::records::Record as _;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{IdentifyRequest, IdentifyResponse};
 use carillon_store::Store;
@@ -27,6 +29,15 @@ use tokio::time::{Instant, timeout_at};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 
+pub use self::error::IdentityError;
+pub(crate) use self::records::store_replacement;
+use self::records::{
+    BOOTSTRAP_NODES_RECORD, CLUSTER_RECORD, CONTACTS_RECORD, INITIAL_VERSION_RECORD, NODE_RECORD,
+    encode_nodes, nodes, text,
+};
+pub use self::records::{
+    contact, data_identity, data_node, random_id, store_join_result, successor,
+};
 use crate::dial::Dialer;
 use crate::moved::{self, MovedNodes};
 use crate::watermarks::{Conflict, Handshake, Watermarks};
@@ -38,18 +49,6 @@ const NODE_KEY: &str = "carillon-node";
 const IDENTITY_KEY: &str = "carillon-identity";
 /// The metadata key of a calling node: its cluster.
 const CLUSTER_KEY: &str = "carillon-cluster";
-
-const IDENTITY_RECORD: &[u8] = b"identity";
-const CLUSTER_RECORD: &[u8] = b"cluster";
-const NODE_RECORD: &[u8] = b"node";
-/// The id in the configuration, after the node has rebuilt its data under a new one.
-const CONFIGURED_NODE_RECORD: &[u8] = b"configured_node";
-const BOOTSTRAP_NODES_RECORD: &[u8] = b"bootstrap_nodes";
-/// The newest version that all bootstrap nodes support, as a number.
-const INITIAL_VERSION_RECORD: &[u8] = b"initial_version";
-/// The nodes of the cluster when this node joined or created it. They are used to reach the cluster
-/// until this node has a map, even if the configuration has changed since.
-const CONTACTS_RECORD: &[u8] = b"contacts";
 
 /// Interval between rounds of asking the initial peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -63,106 +62,6 @@ const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 const DUPLICATE_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Interval between log lines about missing peers.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Why a node cannot join or rejoin its cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum IdentityError {
-    /// The data directory belongs to another node.
-    #[error(
-        "the data directory {directory} belongs to node {found}, not {configured}; give node_id = {found} or another data_dir"
-    )]
-    OtherNode {
-        /// The data directory.
-        directory: String,
-        /// The node that the directory belongs to.
-        found: String,
-        /// The configured node id.
-        configured: u64,
-    },
-    /// The cluster knows this node id with another data directory.
-    #[error("cluster {cluster} knows node {node} with another data directory, which is lost")]
-    LostDisk {
-        /// The node id.
-        node: u64,
-        /// The cluster id.
-        cluster: String,
-    },
-    /// The meta group was recovered without this node.
-    #[error("the cluster was recovered without node {node}, and does not accept its data")]
-    Revoked {
-        /// The node id.
-        node: u64,
-    },
-    /// The node's data is older than what a peer has seen of it.
-    #[error("node {peer} rejects this node: {conflict}")]
-    Rollback {
-        /// The peer's node id.
-        peer: u64,
-        /// What is missing.
-        conflict: Conflict,
-    },
-    /// A copy of this node is running.
-    #[error(
-        "another process runs as node {node}, and is connected to node {peer}; stop one of the two, and never start a copy of a data directory"
-    )]
-    Duplicate {
-        /// The node id.
-        node: u64,
-        /// The peer's node id.
-        peer: u64,
-    },
-    /// The cluster has removed this node.
-    #[error(
-        "node {node} was removed from the cluster; to let it join again as a new node, empty the data directory {directory}"
-    )]
-    Removed {
-        /// The node id.
-        node: u64,
-        /// The data directory.
-        directory: String,
-    },
-    /// A peer belongs to another cluster.
-    #[error(
-        "peer {peer} at {address} belongs to cluster {found:?}, not {expected:?}; check initial_peers and cluster_name"
-    )]
-    OtherCluster {
-        /// The peer's node id.
-        peer: u64,
-        /// Its address.
-        address: String,
-        /// The cluster name that it answered.
-        found: String,
-        /// The configured cluster name.
-        expected: String,
-    },
-    /// The node at a peer's address has another id.
-    #[error("the peer at {address} is node {found}, not {expected}; check initial_peers")]
-    OtherPeer {
-        /// The peer's address.
-        address: String,
-        /// The node id that it answered.
-        found: u64,
-        /// The configured node id.
-        expected: u64,
-    },
-    /// The state store failed.
-    #[error(transparent)]
-    Store(#[from] carillon_store::StoreError),
-    /// A record in the data directory is damaged.
-    #[error("the data directory's record {0} is damaged; replace this node by a new one")]
-    Damaged(&'static str),
-}
-
-impl IdentityError {
-    /// Whether the node has lost data that the cluster relies on.
-    pub fn is_damage(&self) -> bool {
-        match self {
-            Self::LostDisk { .. } | Self::Revoked { .. } | Self::Rollback { .. } => true,
-            Self::Store(error) => error.is_damage(),
-            _ => false,
-        }
-    }
-}
 
 /// The identity of this node and of its cluster.
 pub struct Identity {
@@ -642,105 +541,6 @@ impl Identity {
     }
 }
 
-/// The identity of a data directory. Creates one if it has none.
-pub fn data_identity(store: &Store) -> Result<String, IdentityError> {
-    if let Some(identity) = text(store, IDENTITY_RECORD, "identity")? {
-        return Ok(identity);
-    }
-    let identity = random_id();
-    store.meta_put(IDENTITY_RECORD, identity.as_bytes())?;
-    Ok(identity)
-}
-
-/// The node id in a data directory, once the node has joined or created a cluster.
-pub fn data_node(store: &Store) -> Result<Option<NodeId>, IdentityError> {
-    if text(store, CLUSTER_RECORD, "cluster")?.is_none() {
-        return Ok(None);
-    }
-    let Some(id) = text(store, NODE_RECORD, "node")? else {
-        return Ok(None);
-    };
-    let id = id.parse().map_err(|_| IdentityError::Damaged("node"))?;
-    Ok(Some(NodeId(id)))
-}
-
-/// The id under which the node with this configured id runs: a new one if it has rebuilt its data.
-pub fn successor(store: &Store, configured: NodeId) -> Result<NodeId, IdentityError> {
-    let replaced = text(store, CONFIGURED_NODE_RECORD, "configured_node")?;
-    let node = data_node(store)?.filter(|_| replaced == Some(configured.to_string()));
-    Ok(node.unwrap_or(configured))
-}
-
-/// Stores the identity of a data directory that replaces one of the node with this configured id.
-pub(crate) fn store_replacement(
-    store: &Store,
-    identity: &str,
-    configured: NodeId,
-) -> Result<(), IdentityError> {
-    store.meta_put(IDENTITY_RECORD, identity.as_bytes())?;
-    Ok(store.meta_put(CONFIGURED_NODE_RECORD, configured.to_string().as_bytes())?)
-}
-
-/// The registry entry of a node of which only the addresses are known. The rest comes with the map
-/// in the meta group's state.
-pub fn contact(node_id: NodeId, client_address: String, peer_address: String) -> NodeInfo {
-    NodeInfo {
-        node_id,
-        identity: String::new(),
-        client_address,
-        peer_address,
-        zone: Zone::default(),
-        weight: 1,
-        capacity_bytes: u64::MAX,
-    }
-}
-
-/// Stores the answer to a join request. It is durable when this returns. The cluster's record is
-/// written last, because [`data_node`] ignores the others without it.
-pub fn store_join_result(
-    store: &Store,
-    node: NodeId,
-    cluster_id: &str,
-    contacts: Vec<NodeInfo>,
-) -> Result<(), IdentityError> {
-    store.meta_put(CONTACTS_RECORD, &encode_nodes(contacts))?;
-    store.meta_put(NODE_RECORD, node.0.to_string().as_bytes())?;
-    store.meta_put(CLUSTER_RECORD, cluster_id.as_bytes())?;
-    Ok(())
-}
-
-fn text(
-    store: &Store,
-    key: &'static [u8],
-    name: &'static str,
-) -> Result<Option<String>, IdentityError> {
-    let Some(bytes) = store.meta_get(key)? else {
-        return Ok(None);
-    };
-    let text = String::from_utf8(bytes.to_vec());
-    text.map(Some).map_err(|_| IdentityError::Damaged(name))
-}
-
-fn nodes(
-    store: &Store,
-    key: &'static [u8],
-    name: &'static str,
-) -> Result<Vec<NodeInfo>, IdentityError> {
-    let Some(bytes) = store.meta_get(key)? else {
-        return Ok(Vec::new());
-    };
-    let map = ShardMap::decode(&bytes).map_err(|_| IdentityError::Damaged(name))?;
-    Ok(map.nodes)
-}
-
-fn encode_nodes(nodes: Vec<NodeInfo>) -> bytes::Bytes {
-    let map = ShardMap {
-        nodes,
-        ..ShardMap::default()
-    };
-    map.encoded()
-}
-
 /// The registered nodes: those of the map, or the bootstrap nodes before there is a map.
 fn registry<'a>(meta: &'a MetaState, bootstrap_nodes: &'a [NodeInfo]) -> &'a [NodeInfo] {
     match meta.map.nodes.as_slice() {
@@ -759,11 +559,5 @@ fn known<'a>(
         .find(|known| known.node_id == node)
 }
 
-/// 128 random bits, hexadecimal.
-pub fn random_id() -> String {
-    format!("{:032x}", rand::random::<u128>())
-}
-
 #[cfg(test)]
-#[path = "identity_tests.rs"]
 mod tests;

@@ -1,0 +1,103 @@
+//! The reasons for which a node does not start.
+
+use crate::watermarks::Conflict;
+
+/// Why a node cannot join or rejoin its cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The data directory belongs to another node.
+    #[error(
+        "the data directory {directory} belongs to node {found}, not {configured}; give node_id = {found} or another data_dir"
+    )]
+    OtherNode {
+        /// The data directory.
+        directory: String,
+        /// The node that the directory belongs to.
+        found: String,
+        /// The configured node id.
+        configured: u64,
+    },
+    /// The cluster knows this node id with another data directory.
+    #[error("cluster {cluster} knows node {node} with another data directory, which is lost")]
+    LostDisk {
+        /// The node id.
+        node: u64,
+        /// The cluster id.
+        cluster: String,
+    },
+    /// The meta group was recovered without this node.
+    #[error("the cluster was recovered without node {node}, and does not accept its data")]
+    Revoked {
+        /// The node id.
+        node: u64,
+    },
+    /// The node's data is older than what a peer has seen of it.
+    #[error("node {peer} rejects this node: {conflict}")]
+    Rollback {
+        /// The peer's node id.
+        peer: u64,
+        /// What is missing.
+        conflict: Conflict,
+    },
+    /// A copy of this node is running.
+    #[error(
+        "another process runs as node {node}, and is connected to node {peer}; stop one of the two, and never start a copy of a data directory"
+    )]
+    Duplicate {
+        /// The node id.
+        node: u64,
+        /// The peer's node id.
+        peer: u64,
+    },
+    /// The cluster has removed this node.
+    #[error(
+        "node {node} was removed from the cluster; to let it join again as a new node, empty the data directory {directory}"
+    )]
+    Removed {
+        /// The node id.
+        node: u64,
+        /// The data directory.
+        directory: String,
+    },
+    /// A peer belongs to another cluster.
+    #[error(
+        "peer {peer} at {address} belongs to cluster {found:?}, not {expected:?}; check initial_peers and cluster_name"
+    )]
+    OtherCluster {
+        /// The peer's node id.
+        peer: u64,
+        /// Its address.
+        address: String,
+        /// The cluster name that it answered.
+        found: String,
+        /// The configured cluster name.
+        expected: String,
+    },
+    /// The node at a peer's address has another id.
+    #[error("the peer at {address} is node {found}, not {expected}; check initial_peers")]
+    OtherPeer {
+        /// The peer's address.
+        address: String,
+        /// The node id that it answered.
+        found: u64,
+        /// The configured node id.
+        expected: u64,
+    },
+    /// The state store failed.
+    #[error(transparent)]
+    Store(#[from] carillon_store::StoreError),
+    /// A record in the data directory is damaged.
+    #[error("the data directory's record {0} is damaged; replace this node by a new one")]
+    Damaged(&'static str),
+}
+
+impl IdentityError {
+    /// Whether the node has lost data that the cluster relies on.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::LostDisk { .. } | Self::Revoked { .. } | Self::Rollback { .. } => true,
+            Self::Store(error) => error.is_damage(),
+            _ => false,
+        }
+    }
+}
