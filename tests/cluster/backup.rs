@@ -8,10 +8,12 @@ use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::admin_proto as proto;
 use carillon_client::proto as v1;
 use carillon_client::{AdminClient, Api, ClientError, Range, text};
+use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use carillon_tests::session::{Session, hello};
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
+use tonic::Code;
 
 use super::archive::{Writers, restored};
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
@@ -23,6 +25,8 @@ const SENT_BEFORE: usize = 40;
 const PAGE: u32 = 500;
 /// Time limit until a new cluster has delivered the messages that were in flight during the backup.
 const ARRIVE_LIMIT: Duration = Duration::from_secs(30);
+/// Time in which a node writes the findings of its scrub to its disk.
+const FINDINGS_SAVED_WITHIN: Duration = Duration::from_secs(2);
 /// Time limit until a node that cannot restore has exited.
 const START_FAILURE_LIMIT: Duration = Duration::from_secs(60);
 
@@ -151,6 +155,18 @@ async fn check_new_history_generation(cluster: &Cluster, old: String) -> Result<
     let page = ann.call(request).await?;
     assert_eq!(page.history_generation, new);
     assert_eq!(page.entries[0].inbox_seq, page.expired_through + 1);
+    for (generation, is_accepted) in [(&old, false), (&new, true)] {
+        let mut read = rpc::as_user("ann", rpc::mark_read_request(&group("ann"), 1));
+        let metadata = read.metadata_mut();
+        metadata.insert(HISTORY_GENERATION_METADATA_KEY, generation.parse()?);
+        let mut chat = rpc::chat(&cluster.client_addresses()[0])?;
+        let outcome = chat.mark_read(read).await;
+        if is_accepted {
+            outcome?;
+        } else {
+            rpc::assert_rejected(outcome, Code::FailedPrecondition, "HISTORY_CHANGED");
+        }
+    }
     let stale = v1::Hello {
         history_generation: old,
         ..hello("ann", "stale", Some(u64::MAX))
@@ -309,9 +325,17 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
         _ = std::fs::remove_dir_all(store.path().join(&first.cluster_id).join("first"));
     }
     let list = admin.list_backups(&address(&store)).await?.backups;
-    let verified = Vec::from_iter(list.iter().map(|one| (&*one.name, one.verified_at_ms > 0)));
+    // The third one was verified before the files expired that it shares with the first one.
+    let states = list.iter().map(|one| (one.verified_at_ms > 0, one.damaged));
+    let states = Vec::from_iter(list.iter().map(|one| &*one.name).zip(states));
+    let (verified, damaged) = ((true, false), (false, true));
     ensure!(
-        verified == [("fourth", true), ("second", false), ("third", true)],
+        states
+            == [
+                ("fourth", verified),
+                ("second", damaged),
+                ("third", damaged)
+            ],
         "{list:?}"
     );
     let new_cold = tempfile::tempdir()?;
@@ -448,12 +472,20 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     let older = try_backup(&admin, &address(&store), "older").await?;
     // The next backup cannot know that this one has the segment.
     std::fs::remove_dir_all(store.path().join(&older.cluster_id).join("older/slots"))?;
+    let content = std::fs::read(file)?;
     std::fs::remove_file(file)?;
     // No client has read it.
-    let problem = cluster
-        .wait_problem(|one| one.kind() == proto::ProblemKind::SegmentLost)
-        .await?;
+    let is_lost = |one: &proto::Problem| one.kind() == proto::ProblemKind::SegmentLost;
+    let problem = cluster.wait_problem(is_lost).await?;
     ensure!(problem.message.contains(name), "{problem:?}");
+    let read = al.list_messages("victim", Range::after(0)).await;
+    let error = read.err().context("lost messages were read")?;
+    ensure!(
+        error.reason() == Some("SEGMENT_LOST")
+            && !error.is_transient()
+            && error.to_string().contains(name),
+        "{error:?}"
+    );
 
     let backup = try_backup(&admin, &address(&store), "").await?;
     ensure!(
@@ -468,23 +500,42 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     );
     let erased = super::erasure::erase(&admin, "stranger", false).await?;
     ensure!(erased.ranges_lost > 0, "{erased:?}");
+    // The nodes remember the loss: without the store they cannot find it again.
+    tiers::make_unreachable(cold.path())?;
+    tokio::time::sleep(FINDINGS_SAVED_WITHIN).await;
+    cluster.kill_and_restart_all().await?;
+    cluster.wait_problem(is_lost).await?;
     cluster.kill_all().await?;
+    tiers::make_reachable(cold.path())?;
     for id in cluster.node_ids() {
         std::fs::remove_dir_all(cluster.node(id).data_dir().join("search"))?;
     }
     cluster.spawn_all()?;
     cluster.wait_all_ready(OFFLOAD_LIMIT).await?;
-    eventually(ARRIVE_LIMIT, async || {
-        let request = v1::SearchRequest {
-            query: "says".to_owned(),
-            ..Default::default()
-        };
-        let mut chat = rpc::chat(&cluster.client_addresses()[0])?;
-        let found = chat.search(rpc::as_user("al", request)).await?.into_inner();
-        ensure!(!found.incomplete && !found.hits.is_empty(), "{found:?}");
-        Ok(())
-    })
-    .await?;
+    // Both groups have this many texts.
+    let texts = before.iter().filter(|one| one.content().is_some()).count() as u64;
+    for is_repaired in [false, true] {
+        if is_repaired {
+            std::fs::write(file, &content)?;
+        }
+        eventually(ARRIVE_LIMIT, async || {
+            let request = v1::SearchRequest {
+                query: "says".to_owned(),
+                ..Default::default()
+            };
+            let mut chat = rpc::chat(&cluster.client_addresses()[0])?;
+            let found = chat.search(rpc::as_user("al", request)).await?.into_inner();
+            let has_all = found.total == 2 * texts;
+            ensure!(
+                found.total > texts && has_all == is_repaired && found.incomplete != is_repaired,
+                "{found:?}"
+            );
+            Ok(())
+        })
+        .await?;
+    }
+    std::fs::remove_file(file)?;
+    cluster.wait_problem(is_lost).await?;
 
     let listed = admin.abandon_segment(name, true).await?;
     ensure!(

@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep};
 /// Time limit for all replica moves under load.
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 const SHARDS: u32 = 8;
-/// How long a node is paused: longer than `unavailable_after_s`.
-const PAUSE: Duration = Duration::from_secs(60);
+/// How long a node is paused: longer than `unavailable_after_s`, and than the 30 s that a node waits
+/// for the next chunk of a snapshot.
+const PAUSE: Duration = Duration::from_secs(35);
 /// How long two zones are down: more than twice `lost_after_s`.
 const ZONES_AWAY: Duration = Duration::from_secs(20);
 
@@ -39,7 +40,7 @@ fn scenario() -> Scenario {
     scenario
 }
 
-/// A node is paused for a minute while it is decommissioned. Moves that do not need it continue,
+/// A node is paused for a long time while it is decommissioned. Moves that do not need it continue,
 /// and the others complete after the pause.
 #[tokio::test(flavor = "multi_thread")]
 async fn decommission_resumes_after_node_pause() {
@@ -50,6 +51,7 @@ async fn decommission_resumes_after_node_pause() {
                 .update_cluster_settings(UpdateClusterSettingsRequest {
                     concurrent_moves_max: Some(1),
                     concurrent_moves_per_node_max: Some(1),
+                    unavailable_after_s: Some(5),
                     ..UpdateClusterSettingsRequest::default()
                 })
                 .await?;

@@ -12,6 +12,9 @@ use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
 
+/// The directory beside a node's data that has its old copy.
+const OLD_COPY: &str = "old-copy";
+
 /// What happens to a file or a directory.
 #[derive(Debug, Clone, Copy)]
 pub enum Damage {
@@ -79,6 +82,38 @@ fn snapshot(cluster: &mut Cluster, id: u64) -> Result<tempfile::TempDir> {
     cluster.pause(id)?;
     copy_files(cluster.node(id).data_dir(), copy.path())?;
     cluster.resume(id).map(|()| copy)
+}
+
+/// Starts a copy of a running node beside it. The copy must exit.
+pub async fn check_copy_exits(cluster: &mut Cluster, id: u64) -> Result<()> {
+    const COPY: u64 = 101;
+    cluster.pause(id)?;
+    cluster.copy_node(id, COPY)?;
+    cluster.resume(id)?;
+    cluster.spawn(COPY)?;
+    ensure!(!cluster.wait_exit(COPY, RESTART_LIMIT).await?.success());
+    let reason = format!("another process runs as node {id}");
+    cluster.wait_log(COPY, &reason, Duration::ZERO).await?;
+    cluster.remove(COPY).await
+}
+
+/// Copies the data of a node for [`restore_old_copy`]. The restart makes the copy old, even if the
+/// node has no replica to write to.
+pub async fn keep_old_copy(cluster: &mut Cluster, id: u64) -> Result<()> {
+    cluster.kill9(id).await?;
+    let data = cluster.node(id).data_dir();
+    copy_files(data, &data.with_file_name(OLD_COPY))?;
+    cluster.restart(id).await?;
+    cluster.wait_all_leaders(RESTART_LIMIT).await
+}
+
+/// Replaces the content of a data directory, which may be a mount point, by its old copy.
+pub fn restore_old_copy(data: &Path) -> Result<()> {
+    for entry in fs::read_dir(data)? {
+        let path = entry?.path();
+        fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path))?;
+    }
+    copy_files(&data.with_file_name(OLD_COPY), data)
 }
 
 /// Restarts a node whenever it exits, until it runs under a new id. Removes the old one.
@@ -208,16 +243,10 @@ async fn node_stops_when_its_leader_lacks_committed_entries() -> Result<()> {
 /// A copy of a node looks like the node at a new address, but only one of them may run.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_change_their_addresses_but_their_copies_are_rejected() {
-    const COPY: u64 = 101;
-    let run = Scenario::standard().run(async |cluster, load| {
-        cluster.pause(1)?;
-        cluster.copy_node(1, COPY)?;
-        cluster.resume(1)?;
-        cluster.spawn(COPY)?;
-        ensure!(!cluster.wait_exit(COPY, RESTART_LIMIT).await?.success());
-        let reason = "another process runs as node 1";
-        cluster.wait_log(COPY, reason, Duration::ZERO).await?;
-        cluster.remove(COPY).await?;
+    let mut scenario = Scenario::standard();
+    scenario.cluster.shards = 1;
+    let run = scenario.run(async |cluster, load| {
+        check_copy_exits(cluster, 1).await?;
         for moved in [&[3][..], &[1, 2, 3]] {
             for id in moved {
                 cluster.kill9(*id).await?;

@@ -17,7 +17,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::archive::now_ms;
-use super::damage::Damage;
+use super::damage::{Damage, check_copy_exits, restore_old_copy};
 
 const SLOW_SYNC: Duration = Duration::from_millis(200);
 /// The delay of a slow link, in milliseconds: up to more than an election timeout.
@@ -56,6 +56,12 @@ pub enum Fault {
     Loss,
     /// SIGKILL, and a file of the Raft log is damaged. The node returns under a new id.
     DamagedLog(Damage),
+    /// SIGKILL, and the data goes back to `damage::keep_old_copy`. The node returns under a new id.
+    OldCopy,
+    /// A copy of the node starts beside it, and must exit.
+    RunningCopy,
+    /// SIGKILL. The node returns on another peer address.
+    NewAddress,
     /// All links to other nodes are cut.
     Isolation,
     /// The other nodes receive nothing from the node.
@@ -100,6 +106,15 @@ impl Fault {
                 let data = cluster.node(node).data_dir();
                 damage.inflict(data, "log/*.segment", data)
             }
+            Self::OldCopy => {
+                cluster.kill9(node).await?;
+                restore_old_copy(cluster.node(node).data_dir())
+            }
+            Self::RunningCopy => check_copy_exits(cluster, node).await,
+            Self::NewAddress => {
+                cluster.kill9(node).await?;
+                cluster.change_peer_addresses(&[node])
+            }
             Self::Stop => cluster.stop_gracefully(node).await,
             Self::Pause => cluster.pause(node),
             Self::PowerCut => cluster.cut_power(&[node], &[]).await,
@@ -120,14 +135,18 @@ impl Fault {
     pub async fn wait_diagnosed(self, cluster: &Cluster, node: u64) -> Result<()> {
         use ProblemKind::{DiskPressure, DiskStalled, NodeDown, NodePartitioned};
         let kinds: &[_] = match self {
-            Self::Kill | Self::PowerCut | Self::Stop | Self::Pause => &[NodeDown],
-            Self::Loss | Self::DamagedLog(_) | Self::FailingDisk => &[NodeDown],
+            Self::Kill | Self::PowerCut | Self::Stop | Self::Pause | Self::NewAddress => {
+                &[NodeDown]
+            }
+            Self::Loss | Self::DamagedLog(_) | Self::OldCopy | Self::FailingDisk => &[NodeDown],
             Self::HangingDisk => &[DiskStalled],
             Self::FullDisk(_) => &[DiskPressure, NodeDown],
             Self::Isolation | Self::OutgoingCut | Self::IncomingCut | Self::LinkCut => {
                 &[NodePartitioned, NodeDown]
             }
-            Self::SlowDisk | Self::SlowLinks(_) | Self::WrongClock(_) => return Ok(()),
+            Self::SlowDisk | Self::SlowLinks(_) | Self::WrongClock(_) | Self::RunningCopy => {
+                return Ok(());
+            }
         };
         let names_it = |one: &Problem| kinds.contains(&one.kind()) && one.node_ids.contains(&node);
         let found = cluster.wait_problem(names_it).await;
@@ -139,7 +158,7 @@ impl Fault {
     /// Ends the fault. Starts the node if the fault has ended it, and does not wait for it.
     pub async fn heal(self, cluster: &mut Cluster, node: u64) -> Result<()> {
         match self {
-            Self::Kill | Self::PowerCut | Self::Stop => cluster.spawn(node),
+            Self::Kill | Self::PowerCut | Self::Stop | Self::NewAddress => cluster.spawn(node),
             Self::Pause => cluster.resume(node),
             Self::SlowDisk | Self::HangingDisk => cluster.set_syncs(node, Syncs::Normal),
             Self::FailingDisk => {
@@ -149,7 +168,7 @@ impl Fault {
             }
             Self::SlowLinks(_) => cluster.delay_packets(node, Duration::ZERO),
             Self::FullDisk(_) => Ok(std::fs::remove_file(ballast(cluster, node))?),
-            Self::Loss | Self::DamagedLog(_) => Ok(()),
+            Self::Loss | Self::DamagedLog(_) | Self::OldCopy | Self::RunningCopy => Ok(()),
             Self::Isolation | Self::OutgoingCut | Self::IncomingCut | Self::LinkCut => {
                 cluster.network()?.heal_all()
             }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_client::AdminClient;
-use carillon_core::UserId;
+use carillon_client::{AdminClient, Api, text};
 use carillon_core::slots::SLOTS;
+use carillon_core::{Slot, UserId};
 use carillon_proto::admin::{NodeState, ProblemKind, ShardStatus, UpdateClusterSettingsRequest};
 use carillon_proto::v1::disconnect::Reason;
 use carillon_tests::eventually;
@@ -15,6 +15,8 @@ use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
+
+use super::tiers::api;
 
 /// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
@@ -173,6 +175,81 @@ async fn recovers_shards_after_quorum_loss() {
             load.wait_progress_within(PROGRESS_LIMIT).await
         })
         .await;
+}
+
+/// Returns names whose slots belong to the shard.
+fn names_in(shard: &ShardStatus) -> impl Iterator<Item = String> {
+    let slots = shard.slot_first..=shard.slot_last;
+    let names = (0..).map(|number| format!("name{number}"));
+    names.filter(move |name| slots.contains(&u32::from(Slot::of(name.as_bytes()).0)))
+}
+
+/// The survivor of a group's shard lacks messages that inboxes in another shard have.
+#[tokio::test(flavor = "multi_thread")]
+async fn inboxes_follow_a_conversation_that_lost_messages() -> Result<()> {
+    let mut cluster = Cluster::start(ClusterOptions {
+        shards: 2,
+        ..scenario().cluster
+    })
+    .await?;
+    let shards = cluster.data_shards().await?;
+    let [of_group, of_users] = [&shards[0], &shards[1]].map(nodes_of);
+    let survivor = of_group.difference(&of_users).next().copied();
+    let survivor = survivor.context("the shards are on the same nodes")?;
+    let lost = Vec::from_iter(of_group.into_iter().filter(|node| *node != survivor));
+    let group = names_in(&shards[0]).next().context("no name")?;
+    let users = Vec::from_iter(names_in(&shards[1]).take(4));
+    let users = Vec::from_iter(users.iter().map(String::as_str));
+    let [sender, lister, syncer, absent] = [0, 1, 2, 3].map(|user| api(&cluster, users[user]));
+    let (sender, lister, syncer, absent) = (sender?, lister?, syncer?, absent?);
+    let id = Some(group.as_str().into());
+    sender.create_group(id, "group", &users[1..]).await?;
+    // Returns the last entry and the unread count in a user's list.
+    let row = async |user: &Api| {
+        let mut list = user.list_conversations(1, "").await?.conversations;
+        let state = list.pop().and_then(|row| row.state).context("no row")?;
+        anyhow::Ok((state.last_seq, state.unread))
+    };
+    let wait_row = async |user: &Api, expected: (u64, u32)| {
+        eventually(RECOVERY_LIMIT, async || {
+            let seen = row(user).await?;
+            ensure!(seen == expected, "the row is {seen:?}, not {expected:?}");
+            Ok(())
+        })
+        .await
+    };
+    let texts = async |user: &Api| {
+        let entries = user.sync(0, 100, Duration::ZERO).await?.entries;
+        let messages = entries.into_iter().filter_map(|entry| entry.message);
+        let messages = messages.filter(|message| message.system().is_none());
+        anyhow::Ok(Vec::from_iter(messages.map(|one| one.content().cloned())))
+    };
+    let kept = sender.send(group.as_str(), text("kept")).await?.seq;
+    cluster.check_checksums(RECOVERY_LIMIT).await?;
+    cluster.kill9(survivor).await?;
+    for _ in 0..3 {
+        sender.send(group.as_str(), text("lost")).await?;
+    }
+    wait_row(&absent, (kept + 3, 4)).await?;
+    absent.mark_read(group.as_str(), kept + 3).await?;
+    for node in &lost {
+        cluster.kill9(*node).await?;
+    }
+    cluster.spawn(survivor)?;
+    for node in lost {
+        eventually(RECOVERY_LIMIT, async || cluster.mark_lost(node).await).await?;
+    }
+    recover(&cluster, &[shards[0].shard_id]).await?;
+
+    wait_row(&lister, (kept, 1)).await?;
+    assert_eq!(texts(&syncer).await?, [Some(text("kept"))]);
+    let new = sender.send(group.as_str(), text("new")).await?.seq;
+    assert_eq!(new, kept + 1);
+    for (user, unread) in [(&lister, 2), (&syncer, 2), (&absent, 1)] {
+        wait_row(user, (new, unread)).await?;
+        assert_eq!(texts(user).await?, ["kept", "new"].map(text).map(Some));
+    }
+    Ok(())
 }
 
 /// Both lost nodes return with their disks at the same time. Together they are a majority of the

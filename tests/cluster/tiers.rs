@@ -275,8 +275,7 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     let (cluster, _) = offloaded_by_hand(&store).await?;
     wait_offloaded(&cluster).await?;
     let bo = api(&cluster, "bo")?;
-    let away = store.path().join("away");
-    std::fs::rename(store.path().join("segments"), &away)?;
+    make_unreachable(store.path())?;
     let old = rpc::list_request(GROUP, Some(Start::AfterSeq(99)));
     let mut chat = rpc::chat(&cluster.node(1).addresses().client)?;
     let answer = chat.list_messages(rpc::as_user("bo", old)).await;
@@ -284,7 +283,7 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     bo.send(GROUP, text("still here")).await?;
     let newest = Range::newest(HOT_ENTRIES_MIN as u32);
     ensure!(bo.list_messages(GROUP, newest).await?.messages.len() as u64 == HOT_ENTRIES_MIN);
-    std::fs::rename(&away, store.path().join("segments"))?;
+    make_reachable(store.path())?;
     check(&bo, &[]).await?;
     // One wrong bit in each segment.
     for file in segments(store.path())? {
@@ -297,7 +296,10 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
         .await
         .err()
         .context("the damage was not detected")?;
-    ensure!(format!("{damaged:?}").contains("cold tier"), "{damaged:?}");
+    ensure!(
+        format!("{damaged:?}").contains("a retry does not help"),
+        "{damaged:?}"
+    );
     let logs: String = (1..=3).map(|id| cluster.node(id).log_text()).collect();
     ensure!(
         logs.contains("is damaged at byte"),
@@ -306,7 +308,18 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     Ok(())
 }
 
-async fn cold_messages(admin: &AdminClient) -> Result<u64> {
+/// Makes each access to a `file://` store fail. Without the directory its segments would be lost.
+pub(super) fn make_unreachable(store: &Path) -> Result<()> {
+    std::fs::rename(store.join("segments"), store.join("away"))?;
+    Ok(std::fs::write(store.join("segments"), "")?)
+}
+
+pub(super) fn make_reachable(store: &Path) -> Result<()> {
+    std::fs::remove_file(store.join("segments"))?;
+    Ok(std::fs::rename(store.join("away"), store.join("segments"))?)
+}
+
+pub(super) async fn cold_messages(admin: &AdminClient) -> Result<u64> {
     let shards = admin.get_tiers().await?.shards;
     Ok(shards.iter().map(|shard| shard.cold_messages).sum())
 }

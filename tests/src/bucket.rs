@@ -115,6 +115,20 @@ impl Bucket {
         }
     }
 
+    /// Deletes the objects whose names have this prefix, and returns them by name.
+    pub fn take(&self, prefix: &str) -> BTreeMap<String, Vec<u8>> {
+        let mut objects = lock(&self.state.objects);
+        let taken = objects.extract_if(.., |name, _| name.starts_with(prefix));
+        taken
+            .map(|(name, object)| (name, object.bytes.to_vec()))
+            .collect()
+    }
+
+    /// Creates or replaces an object.
+    pub fn put(&self, name: &str, bytes: Vec<u8>) {
+        self.state.put(name, bytes.into());
+    }
+
     /// Stops the faults.
     pub fn recover(&self) {
         *lock(&self.state.faults) = None;

@@ -7,7 +7,8 @@ use carillon_base::error::{Failure, Reason};
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
 use carillon_jobs::backup::{
-    BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, Outcome, make, repair,
+    BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, Outcome, Verification,
+    make, repair,
 };
 use carillon_jobs::{JobContext, offload};
 use carillon_proto::admin::{
@@ -57,7 +58,7 @@ fn backup_to_proto(info: BackupInfo) -> Backup {
         cluster,
         name,
         manifest,
-        verified_at_ms,
+        verification,
     } = info;
     let unfinished = manifest.is_none();
     let manifest = manifest.unwrap_or_default();
@@ -72,7 +73,11 @@ fn backup_to_proto(info: BackupInfo) -> Backup {
         segments: manifest.segments,
         lost_segments: manifest.lost_segments.into_iter().collect(),
         omits_uploads: manifest.omits_uploads,
-        verified_at_ms: verified_at_ms.unwrap_or(0),
+        verified_at_ms: match verification {
+            Verification::Intact { at_ms } => at_ms,
+            Verification::Unverified | Verification::Damaged => 0,
+        },
+        damaged: verification == Verification::Damaged,
     }
 }
 
@@ -297,7 +302,7 @@ async fn created(
                 cluster,
                 name: name.clone(),
                 manifest: Some(manifest),
-                verified_at_ms: None,
+                verification: Verification::Unverified,
             })),
             ..answer(last)
         }),

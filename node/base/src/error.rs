@@ -325,6 +325,9 @@ impl From<CommandError> for Failure {
             }
             CommandError::SupportConversationOpen => of(Reason::SupportConversationOpen),
             CommandError::Offloaded { .. } => of(Reason::ColdTierUnavailable),
+            CommandError::SegmentLost { segment } => {
+                of(Reason::SegmentLost).with("segment", segment)
+            }
             CommandError::EditsLimit { max } => full("edits_max", max),
             CommandError::RetryTooOld => of(Reason::RetryTooOld),
             CommandError::FirstMessage => of(Reason::Internal),

@@ -15,6 +15,7 @@
 //!   [`objects`]: access to object stores. [`damage`]: data that a node must not use.
 //! - [`metrics`], [`trace`], [`stderr`], [`exit`], [`shareable!`].
 
+pub mod cgroup;
 pub mod clock;
 pub mod connections;
 pub mod convert;

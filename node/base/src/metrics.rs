@@ -127,6 +127,7 @@ impl ScrubMetrics {
     /// Records a scrub without damage that ended at this time, in seconds since 1970.
     pub fn finished(&self, at_s: i64) {
         self.finished.set(at_s);
+        self.damaged.set(0);
     }
 
     /// Records that a scrub has found damage.

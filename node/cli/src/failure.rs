@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use carillon_client::ClientError;
+use carillon_proto::errors::Reason;
 
 use crate::arguments::Output;
 use crate::format::format_time;
@@ -105,6 +106,15 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
         ClientError::Unavailable { message, .. } if message.contains(TLS_ANSWER) => {
             "set --ca (CARILLON_CA) to the file with the cluster's CA certificate"
         }
+        ClientError::Unavailable { message, .. } if message.contains("cold tier") => {
+            "try again later; `carillon admin status` shows the error of the object store"
+        }
+        ClientError::FailedPrecondition(rejection)
+            if rejection.reason == Reason::SegmentLost.name() =>
+        {
+            "ask the operator to run `carillon admin backup repair`; if no backup has the segment, \
+             `carillon admin abandon-segment` turns its messages into deleted ones"
+        }
         ClientError::Unavailable { .. } | ClientError::Timeout { .. } => {
             "start a cluster with `carillon dev`, or set the addresses of its nodes with \
              --endpoint; outside of development mode also set --ca; `carillon admin status` shows \
@@ -148,6 +158,19 @@ mod tests {
         let caused = because(cause, "node is down", "restart it").context("all failed");
         assert_eq!(advice_on(&caused).as_deref(), Some("restart it"));
         assert!(caused.downcast_ref::<io::Error>().is_some());
+    }
+
+    #[test]
+    fn advice_for_lost_segment_is_a_repair() {
+        let error = ClientError::FailedPrecondition(Box::new(carillon_client::ApiError {
+            code: Reason::SegmentLost.code(),
+            reason: Reason::SegmentLost.name().to_owned(),
+            message: String::new(),
+            metadata: Default::default(),
+            retry_delay: None,
+        }));
+        let advice = advice_on(&anyhow::Error::new(error));
+        assert!(advice.is_some_and(|advice| advice.contains("backup repair")));
     }
 
     #[test]

@@ -29,6 +29,7 @@ mod open_group;
 mod readers;
 mod retention;
 mod revisions;
+mod rewind;
 mod schedule;
 mod sending;
 mod shards;

@@ -36,7 +36,7 @@ pub use self::shards::{
 };
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
-    CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden,
+    CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden, RewindInbox,
     SpendContactBudget, SpendUploadBudget, UpdateBlocker, UpdateContact, UpdateConversationState,
     UpdateDevice,
 };
@@ -222,6 +222,7 @@ commands! {
         54 DeclineInvitation(conversation) -> ();
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
+        57 RewindInbox(user) -> ();
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

@@ -4,6 +4,7 @@ use carillon_codec::{Decode, Encode};
 use thiserror::Error;
 
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::offloading::SegmentId;
 use crate::users::{Account, BanReason};
 
 /// Why a command was rejected. Clients get the text, and a reason for programs.
@@ -279,6 +280,16 @@ pub enum CommandError {
     OwnReactionsLimit {
         /// The limit.
         max: u32,
+    },
+    /// The cold tier has lost the messages. Only nodes return this error, never `apply`.
+    #[error(
+        "old messages cannot be read, because segment {segment} of the cold tier is missing or \
+         damaged; a retry does not help until the operator repairs or abandons the segment"
+    )]
+    #[codec(tag = 62)]
+    SegmentLost {
+        /// The segment.
+        segment: SegmentId,
     },
 }
 

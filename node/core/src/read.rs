@@ -278,6 +278,12 @@ pub fn conversation(
     Some(ConversationSummary::new(conversation, info, &head))
 }
 
+/// The last entry of a conversation; 0 if it does not exist.
+pub fn timeline_end(view: &impl ReadView, conversation: &ConversationId) -> Seq {
+    let head = load::<ConversationHead>(view, &ConversationKeys::new(conversation).head());
+    head.map_or(Seq(0), |head| head.last_seq)
+}
+
 /// The kind of a conversation; none if it does not exist.
 pub fn kind(view: &impl ReadView, conversation: &ConversationId) -> Option<ConversationKind> {
     let info = load::<ConversationInfo>(view, &ConversationKeys::new(conversation).info());

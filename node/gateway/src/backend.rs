@@ -68,7 +68,8 @@ impl BackendService {
         allowed.map_err(|why| denied(&why))?;
         request.extensions_mut().insert(caller);
         let method = Method::at(request.uri().path());
-        self.gateway.check_standby(method)
+        self.gateway.check_standby(method)?;
+        self.gateway.check_history_generation(request.headers())
     }
 }
 

@@ -6,6 +6,10 @@
 
 use std::sync::Weak;
 
+use carillon_base::error::Failure;
+use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
+use carillon_proto::errors::Reason;
+use http::HeaderMap;
 use rand::Rng as _;
 
 use crate::Gateway;
@@ -23,6 +27,17 @@ impl Gateway {
     /// The history generation of the cluster; empty while this node knows no cluster.
     pub fn history_generation(&self) -> String {
         self.cluster.meta().history_generation()
+    }
+
+    /// Rejects a call whose header names another generation than the cluster's.
+    pub(super) fn check_history_generation(&self, headers: &HeaderMap) -> Result<(), Failure> {
+        let of_client = headers.get(HISTORY_GENERATION_METADATA_KEY);
+        if of_client.is_some_and(|one| is_other(one.as_bytes(), &self.history_generation())) {
+            let message = "the call belongs to another history generation, so it may name other \
+                           messages now; read the messages again";
+            return Err(Failure::new(Reason::HistoryChanged, message));
+        }
+        Ok(())
     }
 
     /// Waits until the generation is no longer `known`. Cancel-safe.

@@ -346,6 +346,7 @@ fn is_failure(error: &RequestError, timeout: Option<Duration>) -> bool {
         Reason::ReviewUnavailable,
         Reason::MediaUnavailable,
         Reason::ColdTierUnavailable,
+        Reason::SegmentLost,
     ];
     let limit = error.metadata.get("limit");
     is_server_error(error, timeout)

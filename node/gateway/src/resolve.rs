@@ -1,9 +1,10 @@
 //! Reads the messages that references point to. Inboxes and conversation lists hold only
 //! references; the messages are in the shards of their conversations.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
-use carillon_core::{Slot, UserId};
+use carillon_core::command::RewindInbox;
+use carillon_core::{ConversationId, InboxSeq, Seq, Slot, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
 use prost::Message;
@@ -23,6 +24,8 @@ pub struct ResolvedMessages {
     pub message_ids: Vec<u64>,
     /// The conversations of the messages.
     pub conversations: HashMap<String, v1::Conversation>,
+    /// The last entry of the conversation of each preview, and of each message that does not exist.
+    pub(crate) ends: HashMap<String, u64>,
 }
 
 /// Reads messages for a user, until a deadline.
@@ -51,6 +54,48 @@ impl Reader<'_> {
         self.read(refs, true).await
     }
 
+    /// Removes the entries from the user's inbox that their conversations have lost in a recovery.
+    /// Returns whether there are any, so that the caller must read again.
+    ///
+    /// `positions` are conversations, each with a `seq` from the inbox as of `inbox_head`. The
+    /// caller read `history_generation` before them.
+    pub(super) async fn rewind_inbox(
+        &self,
+        positions: Vec<(&str, u64)>,
+        (inbox_head, history_generation): (u64, &str),
+        resolved: &ResolvedMessages,
+    ) -> Result<bool, Failure> {
+        let is_beyond =
+            |(id, seq): &(&str, u64)| resolved.ends.get(*id).is_some_and(|end| end < seq);
+        let suspects = BTreeMap::from_iter(positions.into_iter().filter(is_beyond));
+        // The timelines of a standby may only be behind, also those read before its promotion.
+        if suspects.is_empty()
+            || self.gateway.router.is_standby()
+            || self.gateway.history_generation() != history_generation
+        {
+            return Ok(false);
+        }
+        // A preview may come from a replaced leader. The answer for a missing message never does.
+        let refs = suspects.iter().map(|(id, seq)| MessageRef {
+            conversation_id: (*id).to_owned(),
+            seq: *seq,
+        });
+        for (id, end) in self.resolve(&Vec::from_iter(refs)).await?.ends {
+            let is_lost = suspects.get(&*id).is_some_and(|seq| end < *seq);
+            let Some(conversation) = ConversationId::copied(&id).ok().filter(|_| is_lost) else {
+                continue;
+            };
+            let command = RewindInbox {
+                user: self.user.clone(),
+                conversation,
+                end: Seq(end),
+                inbox_head: InboxSeq(inbox_head),
+            };
+            self.gateway.execute(&command, self.deadline).await?;
+        }
+        Ok(true)
+    }
+
     async fn read(&self, refs: &[MessageRef], previews: bool) -> Result<ResolvedMessages, Failure> {
         let mut resolved = ResolvedMessages::default();
         let mut bytes = 0;
@@ -62,6 +107,10 @@ impl Reader<'_> {
                 for (position, (message, id)) in positions.into_iter().zip(found) {
                     messages[position] = ((message.seq > 0).then_some(message), id);
                 }
+                let ends = answer.ends.into_iter();
+                resolved
+                    .ends
+                    .extend(ends.map(|end| (end.conversation_id, end.seq)));
                 for conversation in answer.conversations {
                     resolved
                         .conversations

@@ -224,6 +224,7 @@ impl Service<Request<Body>> for ChatService {
         let admitted = admitted.and_then(|()| self.admit(method, &mut request));
         let admitted = admitted.and_then(|caller| {
             self.gateway.check_standby(method)?;
+            self.gateway.check_history_generation(request.headers())?;
             self.acquire_quota(method, &caller, &request)?;
             let meter = self.gateway.meter(&caller, request.headers());
             if let Some(meter) = meter.as_ref().filter(|_| is_connect(method)) {

@@ -171,10 +171,17 @@ reasons! {
             "the cluster has no object store for [files](#files)";
         SearchNotConfigured = "SEARCH_NOT_CONFIGURED": FailedPrecondition, No,
             "the cluster has no full-text search";
+        SegmentLost = "SEGMENT_LOST": FailedPrecondition,
+            Once("the operator has repaired or abandoned the segment"),
+            "the [cold tier](operations.md#cold-tier) has lost a file with these old messages. \
+             Other messages are available (`segment`)";
         UpgradeNotFinalized = "UPGRADE_NOT_FINALIZED": FailedPrecondition,
             Once("the upgrade is finalized"),
             "the cluster's version does not support this yet, because nodes of the previous \
              release may still be in the cluster";
+        HistoryChanged = "HISTORY_CHANGED": FailedPrecondition, No,
+            "the call's `carillon-history-generation` is not the cluster's \
+             [history generation](#history-generation), so its `seq` may name another message";
         HelloExpected = "HELLO_EXPECTED": FailedPrecondition, No,
             "the first frame is no hello; the stream ends";
         HelloRepeated = "HELLO_REPEATED": FailedPrecondition, No,
@@ -217,8 +224,7 @@ reasons! {
         MediaUnavailable = "MEDIA_UNAVAILABLE": Unavailable, After(1_000),
             "the object store for files does not respond";
         ColdTierUnavailable = "COLD_TIER_UNAVAILABLE": Unavailable, After(5_000),
-            "the object store with old messages does not respond, or returns wrong data. Newer \
-             messages are available";
+            "the object store with old messages does not respond. Newer messages are available";
         RoutingChanged = "ROUTING_CHANGED": Unavailable, After(100),
             "the conversation or user moved to another shard during the call, until the deadline";
         NotDeliveredYet = "NOT_DELIVERED_YET": Unavailable, After(100),

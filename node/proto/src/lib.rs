@@ -50,5 +50,9 @@ pub const ERROR_DOMAIN: &str = "carillon";
 /// The metadata key that names the calling user of a unary call.
 pub const USER_METADATA_KEY: &str = "carillon-user";
 
+/// The metadata key with the history generation to which the positions in a call belong. A cluster
+/// with another one rejects the call.
+pub const HISTORY_GENERATION_METADATA_KEY: &str = "carillon-history-generation";
+
 /// The metadata key with the name of the actor of an admin call. It is used only for records.
 pub const ACTOR_METADATA_KEY: &str = "carillon-actor";

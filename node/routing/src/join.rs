@@ -15,6 +15,7 @@ use carillon_core::ids::NodeId;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{JoinRequest, JoinResponse};
 use carillon_store::Store;
+use rand::seq::SliceRandom as _;
 use tonic::{Code, Status};
 
 use crate::dial::Dialer;
@@ -29,6 +30,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of each call, in which the meta group commits the new node.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Time after which a new node exits if no peer decides. It has no probes before it has joined, so
+/// only its exit tells a supervisor that it has no data.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Why a node could not join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
@@ -40,6 +45,12 @@ pub enum JoinError {
         /// The reason in its answer.
         reason: String,
     },
+    /// No peer has decided in time. The operator recognizes the beginning of the text.
+    #[error(
+        "the data directory is empty, and the cluster has not let this node join within \
+         {JOIN_TIMEOUT:?}; mount its disk, or start the other nodes. The log has their answers"
+    )]
+    Undecided,
     /// The node is the only one of its cluster.
     #[error("the configuration names no other node")]
     NoPeers,
@@ -48,11 +59,10 @@ pub enum JoinError {
     Identity(#[from] IdentityError),
 }
 
-/// Returns the node id of this node: the stored one, or a new one. Asks the peers until a node of
-/// the cluster decides.
+/// Returns the node id of this node: the stored one, or a new one.
 ///
 /// # Errors
-/// When the cluster rejects this node, or the data directory cannot be used.
+/// When the cluster rejects this node or does not decide, or the data directory cannot be used.
 pub async fn join(
     store: &Store,
     config: &Config,
@@ -66,7 +76,8 @@ pub async fn join(
         join_token: join.token.clone(),
         ..join_request(config, &data_identity(store)?)
     };
-    let answer = ask_all(dialer, &join.peers, &request).await?;
+    let answer = tokio::time::timeout(JOIN_TIMEOUT, ask_all(dialer, &join.peers, &request));
+    let answer = answer.await.map_err(|_| JoinError::Undecided)??;
     Ok(store_answer(store, answer)?)
 }
 
@@ -151,8 +162,11 @@ async fn ask_all(
     request: &JoinRequest,
 ) -> Result<JoinResponse, JoinError> {
     let mut reported = BTreeMap::new();
+    // Peers that hang must not use up the time of every start.
+    let mut peers = Vec::from_iter(peers);
+    peers.shuffle(&mut rand::rng());
     loop {
-        for peer in peers {
+        for &peer in &peers {
             let status = match ask(dialer, peer, request).await {
                 Ok(answer) => return Ok(answer),
                 Err(status) => status,

@@ -184,27 +184,27 @@ impl Router {
             let Reply::Rejected(CommandError::Offloaded { conversation, last }) = &reply else {
                 return Ok(reply);
             };
-            if !self.rehydrate(conversation, *last, deadline).await? {
-                return Ok(reply);
+            if let Err(rejection) = self.rehydrate(conversation, *last, deadline).await? {
+                return Ok(Reply::Rejected(rejection));
             }
         }
     }
 
-    /// Loads the range that ends with `last` back from the cold tier. Returns false if it cannot be
-    /// read now.
+    /// Loads the range that ends with `last` back from the cold tier. The inner error says why it
+    /// cannot be read.
     pub async fn rehydrate(
         &self,
         conversation: &ConversationId,
         last: Seq,
         deadline: Instant,
-    ) -> Result<bool, OperationError> {
+    ) -> Result<Result<(), CommandError>, OperationError> {
         let query = internal::RehydrateQuery {
             conversation_id: conversation.as_str().to_owned(),
             last_seq: last.0,
             ..Default::default()
         };
         let answer = self.query(conversation.slot(), query, deadline).await?;
-        Ok(answer.is_ok())
+        Ok(answer.map(drop))
     }
 
     async fn command_to(

@@ -12,7 +12,7 @@ use carillon_node::node::{DamagePolicy, ExitReason};
 use carillon_node::probe::ProbeKind;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
@@ -94,7 +94,7 @@ fn main() -> anyhow::Result<ExitCode> {
         let config = Config::load(&arguments.config, mode)?;
         carillon_base::security::Security::load(&config)?;
         if arguments.check_stores {
-            check_stores(&config)?;
+            until_terminated(carillon_base::objects::check_stores(&config))?;
         }
         if arguments.check_restore {
             check_restore(&config, arguments.disk_bytes)?;
@@ -136,42 +136,49 @@ fn main() -> anyhow::Result<ExitCode> {
     }
 }
 
-fn check_stores(config: &Config) -> anyhow::Result<()> {
+/// Runs work before the node's start, until SIGTERM. The first process of a container ignores
+/// signals that it does not handle.
+fn until_terminated<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build()?;
-    let checked = runtime.block_on(carillon_base::objects::check_stores(config));
+    let result = runtime.block_on(async {
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            result = work => result,
+            _ = terminate.recv() => anyhow::bail!("stopped by SIGTERM"),
+        }
+    });
     // Dropping the runtime would wait for a DNS query that hangs.
     runtime.shutdown_background();
-    checked
+    result
 }
 
 fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()> {
     let restore = config.restore.as_ref();
     let restore = restore.context("--check-restore needs the section [restore]")?;
     let (version, has_cold_tier) = (config.supported().max, config.cold.is_some());
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
     let checked = carillon_jobs::backup::check_restore(restore, version, has_cold_tier, disk_bytes);
-    runtime.enable_all().build()?.block_on(checked)
+    until_terminated(checked)
 }
 
 /// Loads the configuration, and waits while its `placement.zones_file` is empty.
 fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
-    let mut deadline = None;
-    loop {
-        match Config::load(path, mode) {
-            Err(error @ ConfigError::ZonesMissing(_)) => {
-                let deadline = deadline.get_or_insert_with(|| {
-                    stderr::print(format!("{error}; waiting for it"));
-                    Instant::now() + ZONES_WAIT_MAX
-                });
-                if Instant::now() >= *deadline {
-                    return Err(error.into());
-                }
-                std::thread::sleep(ZONES_POLL_INTERVAL);
-            }
-            result => return Ok(result?),
+    match Config::load(path, mode) {
+        Err(error @ ConfigError::ZonesMissing(_)) => {
+            stderr::print(format!("{error}; waiting for it"));
         }
+        result => return Ok(result?),
     }
+    let deadline = Instant::now() + ZONES_WAIT_MAX;
+    until_terminated(async {
+        loop {
+            tokio::time::sleep(ZONES_POLL_INTERVAL).await;
+            match Config::load(path, mode) {
+                Err(ConfigError::ZonesMissing(_)) if Instant::now() < deadline => {}
+                result => return Ok(result?),
+            }
+        }
+    })
 }
 
 /// Runs the node until it receives SIGTERM or SIGINT, or must restart.
@@ -226,8 +233,22 @@ fn run(
     })
 }
 
+/// Parses a filter, with `debug` in place of `trace`. The program has no such events, and
+/// `EnvFilter` would warn about that with `eprintln!`, which panics on a closed pipe.
+fn log_filter(text: &str) -> Result<EnvFilter, ParseError> {
+    let mut directives = Vec::new();
+    for directive in text.split(',').filter(|directive| !directive.is_empty()) {
+        let directive = directive.parse::<Directive>()?.to_string();
+        directives.push(match directive.strip_suffix("trace") {
+            Some(target) => format!("{target}debug"),
+            None => directive,
+        });
+    }
+    EnvFilter::try_new(directives.join(","))
+}
+
 fn start_logging(logging: &Logging) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(&logging.filter)
+    let filter = log_filter(&logging.filter)
         .with_context(|| format!("configuration field logging.filter: {:?}", logging.filter))?;
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)

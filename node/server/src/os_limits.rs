@@ -4,6 +4,7 @@
 //! Has no state.
 
 use anyhow::bail;
+use carillon_base::cgroup;
 use carillon_base::files::FILES_MIN;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -83,6 +84,13 @@ pub fn raise() -> anyhow::Result<()> {
         bail!(
             "the limit of {name} is {current}, but a node needs {needed}; change it with `ulimit \
              -{option}`, with Limit{setting}= in systemd, or with --ulimit in Docker"
+        );
+    }
+    if let Some(threads) = cgroup::threads_limit().filter(|threads| *threads < THREADS_MIN) {
+        bail!(
+            "the cgroup's limit of threads is {threads}, but a node needs at least {THREADS_MIN}; \
+             change it with TasksMax= in systemd, with --pids-limit in Docker, or with \
+             podPidsLimit of the kubelet"
         );
     }
     Ok(())

@@ -6,6 +6,8 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_carillon-node");
 /// Time limit for anything that a test waits for.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -18,6 +20,17 @@ struct Machine {
 
 /// A node that is killed when it is dropped.
 struct Process(Child);
+
+impl Process {
+    /// Returns the log of the node once it has failed.
+    fn failure(&mut self) -> String {
+        until("the node exits", || self.0.try_wait().unwrap().is_some());
+        assert!(!self.0.wait().unwrap().success());
+        let (stderr, mut log) = (self.0.stderr.as_mut().unwrap(), String::new());
+        stderr.read_to_string(&mut log).unwrap();
+        log
+    }
+}
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -55,12 +68,7 @@ impl Machine {
 
     /// Starts the node, and returns its log once it has failed.
     fn start_error(&self, before: &str) -> String {
-        let (mut node, mut log) = (self.start(before), String::new());
-        until("the node exits", || node.0.try_wait().unwrap().is_some());
-        assert!(!node.0.wait().unwrap().success());
-        let stderr = node.0.stderr.as_mut().unwrap();
-        stderr.read_to_string(&mut log).unwrap();
-        log
+        self.start(before).failure()
     }
 
     fn get(&self, path: &str) -> std::io::Result<String> {
@@ -89,7 +97,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
 fn node_serves_and_counts_lines_when_standard_error_is_full_or_closed() {
     for is_closed in [false, true] {
         let machine = Machine::new();
-        let mut node = machine.start("export CARILLON_NODE__LOGGING__FILTER=debug");
+        let mut node = machine.start("export CARILLON_NODE__LOGGING__FILTER=trace");
         if is_closed {
             node.0.stderr = None;
         }
@@ -100,11 +108,37 @@ fn node_serves_and_counts_lines_when_standard_error_is_full_or_closed() {
             !count.unwrap().1.starts_with('0')
         });
         machine.wait_ready();
-        let pid = rustix::process::Pid::from_child(&node.0);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+        kill_process(Pid::from_child(&node.0), Signal::TERM).unwrap();
         until("the node exits", || node.0.try_wait().unwrap().is_some());
         assert!(node.0.wait().unwrap().success());
     }
+}
+
+#[test]
+fn node_exits_when_its_files_are_deleted() {
+    let machine = Machine::new();
+    let mut node = machine.start("true");
+    machine.wait_ready();
+    fs::remove_dir_all(machine.directory.path().join("data/log")).unwrap();
+    let log = node.failure();
+    assert!(log.contains("was deleted while the node ran"), "{log}");
+}
+
+#[test]
+fn node_that_waits_for_its_zone_handles_sigterm() {
+    let machine = Machine::new();
+    let mut node =
+        machine.start("touch zones && export CARILLON_NODE__PLACEMENT__{ZONES_FILE=zones,HOST=a}");
+    let status = format!("/proc/{}/status", node.0.id());
+    until("the node handles signals", || {
+        let status = fs::read_to_string(&status).unwrap();
+        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+        let caught = u64::from_str_radix(caught.unwrap().trim(), 16).unwrap();
+        caught & 1 << (Signal::TERM.as_raw() - 1) != 0 && status.contains("carillon-node")
+    });
+    kill_process(Pid::from_child(&node.0), Signal::TERM).unwrap();
+    let log = node.failure();
+    assert!(log.contains("stopped by SIGTERM"), "{log}");
 }
 
 #[test]

@@ -22,7 +22,7 @@ use crate::conversation_list_cache::ConversationListCache;
 use crate::query::{answered, rejected};
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
-use carillon_services::cold::ColdTier;
+use carillon_services::cold::{ColdError, ColdTier};
 
 /// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
 /// longest messages needs fewer.
@@ -83,6 +83,9 @@ pub async fn tiered_answer(
                 }
                 // It may only have been read ahead. If not, it is the first of a later round.
                 Err(_) if index > 0 => {}
+                Err(ColdError::Damaged { segment, .. }) => {
+                    return Ok(rejected(CommandError::SegmentLost { segment }));
+                }
                 // The cold tier has logged the reason.
                 Err(_) => return Ok(rejected(rejection)),
             }
@@ -138,17 +141,20 @@ impl Replica {
             return Ok(back(0));
         };
         let last = range.last;
-        let read = async {
-            let cold = self.services.cold.as_ref()?;
-            match cold.read_range(&range).await {
+        let read = match &self.services.cold {
+            Some(cold) => match cold.read_range(&range).await {
                 Err(error) if error.is_loss() && query.abandon_if_lost => {
-                    let values = tombstones(&self.reader, cold, &range).await?;
-                    Some((values.len() as u64, values))
+                    let values = tombstones(&self.reader, cold, &range).await;
+                    values.map(|values| (values.len() as u64, values))
                 }
-                values => Some((0, values.ok()?)),
-            }
+                Err(ColdError::Damaged { segment, .. }) => {
+                    return Ok(rejected(CommandError::SegmentLost { segment }));
+                }
+                values => values.ok().map(|values| (0, values)),
+            },
+            None => None,
         };
-        let Some((messages_lost, values)) = read.await else {
+        let Some((messages_lost, values)) = read else {
             return Ok(rejected(CommandError::Offloaded { conversation, last }));
         };
         if query.dry_run {

@@ -52,6 +52,11 @@ impl Replica {
         if !ids.iter().all(|id| slots.contains(id.slot())) {
             return Err(AttemptError::Moved);
         }
+        let gaps = search.slots_with_gaps();
+        let has_gap = match request.user_id.is_empty() && ids.is_empty() {
+            true => gaps.iter().any(|slot| slots.contains(*slot)),
+            false => ids.iter().any(|id| gaps.contains(&id.slot())),
+        };
         let scope = match request.user_id.as_str() {
             "" if ids.is_empty() => {
                 let ends = [request.first_slot, request.last_slot].map(u16::try_from);
@@ -129,7 +134,7 @@ impl Replica {
                     hits: *hits,
                 })
                 .collect(),
-            is_incomplete: !result.is_complete,
+            is_incomplete: has_gap || !result.is_complete,
             is_off: false,
         })))
     }

@@ -94,8 +94,8 @@ pub async fn run(
     }
     if found.incomplete {
         output::line(
-            "Results may be missing: the search timed out, or its index lags. Use more specific \
-             words or filters, or try again later.",
+            "Results may be missing: the search timed out, or its index lags or lacks lost \
+             messages. Use more specific words or filters, or try again later.",
         )?;
     }
     Ok(())

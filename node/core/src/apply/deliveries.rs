@@ -1,20 +1,20 @@
 //! Deliveries of timeline entries to inboxes.
 //!
 //! Invariants for each user and conversation: an entry is delivered once, in the order of `seq`
-//! (`row.last_delivered` grows). A user's own messages are in their inbox for their other devices.
-//! They neither count as unread nor move the read position.
+//! (`row.last_delivered` grows, unless the conversation has lost entries: see [`super::rewind`]). A
+//! user's own messages are in their inbox for their other devices. They neither count as unread nor
+//! move the read position.
 
 use super::inbox::{inbox_head, plan_expiry};
-use super::unread::{add, clear_read_timeline_only, clear_timeline_only, discount, read_through};
+use super::rewind::rewind;
+use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
 use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, webhooks};
 use crate::command::Deliver;
 use crate::consent::InvitationChange;
 use crate::error::CommandError;
-use crate::ids::{ConversationId, InboxSeq, Seq};
+use crate::ids::{InboxSeq, Seq};
 use crate::keys::{BlockKind, UserKeys};
-use crate::records::{
-    ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, InboxRecord, SKIP_STRIDES, Skips,
-};
+use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, InboxRecord, SKIP_STRIDES, Skips};
 use crate::settings::GroupSize;
 use crate::user_settings::NotificationLevel;
 use crate::view::{View, load_plain};
@@ -40,7 +40,12 @@ impl Apply for Deliver {
             let row_key = keys.row(&record.conversation);
             let mut row = load_plain::<ConversationRow>(view, &row_key).unwrap_or_default();
             if self.seq <= row.last_delivered {
-                continue;
+                if self.at <= row.newest_at {
+                    continue;
+                }
+                let (conversation, end) = (&record.conversation, self.seq.previous());
+                rewind(view, cx, &user, conversation, &mut row, end);
+                cx.save(view, &row_key, &row);
             }
             let is_outside = self.leaving.contains(&user);
             let invitation = self.delivery_info.invitation.filter(|_| is_outside);
@@ -71,6 +76,7 @@ impl Apply for Deliver {
                 };
             }
             row.last_delivered = self.seq;
+            row.newest_at = row.newest_at.max(self.at);
             row.last_inbox_seq = inbox_seq;
             if self.countable || was_outside || self.delivery_info.contact_link.is_some() {
                 row.activate(self.seq, self.at);
@@ -146,25 +152,4 @@ impl Apply for Deliver {
         });
         Ok(())
     }
-}
-
-/// Resets a user's state of a conversation that they leave. If they come back, they start afresh,
-/// but their hidden history stays hidden.
-fn leave(
-    view: &mut impl View,
-    keys: &UserKeys<'_>,
-    conversation: &ConversationId,
-    row: &mut ConversationRow,
-) {
-    row.read_seq = row.read_seq.max(row.last_delivered);
-    row.unread = 0;
-    row.mentions = 0;
-    if row.preferences.has_draft {
-        view.delete(&keys.draft(conversation));
-    }
-    clear_timeline_only(view, keys, conversation, row);
-    row.preferences = ConversationPreferences {
-        hidden_through: row.preferences.hidden_through,
-        ..ConversationPreferences::default()
-    };
 }

@@ -8,11 +8,13 @@ use super::ApplyContext;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq};
 use crate::keys::{BlockKind, UserKeys, parse_block};
-use crate::records::{ConversationRow, InboxRecord, Record as _, SKIP_STRIDES, SeqBlock};
+use crate::records::{
+    ConversationPreferences, ConversationRow, InboxRecord, Record as _, SKIP_STRIDES, SeqBlock,
+};
 use crate::view::{View, intact, load, load_plain};
 
 /// Records that all unread messages of the conversation are in the inbox.
-pub(super) fn clear_timeline_only(
+fn clear_timeline_only(
     view: &mut impl View,
     keys: &UserKeys<'_>,
     conversation: &ConversationId,
@@ -34,6 +36,27 @@ pub(super) fn clear_read_timeline_only(
     if row.timeline_only_through <= row.read_seq {
         clear_timeline_only(view, keys, conversation, row);
     }
+}
+
+/// Resets a user's state of a conversation that they leave. If they come back, they start afresh,
+/// but their hidden history stays hidden.
+pub(super) fn leave(
+    view: &mut impl View,
+    keys: &UserKeys<'_>,
+    conversation: &ConversationId,
+    row: &mut ConversationRow,
+) {
+    row.read_seq = row.read_seq.max(row.last_delivered);
+    row.unread = 0;
+    row.mentions = 0;
+    if row.preferences.has_draft {
+        view.delete(&keys.draft(conversation));
+    }
+    clear_timeline_only(view, keys, conversation, row);
+    row.preferences = ConversationPreferences {
+        hidden_through: row.preferences.hidden_through,
+        ..ConversationPreferences::default()
+    };
 }
 
 /// Stops counting a delivered message as unread, if it was counted.
@@ -141,7 +164,7 @@ fn count_after(
     count
 }
 
-/// Moves the read position forward to `seq`, and recounts the unread messages.
+/// Sets the read position to `seq`, and recounts the unread messages. Their number must not grow.
 pub(super) fn read_through(
     view: &impl View,
     keys: &UserKeys<'_>,

@@ -108,6 +108,20 @@ pub struct NotifyHidden {
     pub seqs: Vec<Seq>,
 }
 
+/// Removes the entries that a conversation has lost from a user's inbox and row.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RewindInbox {
+    /// The user.
+    pub user: UserId,
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The last entry of its timeline.
+    pub end: Seq,
+    /// The end of the inbox before `end` was read. If the row has changed since, it may have later
+    /// entries that are not lost, so the command has no effect.
+    pub inbox_head: InboxSeq,
+}
+
 /// Stores the position through which a device has its user's inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct AckCursor {

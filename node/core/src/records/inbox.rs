@@ -109,6 +109,8 @@ impl Decode for InboxEntry {
 pub struct ConversationRow {
     /// The last entry of the conversation that was delivered to the user.
     pub last_delivered: Seq,
+    /// The latest date of all delivered entries. An entry with a later date is no repetition.
+    pub newest_at: TimestampMs,
     /// The position of that entry in the inbox.
     pub last_inbox_seq: InboxSeq,
     /// The exact number of unread messages.

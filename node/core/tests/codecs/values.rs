@@ -323,6 +323,7 @@ fn any_row() -> impl Strategy<Value = ConversationRow> {
             let [pinned, archived, marked_unread, hidden, has_draft] = flags;
             ConversationRow {
                 last_delivered: Seq(last_delivered),
+                newest_at: TimestampMs(last_at),
                 last_inbox_seq: InboxSeq(last_inbox_seq),
                 unread,
                 read_seq: Seq(read_seq),

@@ -28,7 +28,8 @@ impl Chat {
         page.entries.iter().map(|(seq, _)| seq.0).collect()
     }
 
-    fn expire(&mut self, later_ms: i64) {
+    /// Advances the clock, and runs the due timers.
+    pub fn expire(&mut self, later_ms: i64) {
         self.now.0 += later_ms;
         loop {
             let due = read::due_timers(&self.view, SlotRange::ALL, self.now, None, 100).timers;

@@ -22,6 +22,7 @@ mod pages;
 mod permissions;
 mod receipts;
 mod revisions;
+mod rewind;
 mod rooms;
 mod splits;
 mod support;

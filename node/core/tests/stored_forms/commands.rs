@@ -276,6 +276,12 @@ fn user_commands() -> Vec<Command> {
             conversation: id("team"),
             seqs: vec![Seq(300), Seq(301)],
         }),
+        Command::from(RewindInbox {
+            user: id("ann"),
+            conversation: id("team"),
+            end: Seq(300),
+            inbox_head: InboxSeq(301),
+        }),
         Command::from(AckCursor {
             user: id("ann"),
             device: id("phone"),

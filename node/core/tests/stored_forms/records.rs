@@ -290,6 +290,7 @@ fn add_inbox_records(forms: &mut Forms) {
     );
     forms.add(&ConversationRow {
         last_delivered: Seq(300),
+        newest_at: TimestampMs(401),
         last_inbox_seq: InboxSeq(301),
         unread: 302,
         read_seq: Seq(303),

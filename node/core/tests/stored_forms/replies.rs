@@ -5,6 +5,7 @@ use carillon_core::contacts::{BlockMode, ContactState, ContactStatus};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::error::CommandError;
 use carillon_core::ids::{MessageId, Seq, TimestampMs};
+use carillon_core::offloading::SegmentId;
 use carillon_core::records::{ConversationKind, ConversationRow};
 use carillon_core::reply::{
     ConversationSummary, GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden,
@@ -155,6 +156,9 @@ fn errors() -> Vec<CommandError> {
             user: id("ann"),
             max,
             until: TimestampMs(400),
+        },
+        CommandError::SegmentLost {
+            segment: SegmentId(300),
         },
     ]
 }

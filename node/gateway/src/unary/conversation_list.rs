@@ -12,6 +12,7 @@ use carillon_proto::v1::list_conversations_request::Which;
 use super::page_token::{ChangeToken, ConversationsPageToken};
 use super::{Call, page_entries};
 use crate::now_ms;
+use crate::resolve::ResolvedMessages;
 use crate::work::{self, ROW_PRICE};
 
 impl Call {
@@ -39,14 +40,25 @@ impl Call {
             large_group_summaries: Vec::new(),
         };
         let history_generation = self.gateway.history_generation();
-        let (list, token) = self.rows(query, earlier.as_ref()).await?;
+        let (mut list, mut token) = self.rows(query.clone(), earlier.as_ref()).await?;
+        let mut previews = self.previews(&list.rows).await?;
+        let positions = list.rows.iter().filter_map(|row| {
+            let state = row.state.as_ref()?;
+            Some((&*row.conversation_id, state.last_seq.max(state.read_seq)))
+        });
+        let (reader, positions) = (self.reader(), positions.collect());
+        let as_of = (list.version, history_generation.as_str());
+        if reader.rewind_inbox(positions, as_of, &previews).await? {
+            (list, token) = self.rows(query, earlier.as_ref()).await?;
+            previews = self.previews(&list.rows).await?;
+        }
         if let Some(earlier) = earlier.filter(|earlier| earlier.inbox_head > token.inbox_head) {
             return Err(Failure::cursor_beyond_head(
                 earlier.inbox_head,
                 token.inbox_head,
             ));
         }
-        let conversations = self.complete_rows(&list.rows).await?;
+        let conversations = self.complete_rows(&list.rows, previews).await?;
         // A page may end early because of its size in bytes.
         let more = list.more || conversations.len() < list.rows.len();
         let next_page_token = match list.rows[..conversations.len()].last() {
@@ -99,16 +111,24 @@ impl Call {
         Ok(answer)
     }
 
-    /// Adds names, previews and profiles to as many rows as fit into a page.
-    async fn complete_rows(
+    /// Reads the previews of as many rows as fit into a page.
+    async fn previews(
         &self,
         rows: &[internal::ConversationRow],
-    ) -> Result<Vec<v1::ConversationSummary>, Failure> {
+    ) -> Result<ResolvedMessages, Failure> {
         let refs = rows.iter().map(|row| MessageRef {
             conversation_id: row.conversation_id.clone(),
             seq: row.state.as_ref().map_or(0, |state| state.last_seq),
         });
-        let mut resolved = self.reader().previews(&refs.collect::<Vec<_>>()).await?;
+        self.reader().previews(&refs.collect::<Vec<_>>()).await
+    }
+
+    /// Adds names, previews and profiles to the rows that have previews.
+    async fn complete_rows(
+        &self,
+        rows: &[internal::ConversationRow],
+        mut resolved: ResolvedMessages,
+    ) -> Result<Vec<v1::ConversationSummary>, Failure> {
         let shown = &rows[..resolved.messages.len()];
         let others: Vec<_> = shown
             .iter()

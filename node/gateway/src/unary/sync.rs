@@ -17,6 +17,7 @@ use crate::ephemeral::is_direct_message_to;
 use crate::history;
 use crate::metrics::SYNC_METHOD;
 use crate::registry::{InboxWaiter, Listener};
+use crate::resolve::ResolvedMessages;
 use crate::session::SessionPermit;
 use crate::unary::{Call, page_entries};
 use carillon_base::error::Failure;
@@ -138,17 +139,12 @@ impl Call {
         now + wait.min(remaining - (remaining / 4).min(ANSWER_TIME_MAX))
     }
 
-    /// Reads the entries after the request's cursor, with their messages.
-    async fn inbox_page(
+    /// Reads the entries after `cursor`, their references, and the messages of these.
+    async fn read_inbox(
         &self,
-        request: &v1::SyncRequest,
+        cursor: u64,
         limit: u32,
-    ) -> Result<v1::SyncResponse, Failure> {
-        let history_generation = self.gateway.history_generation();
-        let cursor = match is_stale(request, &history_generation) {
-            true => 0,
-            false => request.inbox_cursor,
-        };
+    ) -> Result<(internal::InboxAnswer, Vec<MessageRef>, ResolvedMessages), Failure> {
         let query = internal::InboxQuery {
             user_id: self.user_id(),
             after_inbox_seq: cursor,
@@ -164,6 +160,27 @@ impl Call {
             .filter_map(|entry| entry.message.clone())
             .collect();
         let resolved = self.reader().resolve(&refs).await?;
+        Ok((inbox, refs, resolved))
+    }
+
+    /// Returns the page after the request's cursor.
+    async fn inbox_page(
+        &self,
+        request: &v1::SyncRequest,
+        limit: u32,
+    ) -> Result<v1::SyncResponse, Failure> {
+        let history_generation = self.gateway.history_generation();
+        let cursor = match is_stale(request, &history_generation) {
+            true => 0,
+            false => request.inbox_cursor,
+        };
+        let (mut inbox, mut refs, mut resolved) = self.read_inbox(cursor, limit).await?;
+        let positions = refs.iter().map(|one| (&*one.conversation_id, one.seq));
+        let (reader, positions) = (self.reader(), positions.collect());
+        let as_of = (inbox.inbox_head, history_generation.as_str());
+        if reader.rewind_inbox(positions, as_of, &resolved).await? {
+            (inbox, refs, resolved) = self.read_inbox(cursor, limit).await?;
+        }
         let mut messages = resolved.messages.into_iter().zip(refs);
         let mut entries: Vec<v1::InboxEntry> = Vec::with_capacity(inbox.entries.len());
         for entry in inbox.entries {

@@ -19,8 +19,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::response::Html;
 use axum::routing::{get, post};
-use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::v1::{backend_server, chat_server};
+use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
 use http::{HeaderName, Method, header};
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -44,10 +44,11 @@ const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; 
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
-const HEADERS: [HeaderName; 5] = [
+const HEADERS: [HeaderName; 6] = [
     header::CONTENT_TYPE,
     header::AUTHORIZATION,
     HeaderName::from_static(USER_METADATA_KEY),
+    HeaderName::from_static(HISTORY_GENERATION_METADATA_KEY),
     HeaderName::from_static(calls::TIMEOUT),
     HeaderName::from_static("connect-protocol-version"),
 ];

@@ -12,7 +12,7 @@ use object_store::{ObjectMeta, ObjectStoreExt as _};
 
 use crate::backup::verifier::files_of;
 use crate::backup::{
-    BackupStore, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
+    BackupStore, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED, Verification,
 };
 
 /// A backup, which may be unfinished.
@@ -24,8 +24,8 @@ pub struct BackupInfo {
     pub name: String,
     /// The manifest; `None` while the backup is unfinished.
     pub manifest: Option<Manifest>,
-    /// When it was last found intact, in milliseconds since 1970.
-    pub verified_at_ms: Option<i64>,
+    /// What is known about its files.
+    pub verification: Verification,
 }
 
 /// The result of a deletion.
@@ -53,7 +53,7 @@ impl BackupStore {
                     || self.has_manifest(&cluster, &name).await?
                 {
                     backups.push(BackupInfo {
-                        verified_at_ms: self.verified_at_ms(&cluster, &name).await?,
+                        verification: self.verification(&cluster, &name).await?,
                         cluster: cluster.clone(),
                         name,
                         manifest,

@@ -26,7 +26,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::JobContext;
 use crate::backup::maker::{REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
-use crate::backup::{BackupRequest, BackupStore, LOG, make};
+use crate::backup::{BackupRequest, BackupStore, LOG, Verification, make};
 
 /// The file that completes a checkpoint's directory.
 const CHECKPOINT: &str = "checkpoint.json";
@@ -319,7 +319,8 @@ async fn create_base_backup(
     // A verified backup must remain. That costs one complete read for each `retention`.
     let mut is_safe = old.is_empty();
     for (name, _) in done.iter().filter(|(name, _)| !old.contains(name)) {
-        is_safe = is_safe || backup_store.verified_at_ms(cluster, name).await?.is_some();
+        let verification = backup_store.verification(cluster, name).await?;
+        is_safe |= matches!(verification, Verification::Intact { .. });
     }
     if !is_safe {
         backup_store
@@ -479,7 +480,7 @@ impl BackupStore {
         let Some(last) = self.last_checkpoint(cluster).await? else {
             return Ok(None);
         };
-        let done = self.done(cluster).await?;
+        let done = self.undamaged(cluster).await?;
         let first = done
             .iter()
             .find(|(_, backup)| backup.is_archive_base && backup.at_ms >= last.complete_since_ms);

@@ -197,6 +197,9 @@ pub async fn make(
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;
     backup_store.store.delete(&in_progress).await?;
+    backup_store
+        .record_damaged_backups(&manifest.cluster_id)
+        .await;
     tracing::info!(
         name,
         bytes = manifest.state_bytes + manifest.segment_bytes,

@@ -41,8 +41,8 @@ use carillon_base::objects;
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 pub use crate::backup::archive::Archive;
 pub use crate::backup::catalog::{BackupInfo, DeletionResult};
@@ -56,8 +56,8 @@ pub use crate::backup::standby::run_standby;
 
 const MANIFEST: &str = "manifest.json";
 const IN_PROGRESS: &str = "making.json";
-/// The record of the last verification, if that found no damage.
-const VERIFIED: &str = "verified.json";
+/// The [`Verification`] of a backup.
+const VERIFIED: &str = "verification.json";
 /// The directory of a backup with an empty file for each of its files that was found damaged.
 const DAMAGED: &str = "damaged";
 /// The directory with an empty file for each deleted backup. No backup can have this name.
@@ -71,6 +71,22 @@ const LOG: &str = "_log";
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// A backup counts as abandoned if its marker file is older than this.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// What is known about the files of a backup.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verification {
+    /// No verification has read the files, and no damage is known.
+    #[default]
+    Unverified,
+    /// All files were read and found intact.
+    Intact {
+        /// When, in milliseconds since 1970.
+        at_ms: i64,
+    },
+    /// Files are missing or damaged.
+    Damaged,
+}
 
 /// The directory of the parts of one attempt. An earlier attempt may have left others.
 fn part_directory<'a>(cluster: &'a str, name: &'a str, at_ms: &'a str) -> [&'a str; 4] {
@@ -202,6 +218,23 @@ impl BackupStore {
         // The names do not have to contain the time.
         done.sort_by_key(|(_, manifest)| manifest.at_ms);
         Ok(done)
+    }
+
+    /// What is known about the files of a backup.
+    async fn verification(&self, cluster: &str, name: &str) -> anyhow::Result<Verification> {
+        let path = self.path(&[cluster, name, VERIFIED]);
+        Ok(self.read_intact_json(&path).await?.unwrap_or_default())
+    }
+
+    /// Like [`Self::done`], without the backups that are known to be damaged.
+    async fn undamaged(&self, cluster: &str) -> anyhow::Result<Vec<(String, Manifest)>> {
+        let mut undamaged = Vec::new();
+        for (name, manifest) in self.done(cluster).await? {
+            if self.verification(cluster, &name).await? != Verification::Damaged {
+                undamaged.push((name, manifest));
+            }
+        }
+        Ok(undamaged)
     }
 
     /// All files below a directory.

@@ -56,6 +56,9 @@ pub(super) async fn find_base(
         let is_meant = base.is_none_or(|base| base == name);
         is_meant && backup.is_archive_base && backup.at_ms <= through_ms
     });
+    // A damaged one is the last resort: its files may have returned.
+    let undamaged = backup_store.undamaged(cluster).await?;
+    done.sort_by_key(|(name, _)| undamaged.iter().any(|(other, _)| other == name));
     let Some((base_name, base)) = done.pop() else {
         bail!(
             "there is no base backup before {target}; oldest backup: {}",

@@ -3,7 +3,8 @@
 //!
 //! Has no state: the results of verifications are files in the store.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
@@ -13,10 +14,9 @@ use carillon_core::SlotRange;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
-use serde::{Deserialize, Serialize};
 
 use crate::backup::log_archiver::checkpoint_directory;
-use crate::backup::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED};
+use crate::backup::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification};
 
 /// Maximum number of files that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 4;
@@ -36,11 +36,8 @@ pub(super) struct BackupFile {
     keys: Option<u64>,
 }
 
-/// The content of [`VERIFIED`].
-#[derive(Serialize, Deserialize)]
-struct Verification {
-    at_ms: i64,
-}
+/// The results of [`BackupStore::usable_files`], by owner and kind.
+type Listings = HashMap<(String, &'static str), HashMap<String, u64>>;
 
 /// The files of some parts, each once.
 pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
@@ -85,15 +82,6 @@ impl BackupStore {
         self.path(&[cluster, &file.owner, DAMAGED, &file.name])
     }
 
-    /// All parts of a backup.
-    pub(super) async fn parts(&self, manifest: &Manifest, name: &str) -> anyhow::Result<Vec<Part>> {
-        let mut parts = Vec::new();
-        for &slots in &manifest.parts {
-            parts.push(self.part(manifest, name, slots).await?);
-        }
-        Ok(parts)
-    }
-
     /// The sizes of the files of one kind in a backup's directory, by name. Leaves out those that
     /// are marked as damaged.
     pub(super) async fn usable_files(
@@ -120,16 +108,27 @@ impl BackupStore {
         cluster: &str,
         files: &BTreeSet<BackupFile>,
     ) -> anyhow::Result<BTreeSet<BackupFile>> {
-        let mut by_directory: BTreeMap<_, Vec<&BackupFile>> = BTreeMap::new();
-        for file in files {
-            let directory = by_directory.entry((&file.owner, file.kind)).or_default();
-            directory.push(file);
-        }
+        self.unusable_in(cluster, files, &mut Listings::new()).await
+    }
+
+    /// Like [`Self::unusable`], and lists only the directories that are not in `listings`.
+    async fn unusable_in(
+        &self,
+        cluster: &str,
+        files: &BTreeSet<BackupFile>,
+        listings: &mut Listings,
+    ) -> anyhow::Result<BTreeSet<BackupFile>> {
         let mut unusable = BTreeSet::new();
-        for ((owner, kind), mut files) in by_directory {
-            let usable = self.usable_files(cluster, owner, kind).await?;
-            files.retain(|file| usable.get(&file.name) != Some(&file.bytes));
-            unusable.extend(files.into_iter().cloned());
+        for file in files {
+            let usable = match listings.entry((file.owner.clone(), file.kind)) {
+                Entry::Occupied(listed) => listed.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(self.usable_files(cluster, &file.owner, file.kind).await?)
+                }
+            };
+            if usable.get(&file.name) != Some(&file.bytes) {
+                unusable.insert(file.clone());
+            }
         }
         Ok(unusable)
     }
@@ -140,8 +139,7 @@ impl BackupStore {
     /// When it lacks some, or does not answer.
     pub(super) async fn check_files(&self, manifest: &Manifest, name: &str) -> anyhow::Result<()> {
         let cluster = manifest.cluster_id.as_str();
-        let files = files_of(&self.parts(manifest, name).await?);
-        let mut problems = Vec::new();
+        let (files, mut problems) = self.listed_files(manifest, name).await?;
         for file in self.unusable(cluster, &files).await? {
             // The list may be slightly outdated.
             let path = self.file_path(cluster, &file);
@@ -160,16 +158,51 @@ impl BackupStore {
         ensure_restorable(name, &problems)
     }
 
-    /// When a backup was last verified, in milliseconds since 1970. `None` if never, or if the last
-    /// verification has failed.
-    pub(super) async fn verified_at_ms(
+    /// The files that the intact parts of a backup list, and a problem for each other part.
+    async fn listed_files(
         &self,
-        cluster: &str,
+        manifest: &Manifest,
         name: &str,
-    ) -> anyhow::Result<Option<i64>> {
-        let path = self.path(&[cluster, name, VERIFIED]);
-        let record: Option<Verification> = self.read_intact_json(&path).await?;
-        Ok(record.map(|record| record.at_ms))
+    ) -> anyhow::Result<(BTreeSet<BackupFile>, Vec<String>)> {
+        let (mut parts, mut problems) = (Vec::new(), Vec::new());
+        for &slots in &manifest.parts {
+            let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
+            match self.read_intact_json(&path).await? {
+                Some(part) => parts.push(part),
+                None => problems.push(format!("{path}: the file is missing or damaged")),
+            }
+        }
+        Ok((files_of(&parts), problems))
+    }
+
+    /// Records which backups of a cluster lack files. They share files, so one loss can damage many.
+    pub(super) async fn record_damaged_backups(&self, cluster: &str) {
+        let recorded = async {
+            let mut listings = Listings::new();
+            for (name, manifest) in self.done(cluster).await? {
+                let (files, problems) = self.listed_files(&manifest, &name).await?;
+                let unusable = self.unusable_in(cluster, &files, &mut listings).await?;
+                let is_damaged = !problems.is_empty() || !unusable.is_empty();
+                let was_damaged = self.verification(cluster, &name).await? == Verification::Damaged;
+                let changed = match (was_damaged, is_damaged) {
+                    (false, true) => Verification::Damaged,
+                    (true, false) => Verification::Unverified,
+                    _ => continue,
+                };
+                let path = self.path(&[cluster, &name, VERIFIED]);
+                self.write_json(&path, &changed).await?;
+            }
+            Ok(())
+        };
+        self.note(recorded.await);
+    }
+
+    /// Removes the marks of damage from these files, because they were put back.
+    async fn unmark(&self, cluster: &str, files: &BTreeSet<BackupFile>) -> anyhow::Result<()> {
+        for file in self.unusable(cluster, files).await? {
+            self.remove(&self.damage_path(cluster, &file)).await?;
+        }
+        Ok(())
     }
 
     /// Reads every file that a backup refers to, records the result in the store, and returns the
@@ -185,24 +218,13 @@ impl BackupStore {
         report: &mut (dyn FnMut(u64, u64, Option<String>) + Send),
     ) -> anyhow::Result<u64> {
         let cluster = manifest.cluster_id.as_str();
-        let (mut parts, mut is_intact) = (Vec::new(), true);
-        for &slots in &manifest.parts {
-            let path = self.part_path(cluster, name, manifest.at_ms, slots);
-            match self.read_intact_json(&path).await? {
-                Some(part) => parts.push(part),
-                None => {
-                    is_intact = false;
-                    report(
-                        0,
-                        0,
-                        Some(format!("{path}: the file is missing or damaged")),
-                    );
-                }
-            }
+        let (files, problems) = self.listed_files(manifest, name).await?;
+        let mut is_intact = problems.is_empty();
+        for problem in problems {
+            report(0, 0, Some(problem));
         }
-        let files = files_of(&parts);
         let total = files.len() as u64;
-        let read = stream::iter(files)
+        let read = stream::iter(files.clone())
             .map(async |file| {
                 let path = self.file_path(cluster, &file);
                 let problem = self.verify_file(&path, file.kind, file.keys).await?;
@@ -224,10 +246,14 @@ impl BackupStore {
             report(done, total, problem);
         }
         let (path, at_ms) = (self.path(&[cluster, name, VERIFIED]), now().0);
-        self.note(match is_intact {
-            true => self.write_json(&path, &Verification { at_ms }).await,
-            false => self.remove(&path).await,
-        });
+        if is_intact {
+            self.note(self.unmark(cluster, &files).await);
+            let intact = Verification::Intact { at_ms };
+            self.note(self.write_json(&path, &intact).await);
+        } else {
+            self.note(self.write_json(&path, &Verification::Damaged).await);
+            self.record_damaged_backups(cluster).await;
+        }
         Ok(total)
     }
 

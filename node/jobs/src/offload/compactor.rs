@@ -195,7 +195,7 @@ impl Offloader {
             let (of, last) = (&range.conversation, range.last);
             let back = self.context.router.rehydrate(of, last, deadline);
             anyhow::ensure!(
-                back.await?,
+                back.await?.is_ok(),
                 "cannot read messages through {} of {of} from the cold tier",
                 last.0
             );

@@ -10,7 +10,6 @@ use std::time::Duration;
 use carillon_core::offloading::SegmentId;
 use carillon_gateway::Gateway;
 use carillon_services::cold::ColdTier;
-use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep};
 
 use crate::offload::collector::{QUERY_TIMEOUT, referred_to};
@@ -68,8 +67,8 @@ pub async fn find_missing_segments(cold: &ColdTier, gateway: &Gateway) -> anyhow
     Ok(())
 }
 
-/// Reads all segments at this average rate, and records the damaged ones. The order is random, so
-/// that passes which never end still reach each segment.
+/// Reads the segments that follow `after` at this average rate, and records the damaged ones.
+/// Calls `advance` after each attempt, so that a segment which fails does not hold up the others.
 ///
 /// # Errors
 /// When a shard or the store does not answer.
@@ -77,16 +76,18 @@ pub async fn find_damaged_segments(
     cold: &ColdTier,
     gateway: &Gateway,
     bytes_per_s: u64,
+    after: SegmentId,
+    advance: &(dyn Fn(SegmentId) + Sync),
 ) -> anyhow::Result<()> {
-    let mut segments = Vec::from_iter(needed(gateway).await?);
-    segments.shuffle(&mut rand::rng());
+    let mut segments = needed(gateway).await?;
+    segments.retain(|segment| *segment > after);
     for segment in segments {
-        let bytes = match cold.inspect(segment).await {
+        let read = cold.inspect(segment).await;
+        let read = read.map_err(|error| cold.record_loss(error));
+        advance(segment);
+        let bytes = match read {
             Ok(bytes) => bytes.map_or(0, |bytes| bytes.len()),
-            Err(error) if error.is_loss() => {
-                cold.record_loss(error);
-                0
-            }
+            Err(error) if error.is_loss() => 0,
             Err(error) => return Err(error.into()),
         };
         sleep(Duration::from_secs_f64(bytes as f64 / bytes_per_s as f64)).await;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_core::offloading::SegmentId;
 use carillon_jobs::offload::{
     Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
     watch_cold_tier,
@@ -12,6 +13,7 @@ use carillon_services::cold::ColdTier;
 use tokio::time::{Instant, interval_at};
 
 use crate::node::Node;
+use crate::node::findings::Pass;
 
 /// Maximum interval between searches for missing segments, which only list the store.
 const LIST_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
@@ -39,11 +41,17 @@ impl Node {
     async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {
         let (config, gateway) = (&self.config.store, &self.gateway);
         let (interval, rate) = (config.scrub_interval, config.scrub_bytes_per_s.get());
-        let list = || find_missing_segments(&cold, gateway);
-        let read = || find_damaged_segments(&cold, gateway, rate);
+        let list = |_: Vec<u8>| find_missing_segments(&cold, gateway);
+        let advance = |segment: SegmentId| {
+            self.advance_pass(Pass::DamagedSegments, segment.0.to_be_bytes().to_vec());
+        };
+        let read = |position: Vec<u8>| {
+            let after = <[u8; 16]>::try_from(position).map_or(0, u128::from_be_bytes);
+            find_damaged_segments(&cold, gateway, rate, SegmentId(after), &advance)
+        };
         tokio::join!(
-            self.scrub_as_leader(interval.min(LIST_INTERVAL_MAX), list),
-            self.scrub_as_leader(interval, read),
+            self.scrub_as_leader(Pass::MissingSegments, interval.min(LIST_INTERVAL_MAX), list),
+            self.scrub_as_leader(Pass::DamagedSegments, interval, read),
         );
     }
 

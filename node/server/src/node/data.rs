@@ -5,7 +5,7 @@
 //! Has no state. Invariant: data is deleted only after the cluster has accepted the new node, and
 //! only while the data directory has the record of its [`Damage`].
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
@@ -29,6 +29,8 @@ use crate::permissions::{self, OWN_DIRECTORIES};
 /// With a warm disk, the store rewrites all state at this interval: 4 MB/s for each terabyte.
 const WARM_REWRITTEN_AFTER: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 const STATE: &str = "state";
+/// Interval at which a running node checks that its files exist.
+const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node does with data that is older than what it has confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +97,32 @@ pub(super) fn die_of(error: &anyhow::Error) -> ! {
     match damage_in(error) {
         Some(damage) => die_damaged(&damage),
         None => die(&format!("{error:#}")),
+    }
+}
+
+/// Ends the process when its files are deleted. It would still write to those that are open, and
+/// acknowledge messages that no start can read.
+pub(super) async fn exit_when_deleted(data_dir: PathBuf) {
+    let files = Arc::new([
+        data_dir.join(STATE).join("CURRENT"),
+        data_dir.join("log/lock"),
+    ]);
+    loop {
+        tokio::time::sleep(DELETION_CHECK_INTERVAL).await;
+        let files = files.clone();
+        // A disk that hangs blocks only a thread of its own.
+        let checked = tokio::task::spawn_blocking(move || {
+            let is_deleted = |file: &&PathBuf| matches!(file.try_exists(), Ok(false));
+            if let Some(file) = files.iter().find(is_deleted) {
+                die(&format!(
+                    "{} was deleted while the node ran",
+                    file.display()
+                ));
+            }
+        });
+        if checked.await.is_err() {
+            return;
+        }
     }
 }
 

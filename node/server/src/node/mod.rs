@@ -3,8 +3,9 @@
 //! merged replicas (`merge_cleanup`), serves clients (`serve`, `http`, `status`), and transfers
 //! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
-//! (`controller`). It checks data in the background (`scrub`), reports what is wrong (`problems`),
-//! and records unsafe recoveries (`rewind`). It ends with a graceful stop (`shutdown`).
+//! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
+//! (`problems`), and records unsafe recoveries (`rewind`). It ends with a graceful stop
+//! (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -15,6 +16,7 @@ mod controller;
 mod data;
 mod disk_pressure;
 mod drain_clients;
+mod findings;
 mod http;
 mod joint_config;
 mod leader_transfers;
@@ -262,6 +264,7 @@ async fn run_until(
     }
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
+    node.load_findings();
     let peers = Arc::new(Peers {
         cluster: node.cluster().clone(),
         router: node.services.router.clone(),
@@ -307,6 +310,7 @@ async fn run_until(
     tokio::spawn(node.clone().drain_clients());
     tokio::spawn(node.clone().collect_media());
     tokio::spawn(node.clone().run_scrub());
+    tokio::spawn(node.clone().save_findings());
     tokio::spawn(node.clone().compare_replicas());
     tokio::spawn(node.clone().watch_progress());
     tokio::spawn(node.clone().export_problems());
@@ -534,6 +538,7 @@ impl Node {
         tokio::spawn(self.gateway.clone().disconnect_revoked());
         tokio::spawn(self.gateway.overload().clone().run());
         tokio::spawn(self.disk_monitor.clone().run());
+        tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         tokio::spawn(self.security.clone().watch_files());
         let store = self.flusher.store().clone();
         tokio::spawn(flush::compact_within(self.disk_monitor.clone(), store));
@@ -557,7 +562,7 @@ fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
         .with_context(|| format!("cannot prepare data_dir {}", data.display()))?;
     let disk = Disk::of(data).context("cannot read the disk usage of data_dir")?;
     config.fit(disk.bytes);
-    if let Some(memory_bytes) = carillon_base::memory::limit_bytes() {
+    if let Some(memory_bytes) = carillon_base::cgroup::memory_limit_bytes() {
         config.fit_memory(memory_bytes);
     }
     Ok(())

@@ -21,6 +21,7 @@ use prometheus_client::registry::Registry;
 use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
+use crate::node::findings::{Pass, Progress};
 
 /// Interval between two diagnoses for the metrics.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
@@ -50,6 +51,8 @@ pub(super) struct ProblemState {
     pub damage: Mutex<Option<Damage>>,
     /// The checksums of the shards whose replicas differ.
     pub checksums: Mutex<BTreeMap<ShardId, Vec<ReplicaChecksum>>>,
+    /// The progress of the scrub.
+    pub passes: Mutex<BTreeMap<Pass, Progress>>,
     /// The fetching of the backup that the cluster starts from.
     pub restore: FailureStreak,
     state_writes: FailureStreak,

@@ -2,16 +2,17 @@
 //! would otherwise show only when this copy is the last one. The meta group's leader also compares
 //! the replicas of each shard.
 //!
-//! Has no state. A pass starts at a random slot, so a node that restarts often checks all of them.
+//! Has no state: `findings` keeps the progress, so a pass continues after a restart.
 //! Invariant: a damaged node stops only while the cluster can do without it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_admin::AdminService;
 use carillon_base::clock;
 use carillon_base::damage::Damage;
-use carillon_core::ids::{SLOTS, ShardId, Slot, SlotRange};
+use carillon_core::ids::ShardId;
 use carillon_peer::shard_that_needs;
 use carillon_proto::admin::ReplicaChecksum;
 use tokio::task::spawn_blocking;
@@ -19,6 +20,7 @@ use tokio::time::sleep;
 
 use crate::node::Node;
 use crate::node::data::damage_in;
+use crate::node::findings::{Pass, Progress};
 
 /// Number of bytes that are read between two pauses.
 const STEP_BYTES: u64 = 256 << 10;
@@ -26,17 +28,31 @@ const STEP_BYTES: u64 = 256 << 10;
 const FIRST_PASS_WITHIN: f64 = 0.1;
 /// Interval at which a damaged node checks whether it may stop.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum interval at which a node with a due pass checks whether it leads the meta group.
+const LEADER_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Maximum interval at which replicas that differ are compared again.
 const RECOMPARE_INTERVAL_MAX: Duration = Duration::from_secs(10 * 60);
+
+/// A pass that begins after this delay.
+fn due_after(delay: Duration) -> Progress {
+    Progress {
+        due: clock::after(delay),
+        position: Vec::new(),
+    }
+}
 
 impl Node {
     /// Checks the data again and again. Restarts the node for a rebuild if it is damaged.
     pub(super) async fn run_scrub(self: Arc<Self>) {
         let (interval, metrics) = (self.config.store.scrub_interval, &self.scrub_metrics);
-        sleep(interval.mul_f64(FIRST_PASS_WITHIN * rand::random::<f64>())).await;
         let damage = loop {
-            match self.scrub().await {
-                Ok(()) => metrics.finished(clock::now().0 / 1_000),
+            let position = self.wait_until_due(Pass::OwnData, interval).await;
+            match self.scrub(position).await {
+                Ok(()) => {
+                    // Damage from before a restart is gone, or this pass would have found it.
+                    *self.problems.damage.lock() = None;
+                    metrics.finished(clock::now().0 / 1_000);
+                }
                 Err(error) => match damage_in(&error) {
                     Some(damage) => break damage,
                     None => {
@@ -44,7 +60,7 @@ impl Node {
                     }
                 },
             }
-            sleep(interval).await;
+            self.end_pass(Pass::OwnData, interval);
         };
         tracing::error!(%damage, "scrub found damage; this node restarts once the others can rebuild it");
         metrics.found_damage();
@@ -54,43 +70,77 @@ impl Node {
         }
     }
 
-    async fn scrub(&self) -> anyhow::Result<()> {
+    /// Checks the log and the state, or only the state from the key `position` on.
+    async fn scrub(&self, position: Vec<u8>) -> anyhow::Result<()> {
         let rate = self.config.store.scrub_bytes_per_s.get();
         let pause = Duration::from_secs_f64(STEP_BYTES as f64 / rate as f64);
-        let mut rest = self.log.start_scrub();
+        let mut rest = self.log.start_scrub().filter(|_| position.is_empty());
         while let Some(scrub) = rest {
             let log = self.log.clone();
             rest = spawn_blocking(move || log.scrub(scrub, STEP_BYTES)).await??;
             sleep(pause).await;
         }
-        let (first, last) = (Slot(rand::random_range(0..SLOTS)), Slot(SLOTS - 1));
-        let middle = SlotRange { first, last }.key_start().to_vec();
-        for (start, end) in [(middle.clone(), None), (Vec::new(), Some(middle))] {
-            let mut next = Some(start);
-            while let Some(from) = next.filter(|next| end.as_ref().is_none_or(|end| next < end)) {
-                let store = self.store.clone();
-                next = spawn_blocking(move || store.scrub(&from, STEP_BYTES)).await??;
-                sleep(pause).await;
-            }
+        let mut next = Some(position);
+        while let Some(from) = next {
+            self.advance_pass(Pass::OwnData, from.clone());
+            let store = self.store.clone();
+            next = spawn_blocking(move || store.scrub(&from, STEP_BYTES)).await??;
+            sleep(pause).await;
         }
         Ok(())
     }
 
+    /// Waits until a pass is due. Returns the position that it has reached.
+    async fn wait_until_due(&self, pass: Pass, interval: Duration) -> Vec<u8> {
+        let first = interval.mul_f64(FIRST_PASS_WITHIN * (0.5 + rand::random::<f64>() / 2.0));
+        let Progress { due, position } = {
+            let mut passes = self.problems.passes.lock();
+            let progress = passes.entry(pass).or_insert_with(|| due_after(first));
+            // The interval or the clock may have changed.
+            progress.due = progress.due.min(due_after(interval).due);
+            progress.clone()
+        };
+        let left_ms = u64::try_from(due.0.saturating_sub(clock::now().0)).unwrap_or(0);
+        sleep(Duration::from_millis(left_ms)).await;
+        position
+    }
+
+    /// Records the position from which a pass continues after a restart or an error.
+    pub(super) fn advance_pass(&self, pass: Pass, position: Vec<u8>) {
+        let mut passes = self.problems.passes.lock();
+        if let Some(progress) = passes.get_mut(&pass) {
+            progress.position = position;
+        }
+    }
+
+    fn end_pass(&self, pass: Pass, interval: Duration) {
+        let next = due_after(interval);
+        self.problems.passes.lock().insert(pass, next);
+    }
+
     /// Runs a pass over the whole cluster at each interval, if this node leads the meta group.
-    pub(super) async fn scrub_as_leader<F>(&self, interval: Duration, pass: impl Fn() -> F)
-    where
+    /// `run` gets the position that the pass has reached.
+    pub(super) async fn scrub_as_leader<F>(
+        &self,
+        pass: Pass,
+        interval: Duration,
+        run: impl Fn(Vec<u8>) -> F,
+    ) where
         F: Future<Output = anyhow::Result<()>>,
     {
         let step = interval.mul_f64(FIRST_PASS_WITHIN);
         loop {
-            sleep(step.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+            let position = self.wait_until_due(pass, interval).await;
+            // After a start, this also gives the shards time to elect their leaders.
+            sleep(step.min(LEADER_CHECK_INTERVAL_MAX)).await;
             if self.meta_group_if_leader().await.is_none() {
                 continue;
             }
-            match pass().await {
-                Ok(()) => sleep(interval - step).await,
+            match run(position).await {
+                Ok(()) => self.end_pass(pass, interval - step),
                 Err(error) => {
-                    tracing::warn!(error = format!("{error:#}"), "scrub failed; will retry")
+                    tracing::warn!(error = format!("{error:#}"), "scrub failed; will retry");
+                    sleep(step).await;
                 }
             }
         }
@@ -99,14 +149,7 @@ impl Node {
     /// Compares the replicas of all shards again and again, and more often those that differ.
     pub(super) async fn compare_replicas(self: Arc<Self>) {
         let (admin, config) = (self.admin_service(), &self.config.store);
-        let all = || async {
-            for shard in &self.cluster().meta().map.shards {
-                let bytes = self.compare(&admin, shard.shard_id).await;
-                let rate = config.scrub_bytes_per_s.get();
-                sleep(Duration::from_secs_f64(bytes as f64 / rate as f64)).await;
-            }
-            Ok(())
-        };
+        let all = |position: Vec<u8>| self.compare_after(&admin, position);
         let differing = async {
             loop {
                 sleep(config.scrub_interval.min(RECOMPARE_INTERVAL_MAX)).await;
@@ -116,7 +159,24 @@ impl Node {
                 }
             }
         };
-        tokio::join!(self.scrub_as_leader(config.scrub_interval, all), differing);
+        let passes = self.scrub_as_leader(Pass::Replicas, config.scrub_interval, all);
+        tokio::join!(passes, differing);
+    }
+
+    /// Compares the replicas of the shards whose ids follow `position`.
+    async fn compare_after(&self, admin: &AdminService, position: Vec<u8>) -> anyhow::Result<()> {
+        let meta = self.cluster().meta();
+        let shards = BTreeSet::from_iter(meta.map.shards.iter().map(|shard| shard.shard_id));
+        for shard in shards {
+            let reached = shard.0.to_be_bytes().to_vec();
+            if reached > position {
+                let bytes = self.compare(admin, shard).await;
+                self.advance_pass(Pass::Replicas, reached);
+                let rate = self.config.store.scrub_bytes_per_s.get();
+                sleep(Duration::from_secs_f64(bytes as f64 / rate as f64)).await;
+            }
+        }
+        Ok(())
     }
 
     /// Records whether the replicas of a shard differ. Returns the size of its state, in bytes.

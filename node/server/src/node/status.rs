@@ -285,7 +285,7 @@ impl Node {
             requests: self.gateway.metrics().requests(),
             requests_failed: self.gateway.metrics().server_errors(),
             memory_bytes: carillon_base::memory::used_bytes().unwrap_or(0),
-            memory_limit_bytes: carillon_base::memory::limit_bytes().unwrap_or(0),
+            memory_limit_bytes: carillon_base::cgroup::memory_limit_bytes().unwrap_or(0),
         };
         let replicas = replicas
             .iter()

@@ -1,8 +1,8 @@
 //! Segments that are missing or damaged, and failures of the object store. `ListProblems` shows
 //! both.
 //!
-//! Owner of the state: the lost segments that this node has noticed. The scrub finds them again
-//! after a restart.
+//! Owner of the state: the lost segments that this node has noticed. The node saves them with the
+//! findings of its scrub.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,9 +30,15 @@ impl LostSegments {
 }
 
 impl ColdTier {
-    /// The segments that this node has found missing or damaged.
+    /// The segments that this node has found missing or damaged, in ascending order.
     pub fn lost_segments(&self) -> Vec<SegmentId> {
         self.lost.0.lock().keys().copied().collect()
+    }
+
+    /// Adds the lost segments that this node had found before its start.
+    pub fn remember_lost(&self, segments: Vec<SegmentId>) {
+        let segments = segments.into_iter().map(|segment| (segment, None));
+        self.lost.0.lock().extend(segments);
     }
 
     /// The last error, if reads or uploads keep failing.

@@ -2,7 +2,8 @@
 //!
 //! The code that applies entries records them once they are readable. After a start, and when too
 //! many changes were recorded, the indexer reads each conversation backward from its end to the
-//! watermark. It reads a new shard completely, including its messages in the cold tier.
+//! watermark. It reads a new shard completely, including its messages in the cold tier. It skips
+//! lost segments, and reads their slots again once they are repaired or abandoned.
 //!
 //! Owner of the state: the index's writer and its watermark, which change together.
 
@@ -21,6 +22,7 @@ use carillon_core::{ConversationId, Seq, ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_search::{Document, Index, Options, SearchError, Writer, open};
 use carillon_store::{ShardReader, ShardSnapshot, Store};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -56,6 +58,8 @@ pub(super) struct Sources {
     pub shards: Arc<dyn ShardReaders>,
     pub cold: Option<Arc<ColdTier>>,
     pub changes: Arc<Changes>,
+    /// The slots in which the committed index has a gap.
+    pub gaps: Arc<Mutex<BTreeSet<Slot>>>,
     pub metrics: Arc<Metrics>,
 }
 
@@ -162,7 +166,12 @@ impl Indexer {
             is_dirty: false,
             has_write_failed: false,
         };
+        indexer.publish_gaps();
         Ok((indexer, opened.index))
+    }
+
+    fn publish_gaps(&self) {
+        *self.sources.gaps.lock() = self.watermark.gaps.keys().copied().collect();
     }
 
     fn run(mut self, runtime: &Handle) {
@@ -245,13 +254,56 @@ impl Indexer {
                 self.caught_up.remove(&reader.id());
             }
         }
+        self.fill_gaps(&readers, runtime)?;
         self.prune(&here)?;
         if self.is_dirty {
             failpoint::hit_io("search.commit")?;
             self.writer.commit(&self.watermark.encode())?;
             self.is_dirty = false;
+            self.publish_gaps();
         }
         self.sources.changes.confirm(self.backlog.waits_since());
+        Ok(())
+    }
+
+    /// Reads slots again whose lost segments were repaired or abandoned. Leaves the rest to the
+    /// next pass after [`COMMIT_INTERVAL`], so that new messages do not wait for all of them.
+    fn fill_gaps(&mut self, readers: &[ShardReader], runtime: &Handle) -> anyhow::Result<()> {
+        let lost = match &self.sources.cold {
+            Some(cold) if !cold.has_read_failed() => cold.lost_segments(),
+            _ => return Ok(()),
+        };
+        let began = Instant::now();
+        for slot in self.watermark.repaired_slots(&lost) {
+            let has_slot = |reader: &&ShardReader| {
+                self.caught_up.contains_key(&reader.id()) && reader.slots().contains(slot)
+            };
+            let Some(reader) = readers.iter().find(has_slot) else {
+                continue;
+            };
+            let snapshot = reader.snapshot()?;
+            if snapshot.applied().is_none() || !snapshot.slots().contains(slot) {
+                continue;
+            }
+            let only = SlotRange {
+                first: slot,
+                last: slot,
+            };
+            let gap = self.watermark.gaps.remove_entry(&slot);
+            // A change of a repaired message may have loaded its range back into the state.
+            let read = self
+                .cold(snapshot.reader(), only, runtime)
+                .and_then(|()| self.conversations(snapshot.reader(), only, None, runtime));
+            if read.is_err() {
+                self.watermark.gaps.extend(gap);
+            }
+            read?;
+            self.put()?;
+            self.is_dirty = true;
+            if began.elapsed() > COMMIT_INTERVAL {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -475,7 +527,12 @@ impl Indexer {
             for (range, values) in runtime.block_on(cold.read(some)) {
                 let values = match values {
                     // No user could read these messages, and the others must not wait for them.
-                    Err(error) if error.is_loss() => continue,
+                    Err(error) if error.is_loss() => {
+                        let slot = range.conversation.slot();
+                        self.watermark.add_gap(slot, range.location.segment);
+                        self.is_dirty = true;
+                        continue;
+                    }
                     values => values?,
                 };
                 for value in values.into_iter().filter(|value| value.part == 0) {

@@ -17,12 +17,15 @@ mod places;
 mod query;
 mod watermark;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use carillon_core::Slot;
 use carillon_search::{Index, Options, Page, Query, Scope, SearchError, SearchResults};
 use carillon_store::{ShardReader, Store};
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::counter::Counter;
@@ -82,6 +85,7 @@ pub struct Search {
     /// Empty until the index is open.
     index: Arc<OnceLock<Index>>,
     changes: Arc<Changes>,
+    gaps: Arc<Mutex<BTreeSet<Slot>>>,
     places: Arc<Places>,
     metrics: Arc<Metrics>,
     /// True once the indexer's thread has ended.
@@ -120,11 +124,13 @@ impl Search {
         registry.register_collector(Box::new(LagMetric(changes.clone())));
         let (closes, closed) = watch::channel(false);
         let index = Arc::<OnceLock<Index>>::default();
+        let gaps = Arc::new(Mutex::new(BTreeSet::new()));
         let sources = indexer::Sources {
             store: store.clone(),
             shards,
             cold,
             changes: changes.clone(),
+            gaps: gaps.clone(),
             metrics: metrics.clone(),
         };
         let directory = data_dir.join(DIRECTORY);
@@ -132,6 +138,7 @@ impl Search {
         Ok(Arc::new(Self {
             index,
             changes,
+            gaps,
             places: Places::new(SEARCHES_CONCURRENT_MAX),
             metrics,
             closed,
@@ -146,6 +153,11 @@ impl Search {
     /// How far the index is behind the state.
     pub fn lag(&self) -> Duration {
         self.changes.lag()
+    }
+
+    /// The slots in which the index lacks messages, because their segments were lost.
+    pub fn slots_with_gaps(&self) -> BTreeSet<Slot> {
+        self.gaps.lock().clone()
     }
 
     /// Whether the index is open. After a crash, opening it may take a while.

@@ -128,6 +128,7 @@ pub(super) fn previews(
     let mut answer = MessagesByRefAnswer::default();
     for reference in refs {
         let id = ConversationId::copied(&reference.conversation_id)?;
+        answer.ends.push(end_of(reader, &id));
         let mut timeline = VisibleTimeline::of_user(reader, &id, user);
         let preview = timeline
             .as_mut()
@@ -157,6 +158,14 @@ pub(super) fn previews(
         answer.conversations.extend(shown);
     }
     Ok(answer)
+}
+
+/// The last entry of a conversation; 0 if the conversation does not exist.
+pub(super) fn end_of(reader: &impl ReadView, conversation: &ConversationId) -> MessageRef {
+    MessageRef {
+        conversation_id: conversation.as_str().to_owned(),
+        seq: read::timeline_end(reader, conversation).0,
+    }
 }
 
 /// A conversation as lists show it.

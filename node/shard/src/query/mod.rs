@@ -375,6 +375,9 @@ fn messages_by_ref(
         let seq = Seq(reference.seq);
         let found = (seq > Seq(0)).then(|| read::message(reader, &id, seq));
         let found = found.flatten();
+        if found.is_none() {
+            answer.ends.push(messages::end_of(reader, &id));
+        }
         let message_id = found.as_ref().map(|record| record.message_id.0);
         answer.message_ids.push(message_id.unwrap_or_default());
         let message = found.map(|record| match &user {

@@ -274,6 +274,7 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
         let (cluster, called) = (&backup.cluster_id, &backup.cluster_name);
         let cells = [cluster, called, &backup.name].map(|text| format::printable(text));
         let verified = match backup.verified_at_ms {
+            0 if backup.damaged => "DAMAGED".to_owned(),
             0 => "no".to_owned(),
             at_ms => format::format_time(at_ms),
         };
@@ -445,7 +446,10 @@ async fn delete(
 /// Returns the names of the backups to delete. `all` is sorted, oldest first.
 fn old(all: &[proto::Backup], keep_last: u32, keep_within: Duration, now_ms: i64) -> Vec<String> {
     let before_ms = now_ms.saturating_sub(keep_within.as_millis() as i64);
-    let others = all.len().saturating_sub(keep_last as usize);
+    // A damaged backup displaces no other one.
+    let intact = Vec::from_iter((0..all.len()).filter(|index| !all[*index].damaged));
+    let first_kept = intact.len().checked_sub(keep_last as usize);
+    let others = first_kept.map_or(0, |first| intact.get(first).copied().unwrap_or(all.len()));
     let old = all[..others]
         .iter()
         .filter(|one| one.taken_at_ms <= before_ms);
@@ -503,5 +507,7 @@ mod tests {
             super::old(&all, 1, Duration::ZERO, 6 * day_ms),
             ["1", "3", "4"]
         );
+        all[4].damaged = true;
+        assert_eq!(super::old(&all, 1, Duration::ZERO, 6 * day_ms), ["1", "3"]);
     }
 }

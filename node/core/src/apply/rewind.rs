@@ -1,0 +1,122 @@
+//! Removes entries from an inbox that their conversation has lost.
+//!
+//! After an unsafe recovery, an inbox in another shard can be ahead of a timeline, and new entries
+//! get the `seq` of lost ones. A read that notices this first sends [`RewindInbox`]. A delivery
+//! notices it by its date.
+//!
+//! Invariant: the inbox stays dense, and the row's counts match its entries. The effects of lost
+//! deletions and departures stay, because no entry records them.
+
+use std::ops::ControlFlow;
+
+use super::inbox::append_state_entry;
+use super::unread::{leave, read_through};
+use super::{Apply, ApplyContext};
+use crate::command::RewindInbox;
+use crate::error::CommandError;
+use crate::ids::{ConversationId, InboxSeq, Seq, UserId};
+use crate::keys::{BlockKind, UserKeys, parse_block, parse_inbox};
+use crate::records::{
+    ConversationRow, InboxEntry, InboxRecord, Record as _, SKIP_STRIDES, SeqBlock,
+};
+use crate::view::{View, intact, load, load_plain};
+
+impl Apply for RewindInbox {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let key = UserKeys::new(&self.user).row(&self.conversation);
+        let row = load_plain::<ConversationRow>(view, &key).filter(|row| {
+            row.version() <= self.inbox_head && row.last_delivered.max(row.read_seq) > self.end
+        });
+        if let Some(mut row) = row {
+            rewind(view, cx, &self.user, &self.conversation, &mut row, self.end);
+            cx.save(view, &key, &row);
+        }
+        Ok(())
+    }
+}
+
+/// Undoes the deliveries and reads after `end`, and appends an entry about the new state. The
+/// caller saves `row`.
+pub(super) fn rewind(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    conversation: &ConversationId,
+    row: &mut ConversationRow,
+    end: Seq,
+) {
+    let keys = UserKeys::new(user);
+    let state_entry = InboxEntry::ConversationState(conversation.clone());
+    let mut first_lost = None;
+    while let Some(lost) =
+        load::<InboxRecord>(view, &keys.inbox(row.last_inbox_seq)).filter(|last| last.seq > end)
+    {
+        cx.save(view, &keys.inbox(row.last_inbox_seq), &state_entry);
+        for (level, stride) in SKIP_STRIDES.into_iter().enumerate() {
+            if row.delivered.is_multiple_of(stride) {
+                row.skips[level] = lost.skips[level];
+            }
+        }
+        row.delivered -= 1;
+        row.counted -= u64::from(lost.counts());
+        first_lost = Some(std::mem::replace(&mut row.last_inbox_seq, lost.previous));
+    }
+    if let Some(first_lost) = first_lost.filter(|first| *first < row.changed) {
+        let mut hidden = Vec::new();
+        let range = keys.inbox_between(first_lost, row.changed.next());
+        view.scan(&range.from, &range.to, false, &mut |key, value| {
+            let entry = intact(key, InboxEntry::decode_slice(value));
+            if matches!(entry, InboxEntry::Hidden(of, seq) if of == *conversation && seq > end) {
+                hidden.push(intact(key, parse_inbox(key)));
+            }
+            ControlFlow::Continue(())
+        });
+        for inbox_seq in hidden {
+            cx.save(view, &keys.inbox(inbox_seq), &state_entry);
+        }
+    }
+    for kind in [
+        BlockKind::Discounted,
+        BlockKind::Mentioned,
+        BlockKind::ExpiredUnread,
+    ] {
+        truncate_blocks(view, cx, &keys, kind, conversation, end);
+    }
+    row.last_delivered = row.last_delivered.min(end);
+    row.active_seq = row.active_seq.min(end);
+    row.preferences.hidden_through = row.preferences.hidden_through.min(end);
+    if !row.is_large() {
+        row.timeline_only_through = row.timeline_only_through.min(end.max(Seq(1)));
+    }
+    read_through(view, &keys, conversation, row, row.read_seq.min(end));
+    if first_lost.is_some() && row.last_inbox_seq == InboxSeq(0) {
+        // The user's joining is lost, too.
+        (row.left, row.is_invited) = (true, false);
+        leave(view, &keys, conversation, row);
+    }
+    row.changed = append_state_entry(view, cx, &keys, user, &state_entry);
+}
+
+/// Removes the messages after `end` from the blocks of a kind.
+fn truncate_blocks(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    kind: BlockKind,
+    conversation: &ConversationId,
+    end: Seq,
+) {
+    let mut blocks = Vec::new();
+    let range = keys.blocks(kind, conversation, SeqBlock::of(end));
+    view.scan(&range.from, &range.to, false, &mut |key, value| {
+        let number = intact(key, parse_block(key, kind));
+        blocks.push((number, intact(key, SeqBlock::decode_slice(value))));
+        ControlFlow::Continue(())
+    });
+    for (number, mut block) in blocks {
+        for seq in block.seqs(number).into_iter().filter(|seq| *seq > end) {
+            block.remove(seq);
+        }
+        cx.save(view, &keys.block(kind, conversation, number), &block);
+    }
+}
