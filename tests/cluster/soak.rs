@@ -5,6 +5,7 @@
 //! adds up these lines, and fails if many runs together miss a fault or a failpoint.
 
 mod features;
+mod lost_segment;
 mod plan;
 mod round;
 
@@ -29,8 +30,11 @@ use super::tiers::admin;
 
 /// Time limit for a run.
 const RUN_LIMIT: Duration = Duration::from_secs(900);
+/// Time limit from the end of the faults until all operations have ended.
+const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 /// Size of a small disk. The node reserves two log segments and a sixteenth of the disk: 48 MiB.
 const DISK_BYTES: u64 = 512 << 20;
+const BACKUPS: &str = "s3://chat/backups";
 const ARCHIVE: &str = "s3://chat/archive";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,6 +109,7 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     let standby = standby.transpose()?;
     let mut features = None;
     let rounds = scenario.run_and_keep(async |cluster, load| {
+        injector.prepare(cluster, plan).await?;
         let features = features.insert(FeatureLoad::start(cluster, seed).await?);
         for round in &plan.rounds {
             println!("{round:?}");

@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 
-use super::name_of;
+use super::{lost_segment, name_of};
 use crate::crash_points::{Crash, Trigger};
 use crate::damage::Damage;
 use crate::faults::Fault;
@@ -32,6 +32,22 @@ const CRASH_PROBABILITY: f64 = 0.6;
 const RARE_POINTS: [&str; 2] = ["log.rotate", "cold.collect"];
 /// Free space of a full disk: none, less than half of the node's reserve, and less than all of it.
 const FREE_BYTES: [u64; 3] = [0, 16 << 20, 36 << 20];
+/// Faults of only the last round, because the others rely on the first ids and addresses. A round has
+/// at most one of them.
+const LAST_FAULTS: [Fault; 8] = [
+    Fault::Loss,
+    Fault::Loss,
+    Fault::DamagedLog(Damage::Missing),
+    Fault::DamagedLog(Damage::Shorter),
+    Fault::OldCopy,
+    Fault::OldCopy,
+    Fault::NewAddress,
+    Fault::RunningCopy,
+];
+/// The probability that the last round has one of these.
+const LAST_FAULT_PROBABILITY: f64 = 0.75;
+/// The probability that a segment of the cold tier is lost during the first round.
+const LOST_SEGMENT_PROBABILITY: f64 = 0.25;
 
 /// An admin operation. A shard is given by a number, modulo the number of shards at that time.
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +87,8 @@ pub struct Plan {
     pub has_standby: bool,
     /// The devices send ten times as often.
     pub has_heavy_load: bool,
+    /// A segment of the cold tier is missing or zeroed during the first round.
+    pub lost_segment: Option<Damage>,
     pub rounds: Vec<Round>,
     /// The names of all faults and failpoints that the plan could have had.
     pub possible: Vec<String>,
@@ -87,21 +105,28 @@ impl Plan {
             has_small_disks: rng.random_bool(0.5) && may_mount(),
             has_standby: rng.random_bool(0.3),
             has_heavy_load: rng.random_bool(0.1),
+            lost_segment: None,
             rounds: Vec::new(),
             possible: Vec::new(),
         };
         plan.rounds = (0..ROUNDS).map(|_| plan.round(&mut rng)).collect();
-        // Only in the last round, because the others choose among the first nodes.
-        let last = &mut plan.rounds[ROUNDS - 1].faults[0].1;
-        *last = match rng.random_range(0..10) {
-            0..3 => Fault::Loss,
-            3 => Fault::DamagedLog(Damage::Missing),
-            4 => Fault::DamagedLog(Damage::Shorter),
-            _ => *last,
-        };
-        let faults = plan.faults(&mut rng).into_iter().map(name_of);
+        let last = &mut plan.rounds[ROUNDS - 1];
+        if rng.random_bool(LAST_FAULT_PROBABILITY) {
+            last.faults[0].1 = *LAST_FAULTS.choose(&mut rng).expect("there are faults");
+        }
+        // Peers recognize a copy only while they have a link to the original.
+        if matches!(last.faults[0].1, Fault::RunningCopy) {
+            last.faults.truncate(1);
+            last.crash = None;
+        }
+        if rng.random_bool(LOST_SEGMENT_PROBABILITY) {
+            plan.lost_segment = [Damage::Missing, Damage::Zeroed].choose(&mut rng).copied();
+        }
+        let faults = plan.faults(&mut rng).into_iter().chain(LAST_FAULTS);
         let points = plan.crashes(&mut rng).into_iter();
         plan.possible = faults
+            .map(name_of)
+            .chain([lost_segment::NAME.to_owned()])
             .chain(points.map(|one| one.point.to_owned()))
             .collect();
         plan

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::ClientError;
-use carillon_proto::admin::{Backup, NodeState};
+use carillon_proto::admin::{Backup, NodeState, Problem, ProblemKind};
 use carillon_tests::bucket::Bucket;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, RESTART_LIMIT};
@@ -17,27 +17,27 @@ use futures_util::future::select_ok;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::plan::{Operation, Round};
-use super::{count, name_of};
+use super::lost_segment::LostSegment;
+use super::plan::{Operation, Plan, Round};
+use super::{BACKUPS, SETTLE_LIMIT, count, name_of};
 use crate::backup::{try_backup, verify};
 use crate::crash_points::activate;
+use crate::damage::keep_old_copy;
 use crate::faults::Fault;
 use crate::tiers::admin;
 
-/// Time limit from the end of the faults until all operations have ended.
-const SETTLE_LIMIT: Duration = Duration::from_secs(120);
 /// Time from the start of a round until its timers are due: mostly during its faults.
 const TIMERS_AFTER_S: u32 = 3;
 /// Time after the faults in which a node may still reach its failpoint.
 const CRASH_WAIT: Duration = Duration::from_secs(3);
 /// Maximum time for which clients may fail without a problem.
 const FAILING_TIME_MAX: Duration = Duration::from_secs(30);
-const BACKUPS: &str = "s3://chat/backups";
 
 /// The parts of a run that can fail on purpose, and the backups that are running.
 pub struct Injector<'a> {
     bucket: &'a Bucket,
     backups: JoinSet<Result<Backup, ClientError>>,
+    lost_segment: Option<LostSegment>,
 }
 
 impl<'a> Injector<'a> {
@@ -45,7 +45,21 @@ impl<'a> Injector<'a> {
         Self {
             bucket,
             backups: JoinSet::new(),
+            lost_segment: None,
         }
+    }
+
+    /// Prepares the faults that need an earlier state. Must run before the second load starts.
+    pub async fn prepare(&mut self, cluster: &mut Cluster, plan: &Plan) -> Result<()> {
+        for (node, fault) in plan.rounds.iter().flat_map(|round| &round.faults) {
+            if matches!(fault, Fault::OldCopy) {
+                keep_old_copy(cluster, *node).await?;
+            }
+        }
+        if let Some(damage) = plan.lost_segment {
+            self.lost_segment = Some(LostSegment::inject(cluster, self.bucket, damage).await?);
+        }
+        Ok(())
     }
 
     pub async fn play(&mut self, cluster: &mut Cluster, load: &Load, round: &Round) -> Result<()> {
@@ -79,6 +93,9 @@ impl<'a> Injector<'a> {
         heal(cluster, round).await?;
         recover(cluster, round).await?;
         load.wait_progress().await?;
+        if let Some(lost) = self.lost_segment.take() {
+            lost.check_and_heal(cluster, self.bucket).await?;
+        }
         cluster.wait_no_problems().await?;
         timers.wait_done(&chat(cluster)?, 0).await?;
         check_dates(&chat(cluster)?, load).await?;
@@ -162,7 +179,9 @@ async fn check_diagnosis(cluster: &Cluster, load: &Load, round: &Round) -> Resul
         }
     }
     let progress = async { load.wait_progress_within(FAILING_TIME_MAX).await };
-    let explained = async { cluster.wait_problem(|_| true).await.map(drop) };
+    // The devices read no old messages.
+    let explains = |one: &Problem| one.kind() != ProblemKind::SegmentLost;
+    let explained = async { cluster.wait_problem(explains).await.map(drop) };
     let either = select_ok([progress.boxed_local(), explained.boxed_local()]).await;
     either
         .map(drop)
@@ -183,7 +202,7 @@ fn unless_crashed(result: Result<()>, cluster: &Cluster, node: u64) -> Result<()
 /// The node whose id ends in this round, and why.
 fn lost_node(round: &Round) -> Option<(u64, Fault)> {
     let mut faults = round.faults.iter().copied();
-    faults.find(|(_, fault)| matches!(fault, Fault::Loss | Fault::DamagedLog(_)))
+    faults.find(|(_, fault)| matches!(fault, Fault::Loss | Fault::DamagedLog(_) | Fault::OldCopy))
 }
 
 /// Ends the faults, and starts the nodes that have crashed at their failpoint, after a power cut.
@@ -215,6 +234,14 @@ async fn recover(cluster: &mut Cluster, round: &Round) -> Result<()> {
             cluster.join().await?;
             cluster.remove(lost).await?;
         } else {
+            if let Fault::OldCopy = fault {
+                // Only a node that runs can detect the old copy.
+                let mut others = cluster.node_ids();
+                others.retain(|node| *node != lost);
+                for node in others {
+                    retry(cluster, round, async |cluster| cluster.overview(node).await).await?;
+                }
+            }
             cluster.spawn(lost)?;
             let new = retry(cluster, round, async |cluster| {
                 cluster.rebuilt_id(lost).await
