@@ -50,6 +50,8 @@ const CODES = ["ok", "canceled", "unknown", "invalid_argument", "deadline_exceed
 const FINAL_DISCONNECTS = new Set(["REPLACED", "DEVICE_REMOVED", "PROTOCOL_ERROR"]);
 /** Frames that become events as they are. Other unknown kinds belong to newer versions, and are ignored. */
 const EVENT_FRAMES = new Set(["ephemeral_event", "presence", "timeline_head", "watch_ack", "error"]);
+/** The calls that change something at a `seq`. */
+const CHANGES_AT_SEQ = /^((Edit|Delete|Pin|Unpin)Message|(Add|Delete)Reaction|HideMessages|MarkRead)$/;
 /** The characters that a WebSocket protocol, and so a token, may have. */
 const TOKEN = /^[\w.~+-]+$/;
 
@@ -74,6 +76,11 @@ async function readJson(response, onProgress) {
 }
 /** Whether two history generations differ. An empty one is not known, and differs from none. */
 const isOtherGeneration = (one, other) => Boolean(one && other && one !== other);
+/** A copy of a request whose content or draft replies to no message. */
+function withoutReply(request) {
+  const part = request.draft ? "draft" : "content";
+  return { ...request, [part]: { ...request[part], reply_to_seq: undefined } };
+}
 /** 32 random hex digits. */
 export const randomId = () =>
   Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16).padStart(2, "0")).join("");
@@ -187,6 +194,10 @@ export class Chat {
   /** The history generation of all positions, and the last one that `saveCursor` got. Unset if not known. */
   #generation;
   #savedGeneration;
+  /** The generation of the positions that the application names. It follows once `history_changed` is processed. */
+  #seenGeneration;
+  /** Whether the application reads events. If not, `#seenGeneration` follows at once. */
+  #hasReader = false;
   #inbox;
   #groups = new Map();
   #rooms = new Set();
@@ -246,7 +257,7 @@ export class Chat {
     if (typeof cursor === "number" && !isNumber) throw new TypeError("invalid `cursor`: pass a number or \"now\"");
     this.#options = { endpoints, user, device, token, cursor, saveCursor, platform, app, callTimeoutMs, sendTimeoutMs,
       stream, catchUpEntriesMax, onTokenRejected, onEphemeralEvent };
-    this.#generation = this.#savedGeneration = historyGeneration || undefined;
+    this.#generation = this.#savedGeneration = this.#seenGeneration = historyGeneration || undefined;
     if (Number.isInteger(cursor)) this.#inbox = new Line(cursor);
     if (stream) this.#run();
   }
@@ -266,7 +277,8 @@ export class Chat {
     if (this.#over) return Promise.reject(this.#over.error ?? closed());
     const request_id = ++this.#requests;
     const own = { client_message_id: randomId(), first_attempt_ms: Date.now() };
-    const message = { conversation_id: conversation, ...own, content, ...more };
+    let message = { conversation_id: conversation, ...own, content, ...more };
+    if (isOtherGeneration(this.#seenGeneration, this.#generation)) message = withoutReply(message);
     return new Promise((resolve, reject) => {
       const bytes = sizeOf(message);
       const end = settle => answer => {
@@ -285,8 +297,15 @@ export class Chat {
     });
   }
 
-  /** Calls a method of carillon.v1.Chat: `call("ListMessages", { conversation_id })`. Retries transient errors. */
-  async call(name, request = {}) {
+  /**
+   * Calls a method of carillon.v1.Chat: `call("ListMessages", { conversation_id })`. Retries transient errors.
+   *
+   * @param {string} [generation] the history generation of the request's `seq`; default: that of the processed events.
+   *   If the cluster has another one, a change fails with `HISTORY_CHANGED`, and a message or draft loses `reply_to_seq`
+   */
+  async call(name, request = {}, generation = this.#seenGeneration) {
+    const isChange = CHANGES_AT_SEQ.test(name), isReply = (request.draft ?? request.content)?.reply_to_seq;
+    const headers = generation && (isChange || isReply) && { "carillon-history-generation": generation };
     const { endpoints, callTimeoutMs, stream } = this.#options;
     let deadline = Date.now() + callTimeoutMs;
     const first = this.#at, attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS, extraMs = uploadMs(sizeOf(request));
@@ -296,10 +315,11 @@ export class Chat {
       // A late timer may have passed the deadline, and nodes reject a negative timeout.
       const timeoutMs = Math.max(1, Math.min(attemptMs, deadline - began));
       try {
-        const response = await this.#ask(endpoints[at % endpoints.length], name, request, timeoutMs + extraMs);
+        const response = await this.#ask(endpoints[at % endpoints.length], name, request, timeoutMs + extraMs, headers);
         if (Date.now() - began < ATTEMPT_MS) this.#isSlow = false;
         return response;
       } catch (error) {
+        if (headers && !isChange && error.reason === "HISTORY_CHANGED") return this.call(name, withoutReply(request));
         // The upload does not use up the time of later attempts.
         deadline += Math.min(extraMs, Math.max(0, Date.now() - began - timeoutMs));
         // Without a stream, only calls find a node that responds.
@@ -382,6 +402,7 @@ export class Chat {
   }
 
   async #next() {
+    this.#hasReader = true;
     await this.#commitCursor();
     for (;;) {
       const value = this.#nextEvent();
@@ -396,6 +417,7 @@ export class Chat {
     const cursor = this.#given, inbox = this.#inbox, generation = this.#generation;
     if (cursor === undefined) return;
     this.#given = undefined;
+    this.#seenGeneration = generation;
     await this.#options.saveCursor?.(cursor, generation);
     this.#savedGeneration = generation;
     // The history has changed meanwhile.
@@ -506,7 +528,7 @@ export class Chat {
   }
 
   /** Makes one attempt of a call. */
-  async #ask(endpoint, name, request, timeoutMs) {
+  async #ask(endpoint, name, request, timeoutMs, headers) {
     const token = await this.#token();
     // After another user has signed in, `token` may return theirs. With the name, the node rejects it.
     const whom = { "carillon-user": this.#options.user, ...(token && { authorization: `Bearer ${token}` }) };
@@ -521,7 +543,8 @@ export class Chat {
       abortAfter(timeoutMs);
       answer = await fetch(urlOf(endpoint, name), {
         method: "POST",
-        headers: { "content-type": "application/json", "connect-timeout-ms": String(Math.ceil(timeoutMs)), ...whom },
+        headers: { "content-type": "application/json", "connect-timeout-ms": String(Math.ceil(timeoutMs)), ...whom,
+          ...headers },
         body: said,
         signal: attempt.signal,
       });
@@ -675,6 +698,7 @@ export class Chat {
     const { inbox_head: head = 0, history_generation } = welcome;
     if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
     this.#generation = history_generation || this.#generation;
+    if (!this.#hasReader || !this.#seenGeneration) this.#seenGeneration = this.#generation;
     this.#inbox ??= new Line(this.#options.cursor === "now" ? head : welcome.inbox_cursor ?? 0);
     if (!Number.isInteger(this.#options.cursor)) this.#options.cursor = this.#inbox.position;
     if (head - this.#inbox.position > this.#options.catchUpEntriesMax) {
@@ -694,8 +718,9 @@ export class Chat {
     this.#sendMore();
   }
 
-  /** Drops the positions and the unread events of the old history. Sends and watches stay. */
+  /** Drops the positions and the unread events of the old history. Watches stay, and sends without their replies. */
   #startOver({ history_generation, inbox_cursor = 0 }) {
+    for (const one of this.#sends.values()) one.message = withoutReply(one.message);
     this.#inbox = new Line(inbox_cursor);
     this.#options.cursor = inbox_cursor;
     this.#given = undefined;

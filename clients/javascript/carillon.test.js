@@ -7,7 +7,7 @@ import { Chat, direct, text } from "./carillon.js";
 
 /** The streams of the current test, in the order of their creation. */
 let streams;
-/** Responds to calls: (name, request) => [status, body]. */
+/** Responds to calls: (name, request, headers) => [status, body]. */
 let answer;
 
 class Stream {
@@ -61,8 +61,8 @@ class Stream {
 const entry = seq => ({ inbox_seq: seq, message: { seq } });
 
 globalThis.WebSocket = Stream;
-globalThis.fetch = async (url, { body }) => {
-  const [status, said] = answer(String(url).split("/").at(-1), body instanceof Blob ? body : JSON.parse(body));
+globalThis.fetch = async (url, { body, headers }) => {
+  const [status, said] = answer(String(url).split("/").at(-1), body instanceof Blob ? body : JSON.parse(body), headers);
   return { ok: status === 200, status, json: async () => said };
 };
 
@@ -159,6 +159,47 @@ test("a new history generation is reported, and saved with its cursor once it is
   assert.deepEqual(saved, [[5, "old"]]);
   assert.deepEqual(await entries(chat, 2), [3, 4]);
   assert.deepEqual(saved, [[5, "old"], [2, "new"], [3, "new"]]);
+  chat.close();
+});
+
+/** Responds as a cluster of the generation "new", with the request. */
+const restored = (_, request, headers) => ((headers["carillon-history-generation"] ?? "new") === "new"
+  ? [200, request]
+  : [400, { details: [{ type: "google.rpc.ErrorInfo", debug: { reason: "HISTORY_CHANGED" } }] }]);
+
+test("positions belong to the old history until its change is processed", async () => {
+  const [chat, stream] = await begin();
+  const events = chat[Symbol.asyncIterator](), content = { text: "reply", reply_to_seq: 1 };
+  const send = () => chat.send("team", content).catch(() => {});
+  stream.welcome(0, 0, 256, "old");
+  await events.next();
+  send();
+  answer = () => [503, {}];
+  const retried = assert.rejects(chat.call("DeleteMessage", { seq: 1 }), { reason: "HISTORY_CHANGED" });
+  stream.drop();
+  await until(() => streams[1]?.said.length);
+  streams[1].welcome(0, 0, 256, "new");
+  assert.equal((await events.next()).value.type, "history_changed");
+  answer = restored;
+  await assert.rejects(chat.call("MarkRead", { read_seq: 1 }), { reason: "HISTORY_CHANGED" });
+  await chat.call("ListEdits", { seq: 1 });
+  assert.deepEqual(await chat.call("SendMessage", { content }), { content: { text: "reply" } });
+  assert.deepEqual(await chat.call("UpdateConversationState", { draft: content }), { draft: { text: "reply" } });
+  send();
+  await events.next();
+  await retried;
+  await chat.call("MarkRead", { read_seq: 1 });
+  send();
+  assert.deepEqual(streams[1].sends.map(one => one.content.reply_to_seq), [undefined, undefined, 1]);
+  assert.equal(streams[1].sends[0].client_message_id, stream.sends[0].client_message_id);
+  chat.close();
+});
+
+test("an application that reads no events follows the history generation at once", async () => {
+  const [chat, stream] = await begin({ historyGeneration: "old" });
+  stream.welcome(0, 0, 256, "new");
+  answer = restored;
+  await chat.call("DeleteMessage", { seq: 1 });
   chat.close();
 });
 

@@ -89,7 +89,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
         "durable",
       ),
     async call(method, request) {
-      const response = await call(method, request);
+      const generation = await device.read(async records => records.device.historyGeneration);
+      const response = await call(method, request, generation);
       // The cluster announces no changes of profiles, so the views would keep the old one.
       if (method === "UpdateProfile") await device.fetchProfile(user);
       return response;

@@ -1,7 +1,6 @@
 // The types of clients/javascript/carillon.js, which is this package's connection. The build includes it.
 // @ts-expect-error: the file has no declarations.
 import * as library from "../../javascript/carillon.js";
-import type { Chat } from "./api.ts";
 import type * as contract from "./contract.ts";
 
 /** The error of a call, of the connection, or of the SDK itself. */
@@ -54,8 +53,15 @@ export type ConnectionEvent =
   | { type: "history_changed"; data: { history_generation: string } }
   | { type: "disconnected" | "error"; data: CarillonError };
 
+/** Makes a call. `generation` is the history generation to which a `seq` in the request belongs. */
+export type Call = <Method extends keyof contract.Calls>(
+  method: Method,
+  request: contract.Calls[Method]["request"],
+  generation?: string,
+) => Promise<contract.Calls[Method]["response"]>;
+
 export interface Connection extends AsyncIterable<ConnectionEvent> {
-  call: Chat["call"];
+  call: Call;
   send(
     conversation: string,
     content: contract.Content,

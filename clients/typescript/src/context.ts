@@ -1,5 +1,6 @@
 // What the parts of a chat share.
-import type { Chat, Delivery, Limits, Status } from "./api.ts";
+import type { Delivery, Limits, Status } from "./api.ts";
+import type { Call } from "./connection.ts";
 import type * as contract from "./contract.ts";
 import type { Changes, Records } from "./store/records.ts";
 
@@ -35,7 +36,7 @@ export interface Context {
   readonly user: string;
   readonly limits: Limits;
   readonly status: Status;
-  call: Chat["call"];
+  call: Call;
   read<Result>(work: (records: Records) => Promise<Result>): Promise<Result>;
   /** Runs a transaction, and then signals its changes. */
   write<Result>(work: (records: Records) => Promise<Result>, mode?: "durable"): Promise<Result>;

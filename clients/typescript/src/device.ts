@@ -1,5 +1,5 @@
 // One tab's part of a device: its store, its status, and its turn to lead.
-import type { Chat, ChatOptions, Limits, Status } from "./api.ts";
+import type { ChatOptions, Limits, Status } from "./api.ts";
 import { CarillonError, Connection, randomId, type ConnectionOptions } from "./connection.ts";
 import type { Context, Signal } from "./context.ts";
 import type { DeviceRecord } from "./core/model.ts";
@@ -86,8 +86,8 @@ export class Device implements Context {
     return this.#record.device;
   }
 
-  call: Chat["call"] = (method, request) =>
-    this.#closing ? Promise.reject(closedError()) : this.#calls.call(method, request);
+  call: Context["call"] = (method, request, generation) =>
+    this.#closing ? Promise.reject(closedError()) : this.#calls.call(method, request, generation);
 
   read: Context["read"] = async work => {
     if (this.#closing) throw closedError();

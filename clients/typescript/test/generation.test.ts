@@ -1,5 +1,5 @@
 // A chat whose cluster is rewound. The stream and the calls are simulated.
-import { afterEach, expect, test, vi } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import type { ClientFrame, Message, ServerFrame } from "../src/contract.ts";
 import { memoryStore, openChat, type TimelineSnapshot } from "../src/index.ts";
 import { SimulatedConversation } from "./support/conversation.ts";
@@ -16,10 +16,11 @@ function history(history_generation: string, ...texts: string[]) {
 const texts = ({ items }: TimelineSnapshot) =>
   items.map(item => (item.seq ? item.text : `(${item.text})`)).join();
 
-test("a new history generation replaces the messages, and keeps the unsent ones", async () => {
-  let cluster = history("old", "lost 1", "lost 2");
-  let isUp = true;
-  const { id } = cluster.conversation;
+/** Opens a timeline with two messages. `calls` has the calls that took effect. */
+async function begin() {
+  const node = { cluster: history("old", "lost 1", "lost 2"), isUp: true };
+  const { id } = node.cluster.conversation;
+  const errors: Error[] = [];
   const calls: string[] = [];
   const sent: Message[] = [];
   const streams: Stream[] = [];
@@ -31,7 +32,7 @@ test("a new history generation replaces the messages, and keeps the unsent ones"
     onmessage?: (event: { data: string }) => void;
     constructor() {
       streams.push(this);
-      setTimeout(() => (isUp ? this.onopen : this.onclose)?.());
+      setTimeout(() => (node.isUp ? this.onopen : this.onclose)?.());
     }
     close() {}
     receive(frame: ServerFrame) {
@@ -39,39 +40,90 @@ test("a new history generation replaces the messages, and keeps the unsent ones"
     }
     send(json: string) {
       const { request_id, hello, send }: ClientFrame = JSON.parse(json);
-      const { history_generation, conversation } = cluster;
+      const { history_generation, conversation } = node.cluster;
       const limits = { sends_in_flight_max: 1 };
       if (hello) this.receive({ welcome: { heartbeat_interval_ms: 60_000, limits, history_generation } });
-      if (!send) return;
+      if (!send || !node.isUp) return;
       const { client_message_id, content } = send;
       sent.push(conversation.append({ sender_id: "alice", client_message_id, content }));
       this.receive({ send_ack: { request_id, seq: sent.at(-1)!.seq } });
     }
   }
   vi.stubGlobal("WebSocket", Stream);
-  vi.stubGlobal("fetch", async (url: URL, { body }: { body: string }) => {
-    const { history_generation, conversation } = cluster;
-    calls.push(url.pathname.split("/").at(-1)!);
-    const page = calls.at(-1) === "ListMessages" && conversation.list(JSON.parse(body), 50);
-    return Response.json({ ...page, history_generation });
-  });
+  vi.stubGlobal(
+    "fetch",
+    async (url: URL, { body, headers }: { body: string; headers: Record<string, string> }) => {
+      const { history_generation, conversation } = node.cluster;
+      if (!node.isUp) throw new Error("no network");
+      if ((headers["carillon-history-generation"] ?? history_generation) !== history_generation) {
+        const details = [{ type: "google.rpc.ErrorInfo", debug: { reason: "HISTORY_CHANGED" } }];
+        return Response.json({ details }, { status: 400 });
+      }
+      calls.push(url.pathname.split("/").at(-1)!);
+      const page = calls.at(-1) === "ListMessages" && conversation.list(JSON.parse(body), 50);
+      return Response.json({ ...page, history_generation });
+    },
+  );
 
-  const chat = await openChat({ endpoints: ["http://node"], user: "alice", store: memoryStore() });
+  const onError = (error: Error) => errors.push(error);
+  const chat = await openChat({ endpoints: ["http://node"], user: "alice", store: memoryStore(), onError });
   const timeline = chat.timeline(id);
-  const close = timeline.subscribe(() => {});
+  onTestFinished(timeline.subscribe(() => {}));
+  onTestFinished(chat.close);
   await until(timeline, snapshot => texts(snapshot) === "lost 1,lost 2");
-  isUp = false;
-  streams.at(-1)!.receive({ disconnect: { reason: "HISTORY_CHANGED" } });
+  const receive = (frame: ServerFrame) => streams.at(-1)!.receive(frame);
+  return { node, chat, timeline, calls, sent, errors, receive };
+}
+
+test("a new history generation replaces the messages, and keeps the unsent ones", async () => {
+  const { node, chat, timeline, calls, sent, receive } = await begin();
+  node.isUp = false;
+  receive({ disconnect: { reason: "HISTORY_CHANGED" } });
   await until(chat.status, ({ state }) => state === "offline");
   await timeline.delete(2);
   await timeline.markRead();
   await timeline.send("unsent", { replyTo: 1 });
 
-  cluster = history("new", "new 1", "new 2", "new 3");
-  isUp = true;
+  node.cluster = history("new", "new 1", "new 2", "new 3");
+  node.isUp = true;
   await until(timeline, snapshot => texts(snapshot) === "new 1,new 2,new 3,unsent");
   expect(sent.map(message => message.content)).toEqual([{ text: "unsent" }]);
   expect(calls.filter(name => ["DeleteMessage", "MarkRead"].includes(name))).toEqual([]);
-  close();
-  await chat.close();
+});
+
+test("a change that reaches a new history before the stream does is dropped without an error", async () => {
+  const { node, chat, timeline, calls, errors } = await begin();
+  node.isUp = false;
+  await timeline.edit(2, "edited");
+  await until(timeline, snapshot => texts(snapshot) === "lost 1,edited");
+  node.cluster = history("new", "new 1", "new 2");
+  node.isUp = true;
+  await until(timeline, snapshot => texts(snapshot) === "lost 1,lost 2");
+  await expect(chat.call("PinMessage", { seq: 1 })).rejects.toMatchObject({ reason: "HISTORY_CHANGED" });
+  expect(calls).not.toContain("EditMessage");
+  expect(errors).toEqual([]);
+});
+
+test("a reply in flight becomes an ordinary message in a new history", async () => {
+  const { node, timeline, sent, receive } = await begin();
+  node.isUp = false;
+  await timeline.send("reply", { replyTo: 1 });
+  await until(timeline, ({ items }) => items.at(-1)!.delivery.state === "sending");
+  node.cluster = history("new", "new 1");
+  node.isUp = true;
+  receive({ disconnect: { reason: "HISTORY_CHANGED" } });
+  await until(timeline, snapshot => texts(snapshot).startsWith("new 1,reply"));
+  for (const { content } of sent) expect(content).toEqual({ text: "reply" });
+});
+
+test("a message shows at a position that was hidden before the cluster lost it", async () => {
+  const { node, timeline, receive } = await begin();
+  const { conversation } = node.cluster;
+  const conversation_id = conversation.id;
+  receive({ inbox_entry: { inbox_seq: 1, state: { conversation_id, hidden_through_seq: 5, last_seq: 5 } } });
+  await until(timeline, snapshot => texts(snapshot) === "");
+  conversation.entries.length = 0;
+  receive({ inbox_entry: { inbox_seq: 2, state: { conversation_id } } });
+  receive({ inbox_entry: { inbox_seq: 3, message: conversation.append({ content: { text: "new 1" } }) } });
+  await until(timeline, snapshot => texts(snapshot) === "new 1");
 });

@@ -12,13 +12,17 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
+use carillon_proto::errors::Reason;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 
 use crate::backoff::Backoff;
+use crate::cursor::Cursor;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
+use crate::history::{is_change_at_seq, reply_to_seq};
 use crate::transport::{Progress, Transport};
 
 /// Maximum size of a response in bytes. A page has at most 1 MiB of messages, so this leaves enough
@@ -33,6 +37,8 @@ pub struct Caller {
     endpoints: Arc<Endpoints>,
     /// The metadata that identifies the caller in every call.
     identity: Option<(&'static str, MetadataValue<Ascii>)>,
+    /// The cursor of the session, if there is one. It knows the application's history generation.
+    cursor: Option<Arc<Cursor>>,
     /// Time limit for all attempts of one call together.
     call_timeout: Duration,
     /// Time limit for one attempt. After it, the next endpoint is tried.
@@ -58,6 +64,7 @@ impl Caller {
         Ok(Self {
             endpoints,
             identity,
+            cursor: None,
             call_timeout,
             attempt_timeout,
         })
@@ -67,6 +74,21 @@ impl Caller {
     pub(crate) fn with_identity(&self, key: &'static str, name: &str) -> Result<Self, ClientError> {
         let (endpoints, identity) = (self.endpoints.clone(), Some((key, name)));
         Self::new(endpoints, identity, self.call_timeout, self.attempt_timeout)
+    }
+
+    /// Returns a caller whose requests name positions of the session with this cursor.
+    pub(crate) fn with_cursor(self, cursor: Arc<Cursor>) -> Self {
+        Self {
+            cursor: Some(cursor),
+            ..self
+        }
+    }
+
+    /// Returns the history generation of the application's positions, if it is known.
+    fn generation(&self) -> Option<MetadataValue<Ascii>> {
+        let generation = self.cursor.as_ref()?.seen_generation();
+        let value = MetadataValue::<Ascii>::try_from(generation.as_str()).ok();
+        value.filter(|_| !generation.is_empty())
     }
 
     pub(crate) fn endpoints(&self) -> &Arc<Endpoints> {
@@ -84,17 +106,22 @@ impl Caller {
     }
 
     /// Calls `rpc` until it succeeds, is rejected, or reaches the call's deadline.
+    ///
+    /// All attempts of a request that names a `seq` have the same history generation. If the cluster
+    /// has another one, a change fails, and a reply is sent again as an ordinary message.
     pub(crate) async fn call<Req, Resp, F, Fut>(
         &self,
         what: &'static str,
-        request: Req,
+        mut request: Req,
         rpc: F,
     ) -> Result<Resp, ClientError>
     where
-        Req: Clone + prost::Message,
+        Req: Clone + prost::Message + 'static,
         F: Fn(Transport, Request<Req>) -> Fut,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
+        let names_seq = is_change_at_seq(&request) || reply_to_seq(&mut request).is_some();
+        let mut generation = if names_seq { self.generation() } else { None };
         let began_at = Instant::now();
         let mut deadline = began_at + self.call_timeout;
         let mut backoff = Backoff::default();
@@ -107,8 +134,13 @@ impl Caller {
             let this_try = left.min(self.attempt_timeout) + upload_time;
             let transport = self.endpoints.transport(index);
             let progress = transport.response.clone();
-            let request = self.request(request.clone(), this_try)?;
-            let response = pin!(rpc(transport, request));
+            let mut attempt = self.request(request.clone(), this_try)?;
+            if let Some(generation) = &generation {
+                attempt
+                    .metadata_mut()
+                    .insert(HISTORY_GENERATION_METADATA_KEY, generation.clone());
+            }
+            let response = pin!(rpc(transport, attempt));
             let answer = self.receive(response, this_try, &progress).await;
             // The upload does not use up the time of later attempts.
             deadline += due_at.elapsed().min(upload_time);
@@ -119,7 +151,15 @@ impl Caller {
                 }
                 Some(Err(status)) => {
                     let Some(delay) = retry_delay(&status) else {
-                        return Err(ClientError::from_status(&status));
+                        let error = ClientError::from_status(&status);
+                        if error.reason() == Some(Reason::HistoryChanged.name())
+                            && let Some(seq) = reply_to_seq(&mut request)
+                        {
+                            *seq = 0;
+                            generation = None;
+                            continue;
+                        }
+                        return Err(error);
                     };
                     // The server or the channel may have reached the time limit of this attempt.
                     let failure = (!is_out_of_time(&status)).then(|| describe(&status));

@@ -240,9 +240,9 @@ impl ClientBuilder {
     fn spawn(self, start: Start, connection: Option<Connection>, position: u64) -> Client {
         let (identity, cursor) = (start.identity, start.cursor);
         let endpoints = start.caller.endpoints().clone();
-        let api = Api::new(start.caller);
         cursor.begin_at(position);
         let cursor = Arc::new(cursor);
+        let api = Api::new(start.caller.with_cursor(cursor.clone()));
         let (commands, command_queue) = mpsc::channel(SENDS_IN_FLIGHT_MAX);
         let (events, event_queue) = mpsc::channel(self.event_queue);
         let ended = Arc::new(OnceLock::new());
@@ -265,6 +265,7 @@ impl ClientBuilder {
             permits: Arc::new(Semaphore::new(self.in_flight_max)),
             send_timeout: self.send_timeout,
             ended,
+            cursor: cursor.clone(),
             events: Mutex::new(Some(Events::new(event_queue, cursor))),
         }))
     }
@@ -372,6 +373,7 @@ struct Shared {
     permits: Arc<Semaphore>,
     send_timeout: Duration,
     ended: Arc<OnceLock<ClientError>>,
+    cursor: Arc<Cursor>,
     events: Mutex<Option<Events>>,
 }
 
@@ -417,6 +419,7 @@ impl Client {
     /// Returns the events of this session. Only the first call returns them; later calls return
     /// `None`.
     pub fn events(&self) -> Option<Events> {
+        self.0.cursor.add_reader();
         self.0.events.lock().take()
     }
 
@@ -511,6 +514,7 @@ impl Client {
         expiry: Option<v1::Expiry>,
         first_attempt_ms: i64,
     ) -> Result<PendingSend, ClientError> {
+        let generation = self.0.cursor.seen_generation();
         let deadline = Instant::now() + self.0.send_timeout;
         let permit = timeout_at(deadline, self.0.permits.clone().acquire_owned())
             .await
@@ -532,7 +536,7 @@ impl Client {
         };
         self.0
             .commands
-            .send(Command::Send(message))
+            .send(Command::Send(message, generation))
             .await
             .map_err(|_| end_of(&self.0.ended))?;
         Ok(PendingSend {

@@ -167,6 +167,16 @@ struct Position {
     generation: String,
     is_generation_saved: bool,
     processed: u64,
+    /// The history generation of the last stream; empty before the first.
+    stream_generation: String,
+    /// Whether the application has taken the events.
+    has_reader: bool,
+}
+
+impl std::fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cursor").finish_non_exhaustive()
+    }
 }
 
 impl Cursor {
@@ -177,6 +187,8 @@ impl Cursor {
             generation: store.load_generation()?,
             is_generation_saved: true,
             processed: stored.unwrap_or(0),
+            stream_generation: String::new(),
+            has_reader: false,
         });
         Ok((Self { store, position }, stored))
     }
@@ -197,6 +209,27 @@ impl Cursor {
         self.position.lock().generation.clone()
     }
 
+    /// Returns the history generation of the positions that the application names. That is the
+    /// cursor's, or the stream's for an application without events, whose cursor never moves.
+    pub(crate) fn seen_generation(&self) -> String {
+        let position = self.position.lock();
+        if position.has_reader || position.stream_generation.is_empty() {
+            position.generation.clone()
+        } else {
+            position.stream_generation.clone()
+        }
+    }
+
+    /// Records that the application has taken the events.
+    pub(crate) fn add_reader(&self) {
+        self.position.lock().has_reader = true;
+    }
+
+    /// Records the history generation of a new stream.
+    pub(crate) fn set_stream_generation(&self, generation: String) {
+        self.position.lock().stream_generation = generation;
+    }
+
     /// Starts at the server's cursor, if the store had none.
     pub(crate) fn begin_at(&self, cursor: u64) {
         let mut position = self.position.lock();
@@ -212,11 +245,10 @@ impl Cursor {
 
     /// Moves to the beginning of another generation. The next [`Cursor::advance`] saves it.
     pub(crate) fn restart(&self, generation: String) {
-        *self.position.lock() = Position {
-            generation,
-            is_generation_saved: false,
-            processed: 0,
-        };
+        let mut position = self.position.lock();
+        position.generation = generation;
+        position.is_generation_saved = false;
+        position.processed = 0;
     }
 
     /// Records that the application has processed all entries through `cursor`.

@@ -30,7 +30,8 @@ pub enum Event {
     /// contact request and its acceptance arrive at both users as [`Event::Message`].
     Contact(InboxEntry),
     /// The current end of a large group's timeline. Messages of large groups are in no inbox; read
-    /// earlier ones with [`crate::Api::list_messages`]. Arrives once for each group and session.
+    /// earlier ones with [`crate::Api::list_messages`]. Arrives once for each group and session,
+    /// and again in place of missed entries if the cold tier has lost some of them.
     TimelineHead(TimelineHead),
     /// The next timeline entry of a large group. The entries arrive once each, in the order of
     /// `seq`, and do not move the cursor. After a reconnect, or if the application is slow,
@@ -73,7 +74,10 @@ pub enum Event {
     /// The cluster may have lost data, for example in a restore from a backup, and may use its
     /// positions again. Drop all messages, rows, revisions and tokens that you have read, and read
     /// them again. All earlier events belong to the old history, and all later ones to the new one.
-    /// Unacknowledged sends are kept and sent again.
+    /// Unacknowledged sends are kept and sent again, without their `reply_to_seq`.
+    ///
+    /// Until this event is processed, changes at a `seq` fail with the reason `HISTORY_CHANGED`,
+    /// and new replies become ordinary messages. Call [`Events::commit`] before you use a new `seq`.
     HistoryChanged {
         /// The new history generation. The cursor store gets it once this event is processed.
         history_generation: String,

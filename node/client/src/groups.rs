@@ -3,10 +3,11 @@
 //! skipped are read as pages, which leave out unlisted entries and hidden messages.
 //!
 //! The session's task owns the state. Invariant: for each group, all entries through `delivered`
-//! were delivered, are ready, or were left out of a page.
+//! were delivered, are ready, were left out of a page, or precede a `TimelineHead`.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use carillon_proto::errors::Reason;
 use carillon_proto::v1;
 
 use crate::error::ClientError;
@@ -47,6 +48,8 @@ impl Gap {
 pub(crate) struct Groups {
     groups: BTreeMap<String, Group>,
     ready: VecDeque<Event>,
+    /// The group whose read has failed last. The groups after it go first.
+    failed: String,
 }
 
 impl Groups {
@@ -104,8 +107,9 @@ impl Groups {
         let room = READY_MAX
             .checked_sub(self.ready.len())
             .filter(|room| *room > 0)?;
-        let mut groups = self.groups.iter();
-        let (id, group) = groups.find(|(_, group)| group.delivered < group.exists)?;
+        let groups = self.groups.iter();
+        let behind = groups.filter(|(_, group)| group.delivered < group.exists);
+        let (id, group) = behind.min_by_key(|(id, _)| **id <= self.failed)?;
         Some(Gap {
             group: id.clone(),
             after: group.delivered,
@@ -145,8 +149,19 @@ impl Groups {
                 self.groups.remove(id);
                 true
             }
+            // No retry helps. The application gets this error when it lists the earlier messages.
+            Err(error) if error.reason() == Some(Reason::SegmentLost.name()) => {
+                tracing::warn!(%error, conversation = id, "skipped lost messages of a group");
+                group.delivered = group.delivered.max(gap.through);
+                self.ready.push_back(Event::TimelineHead(v1::TimelineHead {
+                    conversation_id: id.to_owned(),
+                    last_seq: group.delivered,
+                }));
+                true
+            }
             Err(error) => {
                 tracing::debug!(%error, conversation = id, "cannot read group timeline; will retry");
+                self.failed.clone_from(&gap.group);
                 false
             }
         }
@@ -230,6 +245,36 @@ mod tests {
         }
         groups.add(message(901));
         assert_eq!(delivered(&mut groups), [901]);
+    }
+
+    #[test]
+    fn failed_read_blocks_no_other_group_and_lost_messages_are_skipped() {
+        let mut groups = Groups::default();
+        for last_seq in [0, 9] {
+            groups.head(head(last_seq));
+            groups.head(v1::TimelineHead {
+                conversation_id: "zoo".into(),
+                last_seq,
+            });
+        }
+        assert!(delivered(&mut groups).is_empty());
+        for expected in ["team", "zoo"] {
+            let gap = groups.missing().expect("both have a gap");
+            assert_eq!(gap.group, expected);
+            assert!(!groups.read(&gap, Err(ClientError::Closed)));
+        }
+        let lost = ClientError::from_api_error(crate::ApiError {
+            code: Reason::SegmentLost.code(),
+            reason: Reason::SegmentLost.name().to_owned(),
+            message: String::new(),
+            metadata: BTreeMap::new(),
+            retry_delay: None,
+        });
+        let gap = groups.missing().expect("both have a gap");
+        assert!(groups.read(&gap, Err(lost)));
+        assert!(matches!(groups.next(), Some(Event::TimelineHead(head)) if head.last_seq == 9));
+        groups.add(message(10));
+        assert_eq!(delivered(&mut groups), [10]);
     }
 
     #[test]

@@ -164,6 +164,13 @@ impl PendingSends {
         }
     }
 
+    /// Makes all replies ordinary messages, because their `seq` may name another message now.
+    pub(crate) fn drop_replies(&mut self) {
+        for entry in self.entries.values_mut() {
+            entry.message.content.reply_to_seq = 0;
+        }
+    }
+
     /// Processes an acknowledgement. Ignores it if the send has already timed out.
     pub(crate) fn acknowledged(&mut self, sent: &v1::SendAck) {
         let was_deferred = self.deferred.contains(&sent.request_id);

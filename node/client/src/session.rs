@@ -47,7 +47,8 @@ const SESSION_EVENTS_MAX: usize = 8;
 
 /// A request from the application to the session.
 pub(crate) enum Command {
-    Send(OutgoingMessage),
+    /// A message, and the history generation of its `reply_to_seq`.
+    Send(OutgoingMessage, String),
     EphemeralEvent(v1::EphemeralEvent),
     Watch(Change, Option<WatchReply>),
     Close(oneshot::Sender<()>),
@@ -187,7 +188,10 @@ impl Session {
                 // All branches are cancel-safe: queues, timers, and futures that stay in `self`.
                 incoming = self.link.next() => self.incoming(incoming),
                 command = self.parts.commands.recv() => match command {
-                    Some(Command::Send(message)) => {
+                    Some(Command::Send(mut message, generation)) => {
+                        if is_other_generation(&generation, &self.generation) {
+                            message.content.reply_to_seq = 0;
+                        }
                         self.pending.add(message);
                         Ok(())
                     }
@@ -501,16 +505,18 @@ impl Session {
     }
 
     /// Takes the history generation of a new stream. After a change, drops all positions and all
-    /// waiting events. Sends and watches stay.
+    /// waiting events. Watches stay, and sends without their replies.
     fn check_generation(&mut self, welcome: &v1::Welcome) {
         let generation = &welcome.history_generation;
         if generation.is_empty() || *generation == self.generation {
             return;
         }
+        self.parts.cursor.set_stream_generation(generation.clone());
         if std::mem::replace(&mut self.generation, generation.clone()).is_empty() {
             self.parts.cursor.adopt(generation.clone());
             return;
         }
+        self.pending.drop_replies();
         self.inbox = Inbox::new(welcome.inbox_cursor);
         self.acked = 0;
         self.sync = None;
@@ -684,7 +690,7 @@ impl Session {
         self.parts.commands.close();
         while let Some(command) = self.parts.commands.recv().await {
             match command {
-                Command::Send(message) => {
+                Command::Send(message, _) => {
                     drop(message.permit);
                     let _ = message.reply.send(Err(error.clone()));
                 }

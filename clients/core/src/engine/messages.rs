@@ -1,5 +1,7 @@
 //! How messages get into the store, and leave it.
 
+use std::cmp::Ordering;
+
 use carillon_proto::v1;
 use carillon_proto::v1::deletion::Reason;
 use carillon_proto::v1::system_message::Change;
@@ -128,12 +130,15 @@ impl Engine {
 
     pub(super) fn hide_through(&mut self, id: &str, seq: u64) -> Result<()> {
         let mut record = self.store.timeline(id)?;
-        if seq > record.hidden_through_seq {
-            record.hidden_through_seq = seq;
-            self.store.save_timeline(id, record)?;
-            self.set_first_seq(id, record.first_seq)?;
-        }
-        Ok(())
+        let first_seq = match seq.cmp(&record.hidden_through_seq) {
+            Ordering::Equal => return Ok(()),
+            Ordering::Greater => record.first_seq,
+            // The cluster has lost the end of the conversation, and uses its positions again.
+            Ordering::Less => seq + 1,
+        };
+        record.hidden_through_seq = seq;
+        self.store.save_timeline(id, record)?;
+        self.set_first_seq(id, first_seq)
     }
 
     /// Records the first entry that the user can see, and drops the older ones.

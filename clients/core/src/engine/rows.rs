@@ -248,9 +248,7 @@ impl Engine {
     /// Stores a row, and tells the views and the conversation's messages.
     pub(super) fn save_row(&mut self, row: StoredRow) -> Result<()> {
         let id = row.summary.conversation_id.clone();
-        if row.state.hidden_through_seq > 0 {
-            self.hide_through(&id, row.state.hidden_through_seq)?;
-        }
+        self.hide_through(&id, row.state.hidden_through_seq)?;
         if !row.state.hidden {
             self.entry_exists(&id, row.state.last_seq);
         }
@@ -289,7 +287,8 @@ impl Engine {
                 let old = std::mem::replace(&mut row.state, (**state).clone());
                 if state.large {
                     (row.state.unread, row.state.mentions) = (old.unread, old.mentions);
-                    row.state.last_seq = old.last_seq.max(state.last_seq);
+                    // The entry may name a lost end. No listed row could replace that.
+                    row.state.last_seq = old.last_seq;
                 }
                 !state.large
                     && (old.hidden, old.hidden_through_seq)

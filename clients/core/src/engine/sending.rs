@@ -251,8 +251,11 @@ impl Engine {
             return Ok(());
         }
         let Some(outgoing) = pending.outgoing() else {
-            let id = pending.entry.conversation.clone();
-            self.report(&id, Some(error));
+            // The unsent changes of a lost history end without an error.
+            if error.reason != "HISTORY_CHANGED" {
+                let id = pending.entry.conversation.clone();
+                self.report(&id, Some(error));
+            }
             return self.remove_entry(position);
         };
         let (after_seq, has_file) = (outgoing.after_seq, outgoing.file.is_some());

@@ -145,8 +145,14 @@ impl Context {
             {
                 return Err(error.into());
             }
+            let is_last = matches!(event, Event::HistoryChanged { .. });
             let permit = permits.clone().acquire_owned().await.ok();
             (self.deliver)(Input::Event(session, Box::new(event)), permit);
+            if is_last {
+                // The engine ends this session. Until then its requests name old positions, and the
+                // client treats them as old only while this event is not confirmed.
+                std::future::pending::<()>().await;
+            }
         }
         Ok(())
     }

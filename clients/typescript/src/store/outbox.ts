@@ -29,11 +29,28 @@ function check(change: Change) {
     throw invalid("TOO_LARGE", `a draft has at most ${DRAFT_BYTES_MAX} bytes`);
 }
 
-/** Adds a change, or fails with `OUTBOX_FULL`. A conversation always has room for one draft and read position. */
-export async function enqueue(records: Records, conversation: string, change: Change, entriesMax: number) {
+/** Removes the position from a change of a lost history. Returns whether the change still has a meaning. */
+function dropPosition(change: Change) {
+  if ("seq" in change) return false;
+  delete (change.kind === "send" ? change.content : change.update.draft)?.reply_to_seq;
+  return true;
+}
+
+/**
+ * Adds a change, or fails with `OUTBOX_FULL`. A conversation always has room for one draft and read position.
+ * `generation` is the history generation of the change's position; default: the store's.
+ */
+export async function enqueue(
+  records: Records,
+  conversation: string,
+  change: Change,
+  entriesMax: number,
+  generation?: string,
+) {
   check(change);
   // IndexedDB stores more than JSON. Such an entry could never be sent, and would block the later ones.
   change = JSON.parse(JSON.stringify(change));
+  if (!records.acceptsGeneration(generation) && !dropPosition(change)) return;
   if (change.kind === "read" || change.kind === "draft") {
     const previous = (await records.outbox(conversation)).find(entry => entry.kind === change.kind);
     if (previous?.kind === "read" && change.kind === "read" && previous.seq >= change.seq) return;
@@ -70,9 +87,7 @@ export async function discard(records: Records, conversation: string, id: string
 export async function dropPositions(records: Records) {
   for (const entry of await records.outbox()) {
     records.deleteOutboxEntry(entry, true);
-    if ("seq" in entry) continue;
-    delete (entry.kind === "send" ? entry.content : entry.update.draft)?.reply_to_seq;
     // In its new place, no late response from the old history finds the entry.
-    records.putOutboxEntry(entry, true);
+    if (dropPosition(entry)) records.putOutboxEntry(entry, true);
   }
 }

@@ -8,7 +8,15 @@ import {
 } from "../connection.ts";
 import type { Context, PlainStatus, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
-import { changeHistory, KEPT_MESSAGES, prune, sizeOf, storeDelivery, storeUpdate } from "../store/history.ts";
+import {
+  changeHistory,
+  historyOf,
+  KEPT_MESSAGES,
+  prune,
+  sizeOf,
+  storeDelivery,
+  storeUpdate,
+} from "../store/history.ts";
 import { dropPositions } from "../store/outbox.ts";
 import { noChanges, type Records } from "../store/records.ts";
 import { isRejection, pause, serial } from "../tasks.ts";
@@ -261,8 +269,14 @@ export class Leader {
   }
 
   async #storeInboxEntry(records: Records, entry: contract.InboxEntry) {
-    const { conversation_id: id = "", hidden_through_seq: seq } = entry.state ?? {};
-    if (seq) await changeHistory(records, id, history => (history.hiddenThroughSeq = seq));
+    const { conversation_id: id = "", hidden_through_seq: seq = 0 } = entry.state ?? {};
+    if (id && seq !== (await historyOf(records, id)).hiddenThroughSeq) {
+      await changeHistory(records, id, history => {
+        // It moves back if the cluster has lost the end of the conversation.
+        if (seq < history.hiddenThroughSeq) history.firstSeq = 1;
+        history.hiddenThroughSeq = seq;
+      });
+    }
     if (entry.message) await storeDelivery(records, entry.message);
     records.device.cursor = entry.inbox_seq;
     return applyInboxEntry(records, entry);

@@ -1,5 +1,5 @@
 // Sends the outbox: one entry at a time in each conversation, several conversations in parallel.
-import { CarillonError, retryMs, type Connection } from "../connection.ts";
+import { CarillonError, retryMs, type Call, type Connection } from "../connection.ts";
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { revisionOf } from "../core/messages.ts";
@@ -98,12 +98,18 @@ export class Sender {
     this.#running.set(id, running);
     for (let tried = 1; this.#isOnline && !signal.aborted; tried++) {
       try {
-        const entries = (await context.read(records => records.outbox(id))).filter(entry => !entry.rejection);
+        // One transaction changes both, so the entries' positions belong to this generation.
+        const [outbox, generation] = await context.read(
+          async records => [await records.outbox(id), records.device.historyGeneration] as const,
+        );
+        const entries = outbox.filter(entry => !entry.rejection);
         const entry = (running.entry = entries[0]);
         if (!entry) return;
         if (entry.kind === "draft" && entries.length === 1) await pause(DRAFT_DELAY_MS, signal);
         if (signal.aborted) break;
-        return await this.#attempt(entry, signal).catch(error => this.#onError(entry, error, tried));
+        return await this.#attempt(entry, generation, signal).catch(error =>
+          this.#onError(entry, error, tried),
+        );
       } catch (error) {
         if (!(error instanceof CarillonError)) context.report(error);
         await pause(Math.max(retryMs(tried), (error as CarillonError).retryDelayMs ?? 0), signal);
@@ -137,6 +143,7 @@ export class Sender {
   async #onError(entry: OutboxEntry, error: unknown, tried: number) {
     if (!this.#isRejection(error)) throw error;
     const { reason, message } = error;
+    if (reason === "HISTORY_CHANGED") return void (await this.#finish(entry));
     // The user's list has a conversation only a moment after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
     if (isUnlisted && tried < ATTEMPTS_MAX) throw error;
@@ -153,8 +160,9 @@ export class Sender {
       this.#context.report(error);
   }
 
-  async #attempt(entry: OutboxEntry, signal: AbortSignal): Promise<void> {
-    const { call, read } = this.#context;
+  async #attempt(entry: OutboxEntry, generation: string | undefined, signal: AbortSignal): Promise<void> {
+    const { read } = this.#context;
+    const call: Call = (method, request) => this.#context.call(method, request, generation);
     const conversation_id = entry.conversation;
     if (entry.kind === "send") return this.#send(entry, signal);
     if (entry.kind === "read") {

@@ -54,8 +54,9 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   #members: MemberActivity;
   /** The history generation of the last snapshot. */
   #generation: string | undefined;
-  /** Keeps the order of writes, although files take time to read. */
-  readonly #inOrder = serial();
+  /** That generation at the time when the application asked for the running write. */
+  #writeGeneration: string | undefined;
+  readonly #writes = serial();
   #position: Position;
   /** What the application has asked of the window since the last snapshot began. */
   #moves: ((position: Position) => Position)[] = [];
@@ -139,8 +140,18 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     }
   }
 
+  /** Keeps the order of writes, although files take time to read. */
+  #inOrder<Result>(write: () => Promise<Result>) {
+    // The snapshot of a closed view does not follow the store.
+    const generation = this.isOpen ? this.#generation : undefined;
+    return this.#writes(() => {
+      this.#writeGeneration = generation;
+      return write();
+    });
+  }
+
   #enqueue(records: Records, change: Change) {
-    return enqueue(records, this.id, change, this.context.limits.outboxEntriesMax);
+    return enqueue(records, this.id, change, this.context.limits.outboxEntriesMax, this.#writeGeneration);
   }
 
   #write(work: (records: Records) => Promise<void>) {

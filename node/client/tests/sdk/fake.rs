@@ -138,6 +138,15 @@ impl FakeCluster {
             .collect()
     }
 
+    /// Returns the `reply_to_seq` of each message of a conversation, in order.
+    pub fn replies(&self, conversation: &str) -> Vec<u64> {
+        let state = self.state.lock();
+        let messages = state.timelines.get(conversation).into_iter().flatten();
+        messages
+            .map(|m| m.content().map_or(0, |content| content.reply_to_seq))
+            .collect()
+    }
+
     /// Stores a message as if `sender` had sent it.
     pub fn post(&self, sender: &str, conversation: &str, id: &str) {
         let mut state = self.state.lock();

@@ -395,6 +395,45 @@ async fn history_change_is_reported_until_application_has_processed_it() {
 }
 
 #[tokio::test]
+async fn positions_are_of_old_history_until_application_has_processed_change() {
+    let cluster = FakeCluster::start(1).await;
+    let (bob, mut events) = connect(&cluster, "bob").await;
+    let reply = || v1::Content {
+        reply_to_seq: 1,
+        ..text("reply")
+    };
+    cluster.faults(|faults| faults.acks_lost = 1);
+    let pending = bob.start_send(CONVERSATION, "pending", reply()).await;
+    let stored = async {
+        while cluster.replies(CONVERSATION).is_empty() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(SOON, stored).await.expect("stored in time");
+    cluster.rewind();
+    cluster.disconnect("bob", v1::disconnect::Reason::HistoryChanged, 0);
+    pending.expect("queued").await.expect("sent again");
+    while !matches!(next(&mut events).await, Event::HistoryChanged { .. }) {}
+
+    let deleted = bob.delete_message(CONVERSATION, 1).await;
+    assert_eq!(deleted.expect_err("old").reason(), Some("HISTORY_CHANGED"));
+    // The fake has no messages to edit or delete.
+    let read = bob.list_edits(CONVERSATION, 1).await;
+    assert_eq!(read.expect_err("none").reason(), Some("MESSAGE_NOT_FOUND"));
+    bob.send(CONVERSATION, reply()).await.expect("sent");
+    bob.api().send(CONVERSATION, reply()).await.expect("sent");
+
+    events.commit();
+    let deleted = bob.delete_message(CONVERSATION, 1).await;
+    assert_eq!(
+        deleted.expect_err("none").reason(),
+        Some("MESSAGE_NOT_FOUND")
+    );
+    bob.send(CONVERSATION, reply()).await.expect("sent");
+    assert_eq!(cluster.replies(CONVERSATION), [0, 0, 0, 1]);
+}
+
+#[tokio::test]
 async fn cursor_of_another_cluster_ends_session() {
     let cluster = FakeCluster::start(1).await;
     let bob = builder(&cluster, "bob")

@@ -29,6 +29,8 @@ pub(super) struct Cluster {
     pub(super) revisions: Vec<v1::Message>,
     pub(super) hidden: BTreeSet<u64>,
     pub(super) read_seq: u64,
+    /// Whether calls reach a restored cluster, of which the stream has not told yet.
+    pub(super) is_restored: bool,
     /// Changes are known only from this revision on.
     pub(super) oldest_revision: u64,
 }
@@ -141,6 +143,9 @@ impl Cluster {
                 action: Action::Send(outgoing),
                 ..
             } => Response::Sent(self.send(outgoing.request)?),
+            Request::Outbox { .. } if self.is_restored => {
+                return Err(Error::new("HISTORY_CHANGED", "another generation"));
+            }
             Request::Outbox {
                 action: Action::MarkRead { seq },
                 ..

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
 
-use self::cluster::{Cluster, RETRY_AGE_MAX_MS};
+use self::cluster::{Cluster, RETRY_AGE_MAX_MS, TEAM};
 use self::device::{Device, TIMELINE};
 use super::Scroll;
 use crate::model::Delivery;
@@ -323,4 +323,35 @@ fn device_reads_again_and_keeps_unsent_messages_when_history_changes() {
         let stored = run.cluster.entries[10].content().expect("a content");
         assert_eq!(stored.reply_to_seq, 0);
     }
+}
+
+#[test]
+fn change_is_dropped_without_error_when_cluster_has_another_history() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::new(0, directory.path());
+    let content = run.content("lost");
+    run.cluster.append("bob", "m", Body::Content(content));
+    run.settle();
+    run.cluster.is_restored = true;
+    run.device()
+        .turn(|engine| engine.mark_read(TIMELINE))
+        .expect("accepted");
+    run.settle();
+    assert_eq!(run.device().state.read_seq, 0);
+    assert_eq!(run.device().state.error, None);
+}
+
+#[test]
+fn messages_show_when_hidden_position_moves_back() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::new(0, directory.path());
+    let content = run.content("kept");
+    run.cluster.append("bob", "m", Body::Content(content));
+    run.settle();
+    run.device()
+        .turn(|engine| engine.hide_through(TEAM, 5))
+        .expect("stored");
+    let content = run.content("new");
+    run.cluster.append("bob", "m", Body::Content(content));
+    run.check_outcome();
 }

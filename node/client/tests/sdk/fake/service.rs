@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use carillon_client::proto as v1;
-use carillon_proto::USER_METADATA_KEY;
+use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
 use futures_util::Stream;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -37,6 +37,11 @@ impl FakeNode {
         self.check_up()?;
         if take(&mut self.state.lock().faults.calls_unavailable) {
             return Err(Status::unavailable("requested by the test"));
+        }
+        let generation = self.state.lock().generation.to_string();
+        let given = request.metadata().get(HISTORY_GENERATION_METADATA_KEY);
+        if given.is_some_and(|given| given.as_bytes() != generation.as_bytes()) {
+            return Err(reject(Code::FailedPrecondition, "HISTORY_CHANGED"));
         }
         let user = request.metadata().get(USER_METADATA_KEY);
         user.and_then(|user| user.to_str().ok())
