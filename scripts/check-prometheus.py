@@ -63,9 +63,11 @@ def start_prometheus(program, nodes, work):
     targets = [
         {"targets": [node["http_address"]], "labels": {"namespace": "test", "pod": f"node-{node['node_id']}"}} for node in nodes
     ]
+    # Alerts fire after a second instead of minutes.
+    (work / "alerts.yaml").write_text(re.sub(r"\bfor: \d+[smh]\b", "for: 1s", (FILES / "alerts.yaml").read_text()))
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-        "rule_files": [str(FILES / "alerts.yaml")],
+        "rule_files": [str(work / "alerts.yaml")],
         "scrape_configs": [{"job_name": "demo", "static_configs": targets}],
     }
     (work / "prometheus.yaml").write_text(json.dumps(config))
@@ -119,10 +121,10 @@ def check(carillon, nodes):
     *majority, last = nodes
     for node in majority:
         os.kill(node["pid"], signal.SIGKILL)
-    expect('ALERTS{alertname="CarillonShardUnavailable", severity="critical"}')
-    expect('ALERTS{alertname="CarillonNodeDown"}')
+    expect('ALERTS{alertname="CarillonShardUnavailable", severity="critical", alertstate="firing"}')
+    expect('ALERTS{alertname="CarillonNodeDown", alertstate="firing"}')
     os.kill(last["pid"], signal.SIGKILL)
-    expect('ALERTS{alertname="CarillonClusterDown"}')
+    expect('ALERTS{alertname="CarillonClusterDown", alertstate="firing"}')
     for group in api("rules")["groups"]:
         for rule in group["rules"]:
             if rule["health"] != "ok":

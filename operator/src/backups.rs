@@ -5,7 +5,8 @@
 //! operator continues with the files that exist.
 //!
 //! Invariant: a resource has one name in the store. Once the copy is complete, the operator only
-//! looks that name up, so a lost status or lost files never lead to a second copy.
+//! looks that name up, so a lost status or lost files never lead to a second copy. The name ends with
+//! a hash of the resource's name, so no annotation gives a resource the backup of another one.
 
 pub mod schedule;
 mod status;
@@ -15,6 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use carillon_crds::backup::{BackupPhase, ImBackupStatus};
+use carillon_crds::cluster::Restore;
 use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster, quantity};
 use carillon_operator_plan::Uid;
 use carillon_proto::admin::Backup;
@@ -42,7 +44,7 @@ use crate::{observe, secrets};
 /// Label with the schedule that has created a backup.
 pub const SCHEDULE_LABEL: &str = "carillon.dev/schedule";
 /// Annotation of a backup whose copy is complete: `RESOURCE/CLUSTER/NAME`. Tools that restore
-/// resources keep annotations, but neither the status nor the UID.
+/// resources keep annotations, but neither the status nor the UID. Users can edit it.
 const COPIED_ANNOTATION: &str = "carillon.dev/copied-as";
 /// Interval in which a running backup writes its progress, and checks whether it is still wanted.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -63,6 +65,11 @@ enum BackupError {
     OtherCluster(String),
     #[error("the store has no complete backup {0}; create another ImBackup")]
     Missing(String),
+    #[error(
+        "the annotation carillon.dev/copied-as names the backup of another ImBackup, or of another \
+         namespace; delete this ImBackup"
+    )]
+    Foreign,
     #[error("the backup is damaged; the next one copies the damaged files again: {0}")]
     Damaged(String),
     #[error("{0}")]
@@ -105,11 +112,14 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Whether a cluster may still need the backup with this name in the store.
-fn is_restoring(cluster: &ImCluster, stored: &str) -> bool {
-    let mut restore = cluster.spec.restore.iter();
-    restore.any(|restore| restore.backup.as_deref() == Some(stored))
-        && cluster.true_condition("Ready").is_none()
+/// Whether a cluster may still need the backup with this name in this store. A restore that names
+/// no backup may use any.
+fn is_restoring(cluster: &ImCluster, store: &str, stored: &str) -> bool {
+    let needs_it = |restore: &Restore| match &restore.backup {
+        Some(backup) => backup == stored,
+        None => restore.store.trim_end_matches('/') == store.trim_end_matches('/'),
+    };
+    cluster.spec.restore.as_ref().is_some_and(needs_it) && cluster.true_condition("Ready").is_none()
 }
 
 impl Backups {
@@ -160,6 +170,7 @@ impl Backups {
                     error,
                     BackupError::Admin(AdminError::Rejected(_))
                         | BackupError::Missing(_)
+                        | BackupError::Foreign
                         | BackupError::Damaged(_)
                 );
                 let status =
@@ -170,54 +181,60 @@ impl Backups {
         result
     }
 
-    /// Connects to the cluster of a backup. Also returns the cluster's ID.
-    async fn connect(&self, backup: &ImBackup) -> Result<(GrpcAdmin, String), BackupError> {
+    /// The cluster of a backup, and its ID.
+    fn cluster_of(&self, backup: &ImBackup) -> Result<(ImCluster, String), BackupError> {
         let key = (key(backup).0, backup.spec.cluster.clone());
         let cluster = caches::resource(&self.caches.clusters, &key).and_then(|one| one.readable());
         let cluster = cluster.ok_or_else(|| BackupError::NoCluster(key.1.clone()))?;
-        let id = cluster
-            .status
-            .as_ref()
-            .and_then(|one| one.cluster_id.clone());
+        let status = cluster.status.as_ref();
+        let id = status.and_then(|one| one.cluster_id.clone());
+        Ok((cluster, id.ok_or(BackupError::NotCreated(key.1))?))
+    }
+
+    async fn connect(&self, cluster: &ImCluster) -> Result<GrpcAdmin, BackupError> {
+        let key = key(cluster);
         let credentials = secrets::credentials(&self.client, &key.0, &key.1).await?;
-        let (Some(id), Some(credentials)) = (id, credentials) else {
-            return Err(BackupError::NotCreated(key.1));
-        };
-        let endpoints = observe::parse(&cluster, &self.caches.objects(&key)).endpoints;
-        Ok((
-            GrpcAdmin::for_long_calls(&endpoints, &credentials).await?,
-            id,
-        ))
+        let credentials = credentials.ok_or_else(|| BackupError::NotCreated(key.1.clone()))?;
+        let endpoints = observe::parse(cluster, &self.caches.objects(&key)).endpoints;
+        Ok(GrpcAdmin::for_long_calls(&endpoints, &credentials).await?)
     }
 
     async fn create(&self, backup: &mut ImBackup) -> Result<(), BackupError> {
-        let Some(_turn) = Turn::take(&self.busy, (key(backup).0, backup.spec.cluster.clone()))
-        else {
+        let (cluster, cluster_id) = self.cluster_of(backup)?;
+        let (stored, may_copy) = destination(backup, &cluster_id).ok_or(BackupError::Foreign)?;
+        // Record the name first. So a purge finds the files of any attempt, and a backup that waits
+        // never copies a cluster that has replaced its own.
+        let named = ImBackupStatus {
+            backup: Some(stored.clone()),
+            ..backup.status.clone().unwrap_or_default()
+        };
+        self.update(backup, named).await?;
+        let Some(_turn) = Turn::take(&self.busy, key(&cluster)) else {
             let status = status::waiting(backup, Timestamp::now());
             return self.update(backup, status).await;
         };
-        let (admin, cluster_id) = self.connect(backup).await?;
+        let admin = self.connect(&cluster).await?;
         if admin.cluster_id().await? != cluster_id {
             return Err(BackupError::OtherCluster(cluster_id));
         }
-        let (stored, may_copy) = destination(backup, &cluster_id);
-        // Record the name first, so that a purge finds the files of any attempt.
-        let started = status::started(backup, stored.clone(), Timestamp::now());
+        let started = status::started(backup, Timestamp::now());
         self.update(backup, started).await?;
         let mut done = self.copy(backup, &admin, &stored, may_copy).await?;
-        if backup.spec.verify && done.verified_at_ms == 0 {
+        let mut problem = None;
+        if done.damaged || backup.spec.verify && done.verified_at_ms == 0 {
             let status = status::verifying(backup, Timestamp::now());
             self.update(backup, status).await?;
             let store = backup.spec.store.clone();
             let call = admin.verify_backup(&store, &done.cluster_id, &done.name);
-            if let Some(problem) = self.while_wanted(backup, call, None).await? {
-                return Err(BackupError::Damaged(problem));
-            }
+            problem = self.while_wanted(backup, call, None).await?;
             done.verified_at_ms = Timestamp::now().as_millisecond();
         }
-        // Before the success, because the retention acts on that.
+        // Before the result, because the retention acts on that.
         if let Err(error) = self.refresh_earlier(backup, &admin).await {
             tracing::warn!(%error, "cannot compare earlier backups with the store");
+        }
+        if let Some(problem) = problem {
+            return Err(BackupError::Damaged(problem));
         }
         tracing::info!(bytes = done.bytes, "backup complete");
         let status = status::succeeded(backup, &done, Timestamp::now());
@@ -280,12 +297,12 @@ impl Backups {
         }
     }
 
-    /// Updates the complete backups of the same cluster from their store. It may have lost them, and
+    /// Updates the complete backups of the same cluster from their store. It may have lost them or got them back, and
     /// it has the results of all verifications.
     async fn refresh_earlier(&self, new: &ImBackup, admin: &GrpcAdmin) -> Result<(), BackupError> {
         let earlier = self.caches.backups(&key(new).0, |one| {
             (&one.spec.cluster, &one.spec.store) == (&new.spec.cluster, &new.spec.store)
-                && point_in_time(one).is_some()
+                && (point_in_time(one).is_some() || status::was_complete(one))
         });
         if earlier.is_empty() {
             return Ok(());
@@ -304,7 +321,7 @@ impl Backups {
             let restores_it = |cluster: &StoredCluster| {
                 cluster
                     .readable()
-                    .is_some_and(|one| is_restoring(&one, &stored))
+                    .is_some_and(|one| is_restoring(&one, &backup.spec.store, &stored))
             };
             let readers = self
                 .caches
@@ -313,7 +330,7 @@ impl Backups {
             if !readers.is_empty() {
                 return Err(BackupError::InUse);
             }
-            let (admin, _) = self.connect(backup).await?;
+            let admin = self.connect(&self.cluster_of(backup)?.0).await?;
             self.must_lead()?;
             admin
                 .delete_backup(&backup.spec.store, cluster_id, name)
@@ -438,14 +455,19 @@ fn copied_as(backup: &ImBackup) -> Option<&str> {
 }
 
 /// `CLUSTER/NAME` of a backup, and whether the cluster with this ID may copy its data there.
-fn destination(backup: &ImBackup, cluster_id: &str) -> (String, bool) {
-    match (copied_as(backup), stored_as(backup)) {
-        (Some(stored), _) => (stored.to_owned(), false),
-        (None, Some((id, name))) => (format!("{id}/{name}"), id == cluster_id),
-        (None, None) => (
+/// `None` if only the annotation has a name, and that belongs to another resource.
+fn destination(backup: &ImBackup, cluster_id: &str) -> Option<(String, bool)> {
+    match (stored_as(backup), copied_as(backup)) {
+        (Some((id, name)), copied) => {
+            Some((format!("{id}/{name}"), copied.is_none() && id == cluster_id))
+        }
+        (None, Some(stored)) => stored
+            .ends_with(status::name_suffix(backup).as_str())
+            .then(|| (stored.to_owned(), false)),
+        (None, None) => Some((
             format!("{cluster_id}/{}", status::name_in_store(backup)),
             true,
-        ),
+        )),
     }
 }
 
@@ -457,43 +479,67 @@ fn stored_as(backup: &ImBackup) -> Option<(&str, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::build::hash;
+
+    /// The destination of the ImBackup `b` in a namespace, if its cluster has the ID `new`.
+    fn of(namespace: &str, annotation: &str, started_as: Option<&str>) -> Option<(String, bool)> {
+        let metadata = json!({
+            "namespace": namespace, "name": "b",
+            "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z",
+            "annotations": {COPIED_ANNOTATION: annotation},
+        });
+        let spec = json!({"cluster": "chat", "store": "s3://b"});
+        let status = json!({"backup": started_as});
+        let backup = json!({"metadata": metadata, "spec": spec, "status": status});
+        destination(&serde_json::from_value(backup).expect("valid"), "new")
+    }
 
     #[test]
     fn backup_is_copied_only_once_and_only_by_its_cluster() {
-        let of = |annotation: &str, started_as: Option<&str>| {
-            let metadata = json!({
-                "name": "b", "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z",
-                "annotations": {COPIED_ANNOTATION: annotation},
-            });
-            let spec = json!({"cluster": "chat", "store": "s3://b"});
-            let status = json!({"backup": started_as});
-            let backup = json!({"metadata": metadata, "spec": spec, "status": status});
-            destination(&serde_json::from_value(backup).expect("valid"), "new")
-        };
-        let fresh = ("new/2027-01-05T03-00-00Z-0123abcd".to_owned(), true);
-        assert_eq!(of("", None), fresh);
-        assert_eq!(of("original/new/1", None), fresh);
-        assert_eq!(of("b/new/1", None), ("new/1".to_owned(), false));
-        assert_eq!(of("", Some("new/1")), ("new/1".to_owned(), true));
-        assert_eq!(of("", Some("old/1")), ("old/1".to_owned(), false));
+        let to = |stored: &str, may_copy: bool| Some((stored.to_owned(), may_copy));
+        let fresh = format!("new/2027-01-05T03-00-00Z-0123abcd-{}", hash(b"prod/b"));
+        assert_eq!(of("prod", "", None), to(&fresh, true));
+        assert_eq!(of("prod", "original/new/1", None), to(&fresh, true));
+        assert_eq!(of("prod", &format!("b/{fresh}"), None), to(&fresh, false));
+        assert_eq!(of("prod", "", Some("new/1")), to("new/1", true));
+        assert_eq!(of("prod", "", Some("old/1")), to("old/1", false));
+    }
+
+    #[test]
+    fn annotation_cannot_claim_the_backup_of_another_resource() {
+        // A restored resource has another UID and creation time.
+        let own = format!("old/2026-12-01T03-00-00Z-ffffffff-{}", hash(b"prod/b"));
+        let other = format!("old/2026-12-01T03-00-00Z-ffffffff-{}", hash(b"prod/a"));
+        let (names_own, names_other) = (format!("b/{own}"), format!("b/{other}"));
+        assert_eq!(of("prod", &names_own, None), Some((own, false)));
+        assert_eq!(of("prod", &names_other, None), None);
+        assert_eq!(of("staging", &names_own, None), None);
+        let started = Some(("new/1".to_owned(), false));
+        assert_eq!(of("prod", &names_own, Some("new/1")), started);
     }
 
     #[test]
     fn backup_is_needed_until_its_restore_is_ready() {
-        let is_needed = |stored: &str, ready_generation: i64| {
+        let is_needed = |named: Option<&str>, store: &str, ready_generation: i64| {
             let ready = json!({
                 "type": "Ready", "status": "True", "reason": "AsExpected", "message": "",
                 "observedGeneration": ready_generation, "lastTransitionTime": "2027-01-01T00:00:00Z",
             });
-            let restore = json!({"store": "s3://backups", "backup": "a/1"});
+            let restore = json!({"store": "s3://backups", "backup": named});
             let cluster = json!({
                 "metadata": {"generation": 2},
                 "spec": {"version": "0.3.0", "storage": {"size": "1Gi"}, "restore": restore},
                 "status": {"conditions": [ready]},
             });
-            is_restoring(&serde_json::from_value(cluster).expect("valid"), stored)
+            is_restoring(
+                &serde_json::from_value(cluster).expect("valid"),
+                store,
+                "a/1",
+            )
         };
-        assert!(is_needed("a/1", 1));
-        assert!(!is_needed("a/1", 2) && !is_needed("a/2", 1));
+        let store = "s3://backups";
+        assert!(is_needed(Some("a/1"), store, 1) && is_needed(None, store, 1));
+        assert!(!is_needed(Some("a/1"), store, 2) && !is_needed(Some("a/2"), store, 1));
+        assert!(!is_needed(None, "s3://other", 1));
     }
 }

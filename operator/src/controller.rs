@@ -16,7 +16,7 @@ use crate::backups::{Backups, SCHEDULE_LABEL};
 use crate::build::kinds::{Kind, WATCHED};
 use crate::caches::{self, Caches, cluster_label};
 use crate::cluster::Connect;
-use crate::queue::{Key, key};
+use crate::queue::{Key, Limit, key};
 use crate::reconcile::{ReconcileError, Reconciler};
 use crate::telemetry::Telemetry;
 use crate::watches::{self, Watches, all, ours};
@@ -25,10 +25,10 @@ use crate::{apply, zones};
 
 /// Timeout of a reconciliation. Its single requests have no timeout.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
-/// Maximum number of backups that run at a time, in all clusters together.
-const BACKUPS_CONCURRENT_MAX: usize = 32;
+/// Number of backups that run at a time, in all clusters together.
+const BACKUPS_LIMIT: Limit = Limit::Soft(32);
 /// Maximum number of schedules, and of Pods without a zone, that are handled at a time.
-const SMALL_TASKS_CONCURRENT_MAX: usize = 4;
+const SMALL_TASKS_LIMIT: Limit = Limit::Hard(4);
 /// Number of Kubernetes nodes in one page of a list. There may be thousands.
 const PAGE_HOSTS: u32 = 100;
 
@@ -161,13 +161,13 @@ impl<C: Connect> Controller<C> {
         let backup = |key: &Key| backups.begin_backup(key);
         let schedule = |key: &Key| backups.begin_schedule(key);
         let zone = |key: &Key| zones::begin(client, &self.caches, key);
-        let queues = &self.queues;
+        let (queues, clusters_limit) = (&self.queues, Limit::Hard(self.max_concurrent_reconciles));
         tokio::select! {
             () = stop.cancelled() => {}
-            () = queues.clusters.run(self.max_concurrent_reconciles, &may_start, &cluster) => {}
-            () = queues.backups.run(BACKUPS_CONCURRENT_MAX, &may_start, &backup) => {}
-            () = queues.schedules.run(SMALL_TASKS_CONCURRENT_MAX, &may_start, &schedule) => {}
-            () = queues.pods.run(SMALL_TASKS_CONCURRENT_MAX, &may_start, &zone) => {}
+            () = queues.clusters.run(clusters_limit, &may_start, &cluster) => {}
+            () = queues.backups.run(BACKUPS_LIMIT, &may_start, &backup) => {}
+            () = queues.schedules.run(SMALL_TASKS_LIMIT, &may_start, &schedule) => {}
+            () = queues.pods.run(SMALL_TASKS_LIMIT, &may_start, &zone) => {}
         }
     }
 

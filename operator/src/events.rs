@@ -12,6 +12,7 @@ use crate::build::FIELD_MANAGER;
 
 /// Maximum length of a note in bytes. The API server rejects longer ones.
 const NOTE_BYTES_MAX: usize = 1_000;
+const ACTION_BYTES_MAX: usize = 128;
 
 #[derive(Clone)]
 pub struct Events {
@@ -57,8 +58,8 @@ impl Events {
         }
     }
 
-    /// Publishes an event. A failure is only logged. Kubernetes counts events with the same reason
-    /// and member within a few minutes as one.
+    /// Publishes an event. A failure is only logged. Events with the same reason, member and action
+    /// within a few minutes count as one, which keeps the first note.
     async fn publish(
         &self,
         cluster: &impl Resource<DynamicType = ()>,
@@ -67,15 +68,16 @@ impl Events {
         note: &str,
         member: Option<&MemberName>,
     ) {
-        let mut note = note.to_owned();
-        while note.len() > NOTE_BYTES_MAX {
-            note.pop();
-        }
+        let shortened = |bytes_max| note[..note.floor_char_boundary(bytes_max)].to_owned();
         let event = Event {
             type_,
             reason: reason.to_owned(),
-            note: Some(note),
-            action: reason.to_owned(),
+            note: Some(shortened(NOTE_BYTES_MAX)),
+            // The note of a warning may differ with each retry.
+            action: match type_ {
+                EventType::Normal => shortened(ACTION_BYTES_MAX),
+                EventType::Warning => reason.to_owned(),
+            },
             secondary: member.map(|member| ObjectReference {
                 api_version: Some("v1".to_owned()),
                 kind: Some("Pod".to_owned()),

@@ -265,7 +265,7 @@ const ON_ITS_WAY: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 const ENDS_AGAIN: &str = "CrashLoopBackOff";
 /// Maximum length of a node's last error, in characters.
 const LAST_WORDS_MAX: usize = 400;
-/// The beginning of the error of a node that may create no cluster, and has an empty volume.
+/// The beginning of the error of a node that has an empty volume, and finds no cluster.
 const NO_DATA: &str = "the data directory is empty";
 
 /// Returns the disk with this name from the end of the log of a node that has exited with an error,
@@ -406,8 +406,10 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
             .get(START_ANNOTATION)
             .is_some_and(|start| start == "bootstrap"),
         is_sealed: annotations.contains_key(CLUSTER_ID_ANNOTATION),
+        // A node passes its startup probe only with data. Then its earlier exit says nothing.
         lacks_data: ready.is_none()
             && container
+                .filter(|container| container.started != Some(true))
                 .and_then(last_words)
                 .is_some_and(|words| words.starts_with(NO_DATA)),
         needs_new_place: annotations.contains_key(NEW_PLACE_ANNOTATION),

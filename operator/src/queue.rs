@@ -2,7 +2,7 @@
 //!
 //! Invariants: a resource has at most one reconciliation at a time. If it changes during the
 //! reconciliation, another one follows. No namespace takes more than half of the slots that the
-//! others leave, so a tenant whose work hangs does not delay another one.
+//! others leave. Under a soft [`Limit`], tenants whose work hangs never delay another one.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,6 +22,25 @@ const GATHER: Duration = Duration::from_millis(300);
 /// Minimum and maximum delay after a failure.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
+
+/// The number of reconciliations that run at a time.
+#[derive(Debug, Clone, Copy)]
+pub enum Limit {
+    /// At most this many. For work with a short timeout.
+    Hard(usize),
+    /// Beyond this many, only a namespace without a slot gets one. For work that may take hours.
+    Soft(usize),
+}
+
+impl Limit {
+    /// The free slots for [`Queue::take`], while this many are taken.
+    pub fn free_slots(self, taken: usize) -> usize {
+        match self {
+            Limit::Hard(slots) => slots.saturating_sub(taken),
+            Limit::Soft(slots) => slots.saturating_sub(taken).max(1),
+        }
+    }
+}
 
 struct Entry {
     due: Instant,
@@ -166,6 +185,28 @@ mod tests {
         let other = ("other".to_owned(), "chat".to_owned());
         queue.touch(other.clone(), now);
         assert_eq!(queue.take(now + GATHER, SLOTS), Some(other));
+    }
+
+    #[test]
+    fn each_namespace_gets_a_slot_under_a_soft_limit() {
+        let (mut now, mut queue, mut taken) = (Instant::now(), Queue::default(), 0);
+        let mut slots = Vec::new();
+        for namespace in 0..7 {
+            for number in 0..100 {
+                queue.touch((namespace.to_string(), number.to_string()), now);
+            }
+            now += GATHER;
+            let before = taken;
+            while queue
+                .take(now, Limit::Soft(SLOTS).free_slots(taken))
+                .is_some()
+            {
+                taken += 1;
+            }
+            slots.push(taken - before);
+        }
+        assert_eq!(slots, [4, 2, 1, 1, 1, 1, 1]);
+        assert_eq!(Limit::Hard(SLOTS).free_slots(taken), 0);
     }
 
     #[test]

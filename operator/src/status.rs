@@ -432,9 +432,14 @@ fn degraded(
     members: &Members<'_>,
     problems: &[ProblemStatus],
 ) -> ConditionState {
-    let problem = problems
+    let mut problems = problems
         .iter()
-        .find(|one| one.severity != ProblemSeverity::Info);
+        .filter(|one| one.severity != ProblemSeverity::Info);
+    let problem = problems.next();
+    let others = problems.map(|one| one.kind.as_str());
+    let others =
+        BTreeSet::from_iter(others.filter(|kind| problem.is_some_and(|one| one.kind != *kind)));
+    let others = others.into_iter().map(|kind| format!("also {kind}"));
     let failed = facts.failure.iter().map(|one| one.message.clone());
     let missing = members
         .staying()
@@ -451,7 +456,7 @@ fn degraded(
         (None, _) => "MembersNotServing",
     };
     let first = problem.map(problems::describe).into_iter();
-    let all: Vec<String> = first.chain(failed).chain(down).collect();
+    let all: Vec<String> = first.chain(others).chain(failed).chain(down).collect();
     match all.is_empty() {
         true => condition_state(
             "Degraded",

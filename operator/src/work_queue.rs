@@ -8,7 +8,7 @@ use rand::Rng as _;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use crate::queue::{Key, Queue};
+use crate::queue::{Key, Limit, Queue};
 
 /// Interval in which a standby operator checks whether it has become the leader.
 pub const LEADS_POLL: Duration = Duration::from_secs(1);
@@ -42,21 +42,21 @@ impl WorkQueue {
         }
     }
 
-    /// Starts reconciliations while `may_start` holds, at most `concurrent_max` at a time. `begin`
+    /// Starts reconciliations while `may_start` holds, as many as `limit` allows. `begin`
     /// returns `None` for a resource that no longer exists. Dropping the future aborts them all.
     pub async fn run(
         &self,
-        concurrent_max: usize,
+        limit: Limit,
         may_start: &(dyn Fn() -> bool + Sync),
         begin: &(dyn Fn(&Key) -> Option<Reconciliation> + Sync),
     ) {
         let mut running: JoinSet<(Key, Option<Duration>)> = JoinSet::new();
         loop {
             let mut wake_at = Instant::now() + LEADS_POLL;
-            while may_start() && running.len() < concurrent_max {
+            while may_start() && limit.free_slots(running.len()) > 0 {
                 // The lock keeps a watch from reporting the resource before its entry is removed.
                 let mut queue = self.queue();
-                let free_slots = concurrent_max - running.len();
+                let free_slots = limit.free_slots(running.len());
                 let Some(key) = queue.take(Instant::now(), free_slots) else {
                     wake_at = queue
                         .next_due(free_slots)

@@ -58,6 +58,7 @@ else
         helm upgrade carillon charts/carillon --namespace carillon-system --reuse-values --wait --timeout 2m \
             --set replicas=2,leaseDurationSeconds=5,resources.requests.cpu=500m >/dev/null
         start_s3
+        start_s3_with_tls
         # The examples in the documentation must be valid.
         "$bed/kubectl" apply --dry-run=server --filename docs/examples/kubernetes >/dev/null
         scripts/render-bundle.sh charts/carillon --set image.repository=a,nodeImage.repository=b |

@@ -54,24 +54,39 @@ start_bed() {
     export KUBECONFIG CARILLON_BED=$bed
 }
 
-# Starts an S3-compatible object store (moto) with the bucket `chat`, and sets CARILLON_S3.
-start_s3() {
-    local python address
+# Starts an S3-compatible object store (moto) with the bucket `chat`. Usage: serve_s3 URL [OPTION]...
+serve_s3() {
+    local python address=${1#*://}
     python=$(tests/compatibility/venv.sh)/bin/python
-    address=$(. "$bed/lib/settings.sh" && echo "$S3")
-    "$python" -m moto.server --host "${address%:*}" --port "${address#*:}" >"$work/s3.log" 2>&1 &
+    "$python" -m moto.server --host "${address%:*}" --port "${address#*:}" "${@:2}" >>"$work/s3.log" 2>&1 &
     servers+=($!)
-    export CARILLON_S3=http://$address
-    "$python" - "$CARILLON_S3/chat" <<'PYTHON'
-import sys, time, urllib.error, urllib.request
+    "$python" - "$1/chat" <<'PYTHON'
+import ssl, sys, time, urllib.error, urllib.request
 deadline = time.monotonic() + 60
+any_certificate = ssl._create_unverified_context()
 while True:
     try:
-        urllib.request.urlopen(urllib.request.Request(sys.argv[1], method="PUT"), timeout=5)
+        urllib.request.urlopen(urllib.request.Request(sys.argv[1], method="PUT"), timeout=5, context=any_certificate)
         break
     except urllib.error.URLError:
         if time.monotonic() > deadline:
             raise
         time.sleep(0.1)
 PYTHON
+}
+
+# Starts a store without TLS, and sets CARILLON_S3.
+start_s3() {
+    CARILLON_S3=http://$(. "$bed/lib/settings.sh" && echo "$S3")
+    export CARILLON_S3
+    serve_s3 "$CARILLON_S3"
+}
+
+# Starts a store with a certificate of the test bed's CA, and sets CARILLON_S3_TLS and CARILLON_S3_CA.
+start_s3_with_tls() {
+    local keys
+    keys=$(. "$bed/lib/settings.sh" && echo "$KEYS")
+    CARILLON_S3_TLS=https://$(. "$bed/lib/settings.sh" && echo "$S3_TLS")
+    export CARILLON_S3_TLS CARILLON_S3_CA=$keys/ca.crt
+    serve_s3 "$CARILLON_S3_TLS" --ssl-cert "$keys/object-store.crt" --ssl-key "$keys/object-store.key"
 }

@@ -84,7 +84,8 @@ enum KubernetesCommand {
     Restart(change::RestartArguments),
     /// Replace all data of a cluster with a backup
     ///
-    /// The operator checks that the backup exists, and then deletes the cluster's volumes.
+    /// The operator verifies the backup first, and keeps the old volumes until the restored cluster
+    /// serves.
     Restore(change::RestoreArguments),
     /// Pause a rollout
     Pause(NameArguments),

@@ -68,7 +68,12 @@ pub fn run(
     let step = "the bootstrap members read the backup";
     plan.operation(OperationKind::Restoring, None, step, None);
     volumes::clear_unused(observed, plan);
+    let way_back = format!("To start cluster {old} on its volumes again, set spec.restore back");
+    let earlier = plan.blockers.len();
     nodes::troubles(members, plan);
+    for trouble in &mut plan.blockers[earlier..] {
+        trouble.reason = format!("{}. {way_back}", trouble.reason);
+    }
     // The Pods of any other spec could create an empty cluster.
     if desired.preflight == Preflight::Passed {
         bootstrap::bootstrap_members(desired, observed, members, plan);
@@ -98,10 +103,7 @@ pub fn run(
         }
         (Ok(_), None) => "no member is ready".to_owned(),
     };
-    let reason = format!(
-        "the restored cluster does not serve yet: {waits_for}. To start cluster {old} on its \
-         volumes again, set spec.restore back"
-    );
+    let reason = format!("the restored cluster does not serve yet: {waits_for}. {way_back}");
     plan.blocker(BlockerKind::Restoring, None, reason);
 }
 

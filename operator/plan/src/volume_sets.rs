@@ -34,7 +34,7 @@ pub struct Selection {
     pub is_replaced: bool,
     /// The cluster that the active set replaces, until the restored one serves.
     pub replacing: Option<String>,
-    /// Inactive sets that have never served, such as that of a withdrawn restore.
+    /// Inactive sets of restores that have never served, such as a withdrawn one.
     pub abandoned: BTreeSet<VolumeSet>,
 }
 
@@ -72,8 +72,11 @@ pub fn select(
         }
     }
     if marked.is_some() {
-        let unmarked = sets.iter().filter(|(_, marks)| marks.cluster.is_none());
-        selection.abandoned = unmarked.map(|(set, _)| set.clone()).collect();
+        // A set without any mark may have lost its annotations, and have data.
+        let attempts = sets
+            .iter()
+            .filter(|(_, marks)| marks.cluster.is_none() && marks.replaces.is_some());
+        selection.abandoned = attempts.map(|(set, _)| set.clone()).collect();
         selection.abandoned.remove(&selection.active);
     }
     selection

@@ -16,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::status::RETRYING;
+use super::status::{RETRYING, was_complete};
 use super::{SCHEDULE_LABEL, has_ended, phase, point_in_time, stored_as};
 use crate::conditions::{self, condition_state};
 
@@ -88,6 +88,7 @@ pub fn plan<'a>(
         ),
     ];
     let generation = resource.metadata.generation;
+    let last_success = backups.iter().filter_map(|one| point_in_time(one)).max();
     SchedulePlan {
         create: due.map(|due| backup(resource, due)),
         purge: active
@@ -97,7 +98,7 @@ pub fn plan<'a>(
             observed_generation: generation,
             last_schedule_time: due.map(Time).or(before.last_schedule_time),
             next_schedule_time: active.and_then(|schedule| schedule.next(now)).map(Time),
-            last_success_time: backups.iter().find_map(|one| point_in_time(one)).map(Time),
+            last_success_time: last_success.map(Time),
             conditions: conditions::with_times(states, generation, &Time(now), &before.conditions),
         },
     }
@@ -126,10 +127,13 @@ fn expired<'a>(
         age.zip(retention.keep_within)
             .is_some_and(|(age, within)| age < std::time::Duration::from(within))
     };
+    // Restored resources have new creation times, in any order.
+    let mut complete: Vec<&ImBackup> = in_phase(BackupPhase::Succeeded).collect();
+    complete.sort_by_key(|one| Reverse(point_in_time(one)));
     // A cluster that was recreated empty must not displace the backups of the lost one.
     let mut counts = BTreeMap::<_, u32>::new();
     let mut verified = BTreeSet::new();
-    let complete = in_phase(BackupPhase::Succeeded).filter(|one| {
+    let complete = complete.into_iter().filter(|one| {
         let cluster_id = stored_as(one).map(|(id, _)| id);
         let count = counts.entry(cluster_id).or_default();
         *count += 1;
@@ -137,7 +141,14 @@ fn expired<'a>(
         let is_last_verified = is_verified && verified.insert(cluster_id);
         *count > retention.keep_last.max(1) && !is_last_verified
     });
-    let failed = in_phase(BackupPhase::Failed).skip(FAILED_KEPT);
+    // One that has lost files may get them back. It stays until newer ones have replaced it.
+    let mut newer = 0;
+    let failed = backups.iter().copied().filter(move |one| {
+        newer += u32::from(phase(one) == BackupPhase::Succeeded);
+        let is_replaced = newer >= retention.keep_last.max(1);
+        phase(one) == BackupPhase::Failed && (is_replaced || !was_complete(one))
+    });
+    let failed = failed.skip(FAILED_KEPT);
     complete
         .filter(|one| !is_recent(one))
         .chain(failed)
@@ -266,6 +277,28 @@ mod tests {
         let plan = plan(&resource, &backups, true, now);
         assert_eq!(plan.purge, [&backups[2], &backups[0]]);
         assert!(plan.create.is_some_and(|backup| backup.spec.verify));
+    }
+
+    #[test]
+    fn retention_keeps_the_newest_data_when_resources_were_restored() {
+        let mut backups = backups(&["Succeeded"; 2]);
+        let now: Timestamp = night(10).parse().expect("a time");
+        backups[0].metadata.creation_timestamp = Some(Time(now));
+        let resource = nightly(json!({"retention": {"keepLast": 1}}));
+        assert_eq!(plan(&resource, &backups, true, now).purge, [&backups[0]]);
+    }
+
+    #[test]
+    fn damaged_backups_stay_until_newer_ones_have_succeeded() {
+        let resource = nightly(json!({"retention": {"keepLast": 1}}));
+        for (newest, purged) in [("Failed", 0), ("Succeeded", 2)] {
+            let mut backups = backups(&[&["Failed"; 5][..], &[newest]].concat());
+            for backup in &mut backups[..5] {
+                backup.status.get_or_insert_default().conditions[0].reason = "Damaged".to_owned();
+            }
+            let now = night(10).parse().expect("a time");
+            assert_eq!(plan(&resource, &backups, true, now).purge.len(), purged);
+        }
     }
 
     #[test]

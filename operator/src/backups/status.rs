@@ -11,13 +11,18 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::{has_ended, point_in_time, stored_as};
+use crate::build::hash;
 use crate::cluster::grpc::BackupProgress;
 use crate::conditions::{self, condition_state};
+use crate::queue::key;
 
 /// A backup fails with the first error after this time without progress.
 const STALL_MAX: SignedDuration = SignedDuration::from_hours(1);
 /// The reason of `Ready` after an error that may pass.
 pub const RETRYING: &str = "Retrying";
+/// The reasons of a backup that has failed after its success.
+const LOST: &str = "Lost";
+const DAMAGED: &str = "Damaged";
 const RUNNING: (&str, &str) = ("Running", "the nodes copy their data");
 /// Maximum number of lost segments that a status names.
 const LOST_SEGMENTS_MAX: usize = 20;
@@ -36,7 +41,14 @@ pub fn name_in_store(backup: &ImBackup) -> String {
         .creation_timestamp()
         .map(|time| time.0)
         .unwrap_or_default();
-    format!("{}-{uid}", created.strftime("%Y-%m-%dT%H-%M-%SZ"))
+    let suffix = name_suffix(backup);
+    format!("{}-{uid}{suffix}", created.strftime("%Y-%m-%dT%H-%M-%SZ"))
+}
+
+/// The end of that name. It identifies the resource, also after a restore with another UID.
+pub fn name_suffix(backup: &ImBackup) -> String {
+    let (namespace, name) = key(backup);
+    format!("-{}", hash(format!("{namespace}/{name}").as_bytes()))
 }
 
 /// Rounds a size up to a unit in which it has two to five digits.
@@ -73,29 +85,25 @@ fn in_phase(
     }
 }
 
-/// The status while another backup of the cluster runs. That time does not count as a stall.
+/// The status while another backup of the cluster runs. Before the first attempt, that time does not
+/// count as a stall. Later it does, or two failing backups would restart each other's clock.
 pub fn waiting(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
     let why = ("Waiting", "another backup of the cluster runs");
-    ImBackupStatus {
-        last_progress_time: None,
-        ..in_phase(backup, BackupPhase::Pending, why, now)
-    }
+    retried(backup).unwrap_or_else(|| in_phase(backup, BackupPhase::Pending, why, now))
+}
+
+/// The status of a backup that has had an attempt.
+fn retried(backup: &ImBackup) -> Option<ImBackupStatus> {
+    let status = backup.status.clone();
+    status.filter(|one| one.last_progress_time.is_some())
 }
 
 /// The status before an attempt. The error of the last one stays until there is progress.
-pub fn started(backup: &ImBackup, stored: String, now: Timestamp) -> ImBackupStatus {
-    let retried = backup
-        .status
-        .clone()
-        .filter(|one| one.last_progress_time.is_some());
-    let first = || ImBackupStatus {
+pub fn started(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
+    retried(backup).unwrap_or_else(|| ImBackupStatus {
         last_progress_time: Some(time(now)),
         ..in_phase(backup, BackupPhase::Running, RUNNING, now)
-    };
-    ImBackupStatus {
-        backup: Some(stored),
-        ..retried.unwrap_or_else(first)
-    }
+    })
 }
 
 /// The status during an attempt. Only what no earlier attempt has reached counts as progress.
@@ -157,6 +165,12 @@ pub fn succeeded(backup: &ImBackup, done: &Backup, now: Timestamp) -> ImBackupSt
     }
 }
 
+/// Whether a backup has failed only after its success, because of its store.
+pub fn was_complete(backup: &ImBackup) -> bool {
+    let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
+    !backup.spec.purge && conditions.any(|one| [LOST, DAMAGED].contains(&&*one.reason))
+}
+
 /// The status of a backup that has succeeded, given the complete backups in its store now.
 pub fn refreshed(
     backup: &ImBackup,
@@ -165,14 +179,13 @@ pub fn refreshed(
 ) -> ImBackupStatus {
     let before = backup.status.clone().unwrap_or_default();
     let stored = before.backup.as_ref().and_then(|name| in_store.get(name));
-    let why = match stored.map(verified_time) {
-        None => ("Lost", "the store no longer has this backup"),
-        Some(None) if before.verified_time.is_some() => {
-            ("Damaged", "a later verification of this backup has failed")
-        }
-        Some(verified_time) => {
+    let why = match stored {
+        None => (LOST, "the store no longer has this backup"),
+        Some(stored) if stored.damaged => (DAMAGED, "files of this backup are missing or damaged"),
+        Some(stored) if was_complete(backup) => return succeeded(backup, stored, now),
+        Some(stored) => {
             return ImBackupStatus {
-                verified_time,
+                verified_time: verified_time(stored),
                 ..before
             };
         }
@@ -242,7 +255,7 @@ mod tests {
             "spec": {"cluster": "chat", "store": "s3://b"},
         });
         let mut backup: ImBackup = serde_json::from_value(backup).expect("valid");
-        assert_eq!(name_in_store(&backup), "2027-01-05T03-00-00Z-0123abcd");
+        assert!(name_in_store(&backup).starts_with("2027-01-05T03-00-00Z-0123abcd-"));
         let at = |time: &str| format!("2027-01-05T{time}:00Z").parse().expect("a time");
         let phase =
             |backup: &_, is_final, time| after_error(backup, "down", is_final, at(time)).phase;
@@ -256,6 +269,8 @@ mod tests {
         // The next attempt gets only as far.
         backup.status = Some(running(&backup, progress, at("04:40")));
         assert_eq!(phase(&backup, false, "04:45"), BackupPhase::Pending);
+        backup.status = Some(waiting(&backup, at("04:50")));
+        backup.status = Some(started(&backup, at("04:51")));
         assert_eq!(phase(&backup, false, "04:55"), BackupPhase::Failed);
     }
 
@@ -283,14 +298,19 @@ mod tests {
         assert_eq!(refreshed(&backup, &store(0), now), status);
         let lost = refreshed(&backup, &BTreeMap::new(), now);
         assert_eq!(
-            (lost.phase, lost.point_in_time),
-            (BackupPhase::Failed, None)
+            (lost.phase, &lost.point_in_time),
+            (BackupPhase::Failed, &None)
+        );
+        backup.status = Some(lost);
+        assert_eq!(
+            refreshed(&backup, &store(0), now),
+            status,
+            "it has returned"
         );
         backup.status = Some(refreshed(&backup, &store(1_000), now));
-        assert_eq!(
-            refreshed(&backup, &store(0), now).phase,
-            BackupPhase::Failed
-        );
+        let mut damaged = store(0);
+        damaged.values_mut().for_each(|one| one.damaged = true);
+        assert_eq!(refreshed(&backup, &damaged, now).phase, BackupPhase::Failed);
     }
 
     #[test]

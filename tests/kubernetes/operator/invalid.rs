@@ -1,6 +1,7 @@
 //! Invalid specs, and the errors that explain them.
 
 use std::time::Duration;
+use std::{env, fs};
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
@@ -253,20 +254,34 @@ async fn misspell_time_zone(chat: &ChatCluster) -> anyhow::Result<()> {
     chat.becomes(window(json!(null))).await.map(drop)
 }
 
-/// The store can be removed and corrected, until a member uses it.
+/// The store can be removed and corrected, until a member uses it. It has a private CA.
 async fn misspell_cold_store(chat: &ChatCluster) -> anyhow::Result<()> {
-    let Ok(endpoint) = std::env::var("CARILLON_S3") else {
-        skip("a misspelt store: CARILLON_S3 is not set");
+    let (Ok(endpoint), Ok(ca_file)) = (env::var("CARILLON_S3_TLS"), env::var("CARILLON_S3_CA"))
+    else {
+        skip("a misspelt store: CARILLON_S3_TLS or CARILLON_S3_CA is not set");
         return Ok(());
     };
     chat.namespace.create::<Secret>(credentials()).await?;
+    let pem = fs::read_to_string(ca_file)?;
+    let ca = json!({"metadata": {"name": "store-ca"}, "stringData": {"ca.crt": pem}});
+    chat.namespace.create::<Secret>(ca).await?;
     let cold = |bucket: &str| {
         let mut cold = backups(&endpoint);
         cold["store"] = json!(format!("s3://{bucket}/{}", chat.namespace.name));
+        cold["ca"] = json!({"name": "store-ca", "key": "ca.crt"});
         json!({"cold": cold})
     };
+    let mut without_ca = cold("chat");
+    without_ca["cold"]["ca"] = Value::Null;
+    chat.change(without_ca).await?;
+    let is_untrusted = |seen: &ImCluster| {
+        reason(seen) == "PreflightFailed"
+            && message(seen, "Stalled").contains("its certificate is not trusted")
+    };
+    chat.until("to distrust the store", SAID_LIMIT, is_untrusted)
+        .await?;
     chat.change(cold("chta")).await?;
-    recovers_despite(chat, "PreflightFailed", "cold.store").await?;
+    recovers_despite(chat, "PreflightFailed", "the bucket does not exist").await?;
     chat.change(json!({"cold": null})).await?;
     let status = chat.becomes(cold("chat")).await?.status;
     ensure!(status.is_some_and(|status| status.cold_store.is_some()));

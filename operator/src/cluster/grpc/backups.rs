@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use carillon_proto::admin as proto;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
 use super::{GrpcAdmin, admin_error, connect, request};
@@ -13,6 +13,8 @@ use crate::cluster::{AdminError, Credentials, Endpoint};
 
 /// Timeout until the first response of such a call. Keep-alive pings detect a dead member sooner.
 const LONG_CALL_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// Timeout of each further response. A member whose work hangs may still answer pings.
+const SILENCE_MAX: Duration = Duration::from_secs(3_600);
 /// The number of slots, in which `CreateBackupResponse` counts the progress.
 const SLOTS: u32 = 4_096;
 
@@ -38,6 +40,13 @@ fn store_error(status: Status) -> AdminError {
 
 fn interrupted(why: &str) -> AdminError {
     AdminError::BackupInterrupted(why.to_owned())
+}
+
+/// The next response of a call; `None` at its end.
+async fn next_answer<T>(answers: &mut Streaming<T>) -> Result<Option<T>, AdminError> {
+    let answer = tokio::time::timeout(SILENCE_MAX, answers.message()).await;
+    let answer = answer.map_err(|_| interrupted("the member has reported nothing for an hour"))?;
+    answer.map_err(|status| interrupted(status.message()))
 }
 
 impl GrpcAdmin {
@@ -76,8 +85,7 @@ impl GrpcAdmin {
             Err(status) => return Err(store_error(status)),
         };
         loop {
-            let answer = answers.message().await;
-            let answer = answer.map_err(|status| interrupted(status.message()))?;
+            let answer = next_answer(&mut answers).await?;
             let answer = answer.ok_or_else(|| interrupted("the member has stopped"))?;
             if answer.done.is_some() {
                 return Ok(answer.done);
@@ -105,11 +113,7 @@ impl GrpcAdmin {
         let mut answers = answers.map_err(store_error)?.into_inner();
         let (mut problem, mut is_complete) = (None, false);
         // Read on after a problem: the node marks each damaged file, so that it is copied again.
-        loop {
-            let answer = answers.message().await;
-            let Some(answer) = answer.map_err(|status| interrupted(status.message()))? else {
-                break;
-            };
+        while let Some(answer) = next_answer(&mut answers).await? {
             is_complete = answer.files == answer.files_total;
             problem = problem.or(answer.problems.into_iter().next());
         }

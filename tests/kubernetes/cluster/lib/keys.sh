@@ -61,6 +61,7 @@ if [ ! -e generation ]; then
 fi
 service=kubernetes.default.svc
 certificate apiserver /CN=kube-apiserver "IP:$HOST_IP,IP:$HOST_IP6,IP:$(service_api 4),IP:$(service_api 6),IP:127.0.0.1,DNS:localhost,DNS:kubernetes,DNS:kubernetes.default,DNS:$service,DNS:$service.$CLUSTER_DOMAIN"
+certificate object-store /CN=object-store "IP:$HOST_IP"
 certificate front-proxy /CN=front-proxy-client
 certificate admin /O=system:masters/CN=admin
 certificate controllers /CN=system:kube-controller-manager

@@ -27,6 +27,7 @@ LOOPBACK_API=127.0.0.1:26443
 ETCD=127.0.0.1:26379
 # Address of an object store, for tests that need one.
 S3=$HOST_IP:26390
+S3_TLS=$HOST_IP:26394
 ETCD_PEER=127.0.0.1:26380
 
 # Number of nodes at the start. Others can be powered on later.

@@ -1,6 +1,7 @@
 //! Emptied and damaged volumes, and restores in place.
 
 use carillon_operator_plan::InactiveClaim;
+use carillon_operator_plan::volume_sets::{SetMarks, VolumeSet, select};
 
 use super::*;
 
@@ -95,6 +96,24 @@ fn restore_creates_no_pod_beside_old_ones_or_after_a_failed_preflight() {
     assert_eq!(plan(&wanted, &seen).created_pods().len(), 3);
     wanted.preflight = Preflight::Failed("no Secret".to_owned());
     assert_eq!(plan(&wanted, &seen).steps, []);
+}
+
+#[test]
+fn old_volumes_without_marks_are_not_taken_for_a_withdrawn_restore() {
+    let set = |name: &str| VolumeSet(name.to_owned());
+    let marks = |cluster: Option<&str>, replaces: Option<&str>| SetMarks {
+        cluster: cluster.map(str::to_owned),
+        replaces: replaces.map(str::to_owned),
+        has_claim: true,
+    };
+    let sets = [
+        (set(""), marks(None, None)),
+        (set("withdrawn"), marks(None, Some("old"))),
+        (set("restored"), marks(Some("new"), Some("old"))),
+    ];
+    let selection = select(&sets.into(), Some("old"), None);
+    assert_eq!(selection.active, set("restored"));
+    assert_eq!(Vec::from_iter(selection.abandoned), [set("withdrawn")]);
 }
 
 #[test]
