@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops soak planted-bugs fuzz bench lint lint-charts test-release dist clean
+.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops soak planted-bugs fuzz bench docs lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -15,7 +15,8 @@ help:
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
 	@echo 'make bench  repeat the measurements of docs/performance.md'
-	@echo 'make lint   check format, code, layers, words and dependencies'
+	@echo 'make docs   build the documentation as a site with search'
+	@echo 'make lint   check format, code, layers, words, links and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
 	@echo 'make test-release  publish a release to a registry on this machine, and check it'
 	@echo 'make dist   build the archives, Debian packages and container images of a release'
@@ -80,6 +81,10 @@ bench:
 		--package carillon-tests --example bucket --package carillon-search --example measure
 	@scripts/bench.sh
 
+docs:
+	@scripts/install-tools.sh docs
+	@$(ENVIRONMENT) "$$CARILLON_CACHE/docs/venv/bin/python" scripts/docs/build.py
+
 lint:
 	@scripts/install-tools.sh build
 	@scripts/install-tools.sh lint
@@ -102,4 +107,4 @@ clean:
 	-tests/kubernetes/cluster/down
 	@$(ENVIRONMENT) rm -rf .cargo/local.toml "$$CARGO_TARGET_DIR" "$$CARILLON_CACHE/venv" "$$CARILLON_CACHE/go" \
 		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/conda" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" \
-		"$$HOME/.local/share/carillon/dev"
+		"$$CARILLON_CACHE/docs" "$$HOME/.local/share/carillon/dev"

@@ -10,6 +10,7 @@ for check in scripts/check-layers.py scripts/check-words.py scripts/check-contra
 done
 scripts/check-layers.py --check
 scripts/check-words.py
+git ls-files -z '*.md' | xargs -0 "$cache/bin/lychee" --offline --include-fragments --no-progress
 scripts/check-contract.sh
 scripts/check-wall-clock.sh
 scripts/check-base-images.sh
