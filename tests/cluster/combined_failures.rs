@@ -40,6 +40,25 @@ fn scenario() -> Scenario {
     scenario
 }
 
+/// A paused node accepts connections, and answers no handshake. While its shards have no majority, it
+/// stays their leader, so the other nodes send operations over these connections.
+#[tokio::test(flavor = "multi_thread")]
+async fn operations_are_sent_again_after_a_handshake_that_hangs() {
+    /// Longer than two keep-alive timeouts: one ends the link, and one the next handshake.
+    const HANDSHAKE_FAILED: Duration = Duration::from_secs(12);
+    let mut scenario = scenario();
+    scenario.cluster.nodes = 5;
+    let run = scenario.run(async |cluster, load| {
+        cluster.pause(4)?;
+        cluster.kill9(5).await?;
+        sleep(HANDSHAKE_FAILED).await;
+        cluster.resume(4)?;
+        cluster.restart(5).await?;
+        load.wait_progress().await
+    });
+    run.await;
+}
+
 /// A node is paused for a long time while it is decommissioned. Moves that do not need it continue,
 /// and the others complete after the pause.
 #[tokio::test(flavor = "multi_thread")]

@@ -210,7 +210,8 @@ impl Peers {
         match inbound {
             Ok(inbound) => Ok((epoch, inbound)),
             Err(status) => {
-                link.close(epoch);
+                // The link has accepted frames during the handshake.
+                self.close(kind, link, epoch);
                 if let Some(handshake) = Handshake::of(status.metadata()) {
                     self.check_own(peer, &handshake)?;
                 }
@@ -241,22 +242,25 @@ impl Peers {
                 self.relay(&link, epoch, inbound).await;
             }
         }
-        match kind {
-            LinkKind::Raft => {
-                link.close(epoch);
-                tokio::spawn(self.clone().campaign_for_dead_peer(peer));
-            }
-            LinkKind::Relay => {
-                let _one = self.relay_changes.lock();
-                // If a newer connection has replaced this one, keep the state of the peer: it comes
-                // from the newer connection.
-                if link.watch().borrow().epoch == epoch {
-                    link.close(epoch);
-                    self.on_relay_closed(peer);
-                }
-            }
+        self.close(kind, &link, epoch);
+        if kind == LinkKind::Raft {
+            tokio::spawn(self.clone().campaign_for_dead_peer(peer));
         }
         tracing::info!(peer = peer.0, ?kind, "peer link down");
+    }
+
+    /// Closes a connection of a link, whether or not it was ever established.
+    fn close(&self, kind: LinkKind, link: &Link, epoch: LinkEpoch) {
+        if kind == LinkKind::Raft {
+            return link.close(epoch);
+        }
+        let _one = self.relay_changes.lock();
+        // If a newer connection has replaced this one, keep the state of the peer: it comes from the
+        // newer connection.
+        if link.watch().borrow().epoch == epoch {
+            link.close(epoch);
+            self.on_relay_closed(link.peer());
+        }
     }
 
     /// Opens the relay link for a connection that the peer has opened, and closes the previous one.
