@@ -239,8 +239,12 @@ fn commands_work(place: &Place) {
         ),
         (&3.into(), &6.into())
     );
-    assert_eq!(status["health"], "healthy", "{status:#}");
-    assert!(status["problems"].is_array(), "{status:#}");
+    // The disk of this machine may be nearly full.
+    let problems = status["problems"].as_array().expect("an array");
+    for problem in problems {
+        assert_eq!(problem["kind"], "PROBLEM_KIND_DISK_FILLING_UP");
+    }
+    assert_eq!(status["health"] == "healthy", problems.is_empty());
     let send = [
         "send", "--as", "alice", "--to", "cleo", "--id", "m1", "hi", "there",
     ];

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use carillon_control::map::{ClusterVersion, NODE_TEXT_BYTES_MAX, SHARDS_MAX};
 use carillon_control::placement::{REPLICATION_FACTOR_MAX, WEIGHT_MAX};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::Directive;
 
 use crate::{Config, ConfigError, Mode, newest_version};
 
@@ -339,7 +339,10 @@ impl Config {
         if let Some(cold) = &self.cold {
             cold.validate(mode, self.clients.inbox_ttl)?;
         }
-        if let Err(error) = EnvFilter::try_new(&self.logging.filter) {
+        // An `EnvFilter` may print warnings, which panics on a closed pipe.
+        let directives = self.logging.filter.split(',');
+        let mut directives = directives.filter(|directive| !directive.is_empty());
+        if let Some(error) = directives.find_map(|one| one.parse::<Directive>().err()) {
             return invalid("logging.filter", error.to_string());
         }
         if self.raft.entries_in_flight_max == 0 {

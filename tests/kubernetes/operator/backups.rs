@@ -222,6 +222,19 @@ async fn restore_after_data_loss(chat: &ChatCluster) -> anyhow::Result<()> {
         // The Pod has created the cluster, and must not create another one.
         let before = id(chat.ready().await?);
         empty_volume(&bed, chat, "chat-0").await?;
+        chat.until("to report the loss", READY_LIMIT, is_lost)
+            .await?;
+        // The next Pod tries to join the cluster, and must report the empty volume, too.
+        let pods = chat.namespace.api::<Pod>();
+        let old = pods.get("chat-0").await?.uid();
+        pods.delete("chat-0", &DeleteParams::default()).await?;
+        let has_exited = |pod: &Pod| {
+            let status = pod.status.iter();
+            let mut containers =
+                status.flat_map(|status| status.container_statuses.iter().flatten());
+            pod.uid() != old && containers.any(|container| container.restart_count > 0)
+        };
+        until(&pods, "chat-0", "to exit", READY_LIMIT, has_exited).await?;
         restore_lost_cluster(chat, before).await?;
     }
     let before = id(chat.ready().await?);
@@ -232,8 +245,11 @@ async fn restore_after_data_loss(chat: &ChatCluster) -> anyhow::Result<()> {
     restore_lost_cluster(chat, before).await
 }
 
+fn is_lost(seen: &ImCluster) -> bool {
+    reason(seen) == "DataLost"
+}
+
 async fn restore_lost_cluster(chat: &ChatCluster, lost: Option<String>) -> anyhow::Result<()> {
-    let is_lost = |seen: &ImCluster| reason(seen) == "DataLost";
     let seen = chat
         .until("to report the loss", READY_LIMIT, is_lost)
         .await?;
