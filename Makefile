@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops soak planted-bugs fuzz bench docs lint lint-charts test-release dist clean
+.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops soak planted-bugs fuzz bench generate docs lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -15,6 +15,7 @@ help:
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
 	@echo 'make bench  repeat the measurements of docs/performance.md'
+	@echo 'make generate  write the generated files again: references, CRDs, charts, Go stubs, the web chat'
 	@echo 'make docs   build the documentation as a site with search'
 	@echo 'make lint   check format, code, layers, words, links and dependencies'
 	@echo 'make lint-charts  check the Helm chart, the alerts and their runbooks'
@@ -80,6 +81,13 @@ bench:
 	@scripts/build-release.sh --package carillon-node --package carillon-cli --package carillon-bench \
 		--package carillon-tests --example bucket --package carillon-search --example measure
 	@scripts/bench.sh
+
+generate:
+	@scripts/install-tools.sh build
+	@scripts/install-tools.sh helm
+	@scripts/install-tools.sh test
+	@scripts/configure.sh
+	@scripts/generate.sh
 
 docs:
 	@scripts/install-tools.sh docs
