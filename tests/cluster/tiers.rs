@@ -308,14 +308,12 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
     Ok(())
 }
 
-/// Makes each access to a `file://` store fail. Without the directory its segments would be lost.
+/// Takes the files of a `file://` store away, like a disk that is not mounted.
 pub(super) fn make_unreachable(store: &Path) -> Result<()> {
-    std::fs::rename(store.join("segments"), store.join("away"))?;
-    Ok(std::fs::write(store.join("segments"), "")?)
+    Ok(std::fs::rename(store.join("segments"), store.join("away"))?)
 }
 
 pub(super) fn make_reachable(store: &Path) -> Result<()> {
-    std::fs::remove_file(store.join("segments"))?;
     Ok(std::fs::rename(store.join("away"), store.join("segments"))?)
 }
 

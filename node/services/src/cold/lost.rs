@@ -5,16 +5,18 @@
 //! findings of its scrub.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use carillon_base::failing::FailureStreak;
+use carillon_config::address;
 use carillon_core::offloading::SegmentId;
 use futures_util::StreamExt as _;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::cold::{ColdError, ColdTier, MISSING, READ_LIMIT};
+use crate::cold::{ColdError, ColdTier, READ_LIMIT, SEGMENTS};
 
 /// Maximum number of lost segments that a node remembers.
 const LOST_MAX: usize = 10_000;
@@ -90,9 +92,33 @@ impl ColdTier {
     /// # Errors
     /// When it is lost, or the store does not answer.
     pub async fn whole(&self, segment: SegmentId) -> Result<Bytes, ColdError> {
-        let read = self.inspect(segment).await;
-        let read = read.and_then(|bytes| bytes.ok_or_else(|| damaged(segment, MISSING)));
-        read.map_err(|error| self.record_loss(error))
+        let error = match self.inspect(segment).await {
+            Ok(Some(bytes)) => return Ok(bytes),
+            Ok(None) => self.missing(segment).await,
+            Err(error) => error,
+        };
+        Err(self.record_loss(error))
+    }
+
+    /// The error for a segment that the store does not have. It is a loss unless the whole
+    /// directory is missing, as it is on a disk that is not mounted.
+    pub(super) async fn missing(&self, segment: SegmentId) -> ColdError {
+        let Some(directory) = self.missing_directory().await else {
+            return damaged(segment, "the file is missing");
+        };
+        let why = format!(
+            "{} does not exist; mount its disk, or create the directory if its files are lost",
+            directory.display()
+        );
+        self.reads.failed(&why);
+        ColdError::Store { segment, why }
+    }
+
+    /// The directory for the segments of a `file://` store, if it does not exist.
+    async fn missing_directory(&self) -> Option<PathBuf> {
+        let directory = address::directory(&self.config.store)?.join(SEGMENTS);
+        let exists = tokio::fs::try_exists(&directory).await.unwrap_or(false);
+        (!exists).then_some(directory)
     }
 
     /// Removes the lost segments that are not `needed`, and those that are intact again.
@@ -121,6 +147,10 @@ impl ColdTier {
     /// Tries the store, and records the result.
     pub async fn probe(&self) {
         let Ok(folder) = self.folder() else { return };
+        // It is also missing before the first upload, so only a read of a segment can tell.
+        if self.missing_directory().await.is_some() {
+            return;
+        }
         match timeout(READ_LIMIT, self.store.list(Some(&folder)).next()).await {
             Ok(first) => self.reads.record(&first.transpose()),
             Err(_) => self

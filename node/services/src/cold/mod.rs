@@ -44,8 +44,6 @@ use carillon_routing::identity::Identity;
 pub const TIME_SHIFT: u32 = 80;
 /// The directory for segments in the store. It has a subdirectory for each cluster.
 const SEGMENTS: &str = "segments";
-/// The cause of the loss of a segment that the store does not have.
-const MISSING: &str = "the file is missing";
 /// Timeout for reading blocks, including the retries of the client library.
 const READ_LIMIT: Duration = Duration::from_secs(4);
 /// Maximum number of concurrent reads for one query.
@@ -352,7 +350,7 @@ impl ColdTier {
                 let end = place.at + place.bytes();
                 match timeout(READ_LIMIT, self.store.head(&path)).await {
                     Ok(Err(object_store::Error::NotFound { .. })) => {
-                        return Err(self.damaged(place, &MISSING));
+                        return Err(self.record_loss(self.missing(place.segment).await));
                     }
                     Ok(Ok(file)) if file.size < end => {
                         return Err(self.damaged(place, &"the file is too short"));

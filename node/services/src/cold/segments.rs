@@ -10,7 +10,7 @@ use object_store::ObjectStoreExt as _;
 use tokio::sync::MutexGuard;
 
 use crate::cold::compaction_requests::CompactionRequests;
-use crate::cold::{ColdError, ColdTier, MISSING};
+use crate::cold::{ColdError, ColdTier};
 
 impl ColdTier {
     /// The configuration.
@@ -45,18 +45,14 @@ impl ColdTier {
     /// When the store does not return it, or it is damaged.
     pub async fn index(&self, segment: SegmentId) -> Result<Index, ColdError> {
         let path = self.path(segment)?;
-        let failed = |error: object_store::Error| match error {
-            object_store::Error::NotFound { .. } => ColdError::Damaged {
-                segment,
-                at: 0,
-                why: MISSING.to_owned(),
-            },
-            error => ColdError::Store {
-                segment,
-                why: error.to_string(),
-            },
+        let failed = |error: object_store::Error| ColdError::Store {
+            segment,
+            why: error.to_string(),
         };
-        let length = self.store.head(&path).await.map_err(failed)?.size;
+        let length = match self.store.head(&path).await {
+            Err(object_store::Error::NotFound { .. }) => return Err(self.missing(segment).await),
+            file => file.map_err(failed)?.size,
+        };
         // Azure does not support reads relative to the end.
         let end_at = length.saturating_sub(Trailer::BYTES as u64);
         let end = self.store.get_range(&path, end_at..length).await;
