@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use carillon_control::map::{ClusterVersion, NODE_TEXT_BYTES_MAX, SHARDS_MAX};
 use carillon_control::placement::{REPLICATION_FACTOR_MAX, WEIGHT_MAX};
-use tracing_subscriber::filter::Directive;
 
 use crate::{Config, ConfigError, Mode, newest_version};
 
@@ -339,10 +338,7 @@ impl Config {
         if let Some(cold) = &self.cold {
             cold.validate(mode, self.clients.inbox_ttl)?;
         }
-        // An `EnvFilter` may print warnings, which panics on a closed pipe.
-        let directives = self.logging.filter.split(',');
-        let mut directives = directives.filter(|directive| !directive.is_empty());
-        if let Some(error) = directives.find_map(|one| one.parse::<Directive>().err()) {
+        if let Err(error) = self.logging.env_filter() {
             return invalid("logging.filter", error.to_string());
         }
         if self.raft.entries_in_flight_max == 0 {

@@ -46,6 +46,7 @@ use carillon_core::devices::ConcurrentDevices;
 use carillon_core::ids::NodeId;
 use carillon_log::failpoint;
 use serde::Deserialize;
+use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
@@ -458,6 +459,25 @@ pub struct Logging {
     pub filter: String,
     /// `text` or `json`. Default: `text`.
     pub format: LogFormat,
+}
+
+impl Logging {
+    /// Parses the filter, with `debug` in place of `trace`. The program has no such events, and
+    /// `EnvFilter` would warn about that with `eprintln!`, which panics on a closed pipe.
+    ///
+    /// # Errors
+    /// When a directive is invalid.
+    pub fn env_filter(&self) -> Result<EnvFilter, ParseError> {
+        let mut directives = Vec::new();
+        for directive in self.filter.split(',').filter(|text| !text.is_empty()) {
+            let directive = directive.parse::<Directive>()?.to_string();
+            directives.push(match directive.strip_suffix("trace") {
+                Some(target) => format!("{target}debug"),
+                None => directive,
+            });
+        }
+        EnvFilter::try_new(directives.join(","))
+    }
 }
 
 impl Default for Logging {

@@ -12,7 +12,6 @@ use carillon_node::node::{DamagePolicy, ExitReason};
 use carillon_node::probe::ProbeKind;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
@@ -233,22 +232,9 @@ fn run(
     })
 }
 
-/// Parses a filter, with `debug` in place of `trace`. The program has no such events, and
-/// `EnvFilter` would warn about that with `eprintln!`, which panics on a closed pipe.
-fn log_filter(text: &str) -> Result<EnvFilter, ParseError> {
-    let mut directives = Vec::new();
-    for directive in text.split(',').filter(|directive| !directive.is_empty()) {
-        let directive = directive.parse::<Directive>()?.to_string();
-        directives.push(match directive.strip_suffix("trace") {
-            Some(target) => format!("{target}debug"),
-            None => directive,
-        });
-    }
-    EnvFilter::try_new(directives.join(","))
-}
-
 fn start_logging(logging: &Logging) -> anyhow::Result<()> {
-    let filter = log_filter(&logging.filter)
+    let filter = logging
+        .env_filter()
         .with_context(|| format!("configuration field logging.filter: {:?}", logging.filter))?;
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
