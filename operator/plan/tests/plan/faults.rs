@@ -1,21 +1,31 @@
 //! Random faults and changes by users. Data is lost only where the cluster can tolerate it: one
 //! volume at a time, while everything else is healthy.
 
-use carillon_operator_plan::{HostName, MemberName, NodeState, Revision};
+use carillon_operator_plan::{HostName, MemberName, NodeState, Preflight, Revision};
 
 use crate::kubernetes::Host;
 use crate::world::{WARM, World};
 
 /// Minimum number of Kubernetes nodes.
 const HOSTS_MIN: usize = 5;
+/// Probability of an edit of the spec in a tick, in percent.
+const EDIT_PERCENT: u32 = 2;
 
 pub fn happen(world: &mut World) {
+    if world.rng.chance(EDIT_PERCENT) {
+        edit(world);
+    } else {
+        fail(world);
+    }
+}
+
+/// Like [`happen`], but the spec stays as it is, except for its node pool.
+pub fn fail(world: &mut World) {
     // While a volume is being deleted by hand, the cluster does not tolerate a second loss.
     let fragile = world.claims.values().any(|claim| claim.terminating)
         || world.warm.values().any(|claim| claim.terminating);
     match world.rng.below(400) {
         8..=14 | 25..=32 | 35..=36 if fragile => {}
-        0..=7 => edit(world),
         8..=11 => delete_pod(world),
         12..=14 => host_dies(world),
         15..=24 => host_comes_back(world),
@@ -48,26 +58,45 @@ pub fn empty_volume(world: &mut World, name: &MemberName) {
 
 /// Ends the faults: everything works, and the spec is valid.
 pub fn end(world: &mut World) {
-    let now_s = world.now_s;
-    for host in world.hosts.values_mut() {
-        host.up = true;
-        host.down_since_s = now_s;
-    }
+    start_hosts(world);
     let number = world.rng.below(1_000);
-    world.desired.revision = Revision(format!("good-end-{number}"));
+    apply(world, format!("good-end-{number}"));
     world.desired.paused = false;
     world.desired.update_strategy.paused = false;
     world.desired.replacement.at_once = 1;
     world.note("no further faults".to_owned());
 }
 
+pub fn start_hosts(world: &mut World) {
+    for host in world.hosts.values_mut() {
+        host.up = true;
+        host.down_since_s = world.now_s;
+    }
+}
+
+/// Changes the Pods' spec to one that passes its preflight.
+fn apply(world: &mut World, revision: String) {
+    world.desired.revision = Revision(revision);
+    world.desired.preflight = Preflight::Passed;
+}
+
+/// Changes the Pods' spec to one whose preflight fails or never ends.
+pub fn apply_invalid_spec(world: &mut World) {
+    world.desired.revision = Revision(format!("bad-store-{}", world.now_s));
+    world.desired.preflight = if world.rng.chance(70) {
+        Preflight::Failed("the bucket does not exist".to_owned())
+    } else {
+        Preflight::Running
+    };
+}
+
 fn edit(world: &mut World) {
     let number = world.rng.below(1_000);
     let factor = world.desired.replication_factor;
-    match world.rng.below(9) {
+    match world.rng.below(10) {
         0 | 1 => world.desired.nodes = factor + world.rng.below(4) as u32,
-        2 | 3 => world.desired.revision = Revision(format!("good-{number}")),
-        4 => world.desired.revision = Revision(format!("bad-{number}")),
+        2 | 3 => apply(world, format!("good-{number}")),
+        4 => apply(world, format!("bad-{number}")),
         5 => {
             let some = MemberName::new("chat", world.rng.below(6) as u32);
             world.desired.candidates = [some].into();
@@ -75,9 +104,10 @@ fn edit(world: &mut World) {
         6 => world.desired.update_strategy.paused = world.rng.chance(40),
         7 if world.desired.warm.is_none() && world.rng.chance(30) => {
             world.desired.warm = Some(WARM);
-            world.desired.revision = Revision(format!("good-warm-{number}"));
+            apply(world, format!("good-warm-{number}"));
         }
         7 => world.desired.volume.bytes += 1 << 30,
+        8 => apply_invalid_spec(world),
         _ => {
             world.desired.paused = world.rng.chance(20);
             world.desired.replacement.at_once = world.rng.below(3) as u32;

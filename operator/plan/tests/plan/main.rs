@@ -119,6 +119,25 @@ fn cluster_heals_after_its_recovery_from_one_survivor() {
     }
 }
 
+#[test]
+fn cluster_heals_while_its_spec_is_invalid() {
+    for seed in seeds().into_iter().step_by(PRUNING_STEP) {
+        println!("seed {seed}");
+        let mut world = World::new(seed, WrongPlan::None);
+        invariants::convergence::check(&mut world);
+        let disruptions = world.disruptions;
+        faults::apply_invalid_spec(&mut world);
+        (0..100).for_each(|_| world.tick());
+        assert_eq!(world.disruptions, disruptions, "{}", world.told());
+        for _ in 0..TROUBLED_TICKS {
+            faults::fail(&mut world);
+            world.tick();
+        }
+        faults::start_hosts(&mut world);
+        invariants::convergence::check_healed(&mut world);
+    }
+}
+
 thread_local! {
     /// Suppresses the output of expected panics in this thread.
     static QUIET: Cell<bool> = const { Cell::new(false) };

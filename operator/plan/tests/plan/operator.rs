@@ -2,8 +2,8 @@
 //! disruptive steps, and can stop after any step.
 
 use carillon_operator_plan::{
-    DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState, Plan, Step,
-    Uid, Volume, WarmClaim, plan,
+    DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState, Plan,
+    Preflight, Step, Uid, Volume, WarmClaim, plan,
 };
 
 use crate::invariants;
@@ -133,9 +133,13 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
         }
         Step::CreatePod { member, start } => {
             if !world.pods.contains_key(&member) {
+                let revision = match desired.preflight {
+                    Preflight::Passed => desired.revision.clone(),
+                    Preflight::Running | Preflight::Failed(_) => world.last_good.clone(),
+                };
                 let pod = Pod {
                     uid: world.uid(),
-                    revision: desired.revision.clone(),
+                    revision,
                     start,
                     is_sealed: false,
                     warm: desired.warm.is_some(),

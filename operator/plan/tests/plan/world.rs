@@ -37,6 +37,8 @@ pub struct World {
     pub now_s: u64,
     pub wrong_plan: WrongPlan,
     pub desired: DesiredState,
+    /// The revision of new Pods until the preflight of a later one has passed.
+    pub last_good: Revision,
     pub hosts: BTreeMap<HostName, Host>,
     pub claims: BTreeMap<MemberName, Claim>,
     pub warm: BTreeMap<MemberName, WarmClaim>,
@@ -103,6 +105,7 @@ impl World {
                 tolerated: Default::default(),
                 preflight: Preflight::Passed,
             },
+            last_good: Revision("good-0".to_owned()),
             hosts: hosts.collect(),
             claims: BTreeMap::new(),
             warm: BTreeMap::new(),
@@ -125,6 +128,11 @@ impl World {
         self.now_s += 1;
         self.tick_kubernetes();
         self.tick_cluster();
+        let revision = &self.desired.revision;
+        let mut ready = self.pods.values().filter(|pod| pod.ready_since_s.is_some());
+        if ready.any(|pod| pod.revision == *revision) {
+            self.last_good = revision.clone();
+        }
         let seen = (self.desired.clone(), self.observe());
         self.history.push_front(seen);
         self.history.truncate(STALE_TICKS);

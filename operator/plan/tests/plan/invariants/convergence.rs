@@ -29,6 +29,34 @@ pub fn check(world: &mut World) {
     matches_spec(world);
 }
 
+/// Like [`check`] for a spec that has not passed its preflight: enough members run, and all
+/// replicas serve.
+pub fn check_healed(world: &mut World) {
+    let end = world.now_s + TICKS_MAX;
+    let is_healed = |world: &World| {
+        let ready = world
+            .pods
+            .values()
+            .filter(|pod| pod.ready_since_s.is_some());
+        let factor = world.desired.replication_factor as usize;
+        let serving = |shard: &BTreeSet<_>| shard.iter().filter(|id| world.serves(**id)).count();
+        ready.count() >= world.desired.nodes as usize
+            && world
+                .cluster
+                .shards
+                .iter()
+                .all(|shard| serving(shard) == factor)
+    };
+    while !is_healed(world) {
+        assert!(
+            world.now_s < end,
+            "the cluster does not heal\n{}",
+            world.told()
+        );
+        world.tick();
+    }
+}
+
 fn matches_spec(world: &World) {
     let desired = &world.desired;
     let nodes = desired.nodes as usize;
