@@ -16,6 +16,7 @@ use tempfile::TempDir;
 use tonic::Code;
 
 use super::archive::{Writers, restored};
+use super::damage::FINDINGS;
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
 /// Each user is a member of all groups, and writes to their own group only.
@@ -25,8 +26,6 @@ const SENT_BEFORE: usize = 40;
 const PAGE: u32 = 500;
 /// Time limit until a new cluster has delivered the messages that were in flight during the backup.
 const ARRIVE_LIMIT: Duration = Duration::from_secs(30);
-/// Time in which a node writes the findings of its scrub to its disk.
-const FINDINGS_SAVED_WITHIN: Duration = Duration::from_secs(2);
 /// Time limit until a node that cannot restore has exited.
 const START_FAILURE_LIMIT: Duration = Duration::from_secs(60);
 
@@ -455,6 +454,20 @@ async fn check_restore_fails(options: ClusterOptions, reason: &str) -> Result<Cl
     Ok(cluster)
 }
 
+/// Waits until a node has the id of a segment in the findings on its disk.
+async fn wait_saved_as_lost(cluster: &Cluster, segment: &str) -> Result<()> {
+    let id = u128::from_str_radix(segment, 16)?.to_be_bytes();
+    let has_saved = |node: u64| {
+        let findings = std::fs::read(cluster.node(node).data_dir().join(FINDINGS));
+        findings.is_ok_and(|findings| findings.windows(id.len()).any(|bytes| bytes == id))
+    };
+    eventually(ARRIVE_LIMIT, async || {
+        ensure!(cluster.node_ids().into_iter().any(has_saved));
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
@@ -502,7 +515,7 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     ensure!(erased.ranges_lost > 0, "{erased:?}");
     // The nodes remember the loss: without the store they cannot find it again.
     tiers::make_unreachable(cold.path())?;
-    tokio::time::sleep(FINDINGS_SAVED_WITHIN).await;
+    wait_saved_as_lost(&cluster, name).await?;
     cluster.kill_and_restart_all().await?;
     cluster.wait_problem(is_lost).await?;
     cluster.kill_all().await?;

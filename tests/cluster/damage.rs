@@ -7,13 +7,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{Event, ProblemKind};
-use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT, copy_files};
+use carillon_tests::harness::{
+    Cluster, ClusterOptions, RESTART_LIMIT, copy_files, require_simulation,
+};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
+use tokio::time::sleep;
 
+use super::archive::now_ms;
+
+const SCRUB_END_METRIC: &str = "carillon_scrub_finished_timestamp_seconds ";
 /// The directory beside a node's data that has its old copy.
 const OLD_COPY: &str = "old-copy";
+
+/// The file in a data directory with the findings and the progress of the scrub.
+pub const FINDINGS: &str = "scrub/findings";
 
 /// What happens to a file or a directory.
 #[derive(Debug, Clone, Copy)]
@@ -182,9 +191,66 @@ async fn node_with_damaged_data_is_rebuilt() {
         }
         cluster.restart(victim).await?;
         ensure!(cluster.overview(victim).await?.answering_node_id == victim);
+        for (pattern, damage, copy) in [
+            (FINDINGS, Damage::Shorter, &own),
+            ("scrub", Damage::Older, &own),
+            ("scrub", Damage::Foreign, &foreign),
+            ("scrub", Damage::Missing, &own),
+        ] {
+            println!("{pattern:?} is {damage:?}");
+            cluster.kill9(victim).await?;
+            damage.inflict(&data, pattern, copy.path())?;
+            cluster.restart(victim).await?;
+            wait_scrubbed(cluster, victim, 0).await?;
+            ensure!(cluster.overview(victim).await?.answering_node_id == victim);
+        }
         Ok(())
     });
     run.await;
+}
+
+/// Waits until a node has finished a scrub after a time. Returns its end. Both are in seconds since
+/// 1970.
+async fn wait_scrubbed(cluster: &Cluster, node: u64, after_s: u64) -> Result<u64> {
+    eventually(RESTART_LIMIT, async || {
+        let metrics = cluster.metrics(node).await?;
+        let mut lines = metrics.lines();
+        let end = lines.find_map(|line| line.strip_prefix(SCRUB_END_METRIC));
+        let end_s: u64 = end.context("no metric")?.trim().parse()?;
+        ensure!(end_s > after_s, "the scrub has not finished");
+        Ok(end_s)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scrub_continues_after_a_restart() -> Result<()> {
+    const INTERVAL_S: u64 = 5;
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    options.extra_config =
+        format!("\n[store]\nscrub_interval = \"{INTERVAL_S}s\"\nscrub_bytes_per_s = 262144\n");
+    let mut cluster = Cluster::start(options).await?;
+    let address = &cluster.node(1).addresses().client;
+    let (mut alice, _) = Session::open(address, "alice", "phone", None).await?;
+    let (chat, text) = (rpc::direct_id("alice", "bob"), "a".repeat(30_000));
+    for number in 0..100 {
+        alice.say(&chat, &number.to_string(), &text).await?;
+    }
+    let began_s = wait_scrubbed(&cluster, 1, now_ms() as u64 / 1_000).await? + INTERVAL_S;
+    let pass_s = wait_scrubbed(&cluster, 1, began_s).await? - began_s;
+    ensure!(pass_s > 15, "a pass of {pass_s} s proves nothing");
+    // The last quarter of the next pass reads the state.
+    sleep(Duration::from_secs(INTERVAL_S + pass_s * 3 / 4)).await;
+    cluster.kill9(1).await?;
+    let killed_s = now_ms() as u64 / 1_000;
+    cluster.restart(1).await?;
+    let rest_s = wait_scrubbed(&cluster, 1, 0).await? - killed_s;
+    ensure!(rest_s < pass_s / 2, "{rest_s} s of {pass_s} s");
+    Ok(())
 }
 
 /// Only the damaged node and a node that is down have the last messages.
@@ -243,9 +309,7 @@ async fn node_stops_when_its_leader_lacks_committed_entries() -> Result<()> {
 /// A copy of a node looks like the node at a new address, but only one of them may run.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_change_their_addresses_but_their_copies_are_rejected() {
-    let mut scenario = Scenario::standard();
-    scenario.cluster.shards = 1;
-    let run = scenario.run(async |cluster, load| {
+    let run = Scenario::standard().run(async |cluster, load| {
         check_copy_exits(cluster, 1).await?;
         for moved in [&[3][..], &[1, 2, 3]] {
             for id in moved {

@@ -7,12 +7,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::{Problem, ProblemKind};
 use carillon_tests::harness::{
-    ClockFault, Cluster, Network, RESTART_LIMIT, Syncs, fill_disk_except, require_simulation,
+    ClockFault, Cluster, Network, Pipe, RESTART_LIMIT, Syncs, fill_disk_except, require_simulation,
 };
 use carillon_tests::scenario::Scenario;
 use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -62,6 +63,8 @@ pub enum Fault {
     RunningCopy,
     /// SIGKILL. The node returns on another peer address.
     NewAddress,
+    /// SIGKILL. The node returns at once, with this pipe as its standard error.
+    BlockedStderr(Pipe),
     /// All links to other nodes are cut.
     Isolation,
     /// The other nodes receive nothing from the node.
@@ -86,6 +89,7 @@ impl Fault {
             Self::HangingDisk,
             Self::FailingDisk,
             Self::SlowLinks(Duration::from_millis(rng.random_range(LINK_DELAY_MS))),
+            Self::BlockedStderr(*[Pipe::Full, Pipe::Closed].choose(rng).expect("two pipes")),
             Self::Isolation,
             Self::OutgoingCut,
             Self::IncomingCut,
@@ -114,6 +118,10 @@ impl Fault {
             Self::NewAddress => {
                 cluster.kill9(node).await?;
                 cluster.change_peer_addresses(&[node])
+            }
+            Self::BlockedStderr(pipe) => {
+                cluster.kill9(node).await?;
+                cluster.spawn_with_stderr(node, Some(pipe))
             }
             Self::Stop => cluster.stop_gracefully(node).await,
             Self::Pause => cluster.pause(node),
@@ -144,7 +152,11 @@ impl Fault {
             Self::Isolation | Self::OutgoingCut | Self::IncomingCut | Self::LinkCut => {
                 &[NodePartitioned, NodeDown]
             }
-            Self::SlowDisk | Self::SlowLinks(_) | Self::WrongClock(_) | Self::RunningCopy => {
+            Self::SlowDisk
+            | Self::SlowLinks(_)
+            | Self::WrongClock(_)
+            | Self::RunningCopy
+            | Self::BlockedStderr(_) => {
                 return Ok(());
             }
         };
@@ -160,6 +172,13 @@ impl Fault {
         match self {
             Self::Kill | Self::PowerCut | Self::Stop | Self::NewAddress => cluster.spawn(node),
             Self::Pause => cluster.resume(node),
+            Self::BlockedStderr(pipe) => {
+                let metrics = eventually(RESTART_LIMIT, async || cluster.metrics(node).await).await;
+                metrics
+                    .with_context(|| format!("node {node} hangs or exits on a {pipe:?} pipe"))?;
+                cluster.kill9(node).await?;
+                cluster.spawn(node)
+            }
             Self::SlowDisk | Self::HangingDisk => cluster.set_syncs(node, Syncs::Normal),
             Self::FailingDisk => {
                 cluster.cut_power(&[node], &[]).await?;

@@ -32,6 +32,16 @@ unsafe fn metadata(fd: c_int) -> Option<Metadata> {
     ManuallyDrop::new(File::from_raw_fd(fd)).metadata().ok()
 }
 
+/// Whether a write would return at once, with or without an error.
+unsafe fn is_writable(fd: c_int) -> bool {
+    let mut request = libc::pollfd {
+        fd,
+        events: libc::POLLOUT,
+        revents: 0,
+    };
+    libc::poll(&mut request, 1, 0) != 0
+}
+
 fn path_of(fd: c_int) -> String {
     format!("/proc/self/fd/{fd}")
 }
@@ -46,6 +56,10 @@ impl Turn {
     ) -> Option<isize> {
         if let Some(id) = self.socket_id(fd) {
             return to_libc(self.send(id, parts));
+        }
+        // A real write to a full pipe would stop all processes. No test reads from such a pipe.
+        while fd == libc::STDERR_FILENO && self.process_id() != TEST && !is_writable(fd) {
+            self.wait(Some(Event::Fault), u64::MAX);
         }
         let file = (fd > libc::STDERR_FILENO).then(|| metadata(fd))??;
         let process = self.process_id();

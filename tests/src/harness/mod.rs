@@ -41,7 +41,7 @@ pub use http::{get as http_get, put as http_put};
 pub use network::{HUB, Network};
 pub use os::Signal;
 pub use power::Volume;
-pub use process::Process;
+pub use process::{Pipe, Process};
 pub use relocation::copy_files;
 pub use secured::{CertificateAuthority, ClusterCredentials, IssuedCertificate, since_epoch};
 pub use shared::shared_cluster;
@@ -294,6 +294,11 @@ impl Cluster {
 
     /// Starts a node's process, and does not wait for it.
     pub fn spawn(&mut self, id: u64) -> Result<()> {
+        self.spawn_with_stderr(id, None)
+    }
+
+    /// Like [`Self::spawn`]. With a pipe as standard error, the node's log stays empty.
+    pub fn spawn_with_stderr(&mut self, id: u64, pipe: Option<Pipe>) -> Result<()> {
         let own = self.options.per_node.get(&id).cloned().unwrap_or_default();
         let binary = config::node_binary()?;
         let mut all: BTreeMap<String, String> = self.options.env.clone();
@@ -319,9 +324,18 @@ impl Cluster {
             bail!("node {id} is already running");
         }
         let args = [Path::new("--config"), node.config.as_path()];
-        node.process = Some(Process::start(&binary, &args, &all, &node.log, namespace)?);
+        let process = Process::start(&binary, &args, &all, &node.log, pipe, namespace);
+        node.process = Some(process?);
         node.paused = false;
         Ok(())
+    }
+
+    /// Returns the metrics of a node, as Prometheus reads them.
+    pub async fn metrics(&self, id: u64) -> Result<String> {
+        let address = &self.node(id).addresses().http;
+        Ok(http_get(address, "/metrics", crate::rpc::CALL_LIMIT)
+            .await?
+            .1)
     }
 
     /// Runs `carillon-node` with a node's configuration and these arguments, beside the node.

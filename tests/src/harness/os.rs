@@ -171,3 +171,11 @@ pub fn simulation() -> Option<impl Fn(&CString)> {
     // SAFETY: the command lives through the call.
     inject.map(|inject| move |command: &CString| unsafe { inject(command.as_ptr()) })
 }
+
+/// Returns the number of bytes that a pipe holds.
+pub fn pipe_capacity(pipe: &io::PipeWriter) -> io::Result<usize> {
+    #[expect(unsafe_code, reason = "fcntl has no safe wrapper in std")]
+    // SAFETY: the descriptor is open, and the command has no argument.
+    let capacity = unsafe { libc::fcntl(pipe.as_raw_fd(), libc::F_GETPIPE_SZ) };
+    usize::try_from(capacity).map_err(|_| io::Error::last_os_error())
+}

@@ -6,7 +6,7 @@
 //! that is not reaped: another process may get its pid later.
 
 use std::fs::OpenOptions;
-use std::io;
+use std::io::{self, PipeReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -19,6 +19,15 @@ use tokio::sync::watch;
 use super::network::Namespace;
 use super::os::{self, Signal};
 
+/// A pipe that takes no output.
+#[derive(Debug, Clone, Copy)]
+pub enum Pipe {
+    /// Its reader has stopped reading.
+    Full,
+    /// Its reader has exited.
+    Closed,
+}
+
 /// A child process.
 #[derive(Debug)]
 pub struct Process {
@@ -27,19 +36,31 @@ pub struct Process {
     reaped: Arc<Mutex<bool>>,
     exit: watch::Receiver<Option<ExitStatus>>,
     reaper: Option<JoinHandle<()>>,
+    /// Keeps a full pipe open.
+    _unread: Option<PipeReader>,
 }
 
 impl Process {
     /// Starts a program whose output is appended to a log file, in a network namespace or in that
-    /// of the caller.
+    /// of the caller. A `pipe` takes the place of the file as standard error.
     pub fn start(
         program: &Path,
         args: &[&Path],
         env: &[(String, String)],
         log: &Path,
+        pipe: Option<Pipe>,
         namespace: Option<Arc<Namespace>>,
     ) -> Result<Self> {
         let log_file = OpenOptions::new().create(true).append(true).open(log)?;
+        let (stderr, unread) = match pipe {
+            None => (Stdio::from(log_file.try_clone()?), None),
+            Some(Pipe::Closed) => (io::pipe()?.1.into(), None),
+            Some(Pipe::Full) => {
+                let (reader, mut writer) = io::pipe()?;
+                writer.write_all(&vec![0; os::pipe_capacity(&writer)?])?;
+                (writer.into(), Some(reader))
+            }
+        };
         let mut command = Command::new(program);
         command
             .args(args)
@@ -48,8 +69,8 @@ impl Process {
             .env("RUST_LIB_BACKTRACE", "0")
             .envs(env.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
-            .stdout(log_file.try_clone()?)
-            .stderr(log_file);
+            .stdout(log_file)
+            .stderr(stderr);
         os::die_with_parent(&mut command);
 
         let reaped = Arc::new(Mutex::new(false));
@@ -74,6 +95,7 @@ impl Process {
             reaped,
             exit,
             reaper: Some(reaper),
+            _unread: unread,
         })
     }
 
