@@ -5,14 +5,13 @@
 //! checks the content. Server frames are written with their gRPC prefix into the session's buffer.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::v1;
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
 
 use carillon_routing::pushes::EntryKind;
 
-/// The gRPC message prefix: a flag and a length.
-pub(super) const PREFIX_BYTES: usize = 5;
 /// Protobuf keys of length-delimited and varint fields with numbers below 16.
 const FRAME_INBOX_ENTRY: u8 = 3 << 3 | 2;
 const FRAME_EPHEMERAL_EVENT: u8 = 8 << 3 | 2;
@@ -123,7 +122,7 @@ pub(super) struct Entry<'a> {
 /// The number of bytes that [`put_inbox_entry`] appends.
 pub(super) fn inbox_entry_len(entry: &Entry<'_>) -> usize {
     let entry = entry_len(entry);
-    PREFIX_BYTES + 1 + encoded_len_varint(entry as u64) + entry
+    GRPC_PREFIX_BYTES + 1 + encoded_len_varint(entry as u64) + entry
 }
 
 /// Appends `ServerFrame { inbox_entry: InboxEntry { .. } }`.
@@ -177,7 +176,7 @@ fn entry_len(entry: &Entry<'_>) -> usize {
 }
 
 fn put_prefix(out: &mut BytesMut, length: usize) {
-    out.reserve(PREFIX_BYTES + length);
+    out.reserve(GRPC_PREFIX_BYTES + length);
     out.put_u8(0);
     out.put_u32(u32::try_from(length).expect("a server frame is far below 4 GiB"));
 }

@@ -8,6 +8,7 @@
 //! it reads a field beyond the end of its message, and a map whatever its wire type is.
 
 use bytes::{Bytes, BytesMut};
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use http_body_util::BodyExt as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{Kind, MessageDescriptor};
@@ -15,7 +16,6 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::content;
-use crate::frames::PREFIX_BYTES;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CONTENT_BYTES_MAX, REQUEST_BYTES_MAX};
 
@@ -50,7 +50,7 @@ pub(super) async fn read_body(mut body: Body) -> Result<Bytes, Status> {
             all.extend_from_slice(&data);
             &all
         };
-        let Some((&[_, length @ ..], message)) = received.split_first_chunk::<PREFIX_BYTES>()
+        let Some((&[_, length @ ..], message)) = received.split_first_chunk::<GRPC_PREFIX_BYTES>()
         else {
             continue;
         };

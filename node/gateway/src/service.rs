@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use carillon_auth::caller::Caller;
 use carillon_proto::USER_METADATA_KEY;
-use carillon_proto::codec::UNKNOWN_CONTENT_FIELD;
+use carillon_proto::codec::{GRPC_PREFIX_BYTES, UNKNOWN_CONTENT_FIELD};
 use carillon_proto::methods::{Method, Quota};
 use carillon_proto::v1::chat_server::{ChatServer, SERVICE_NAME};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -23,7 +23,6 @@ use tower_service::Service;
 
 use crate::budget::UNCHARGED_BYTES;
 use crate::connect::connect;
-use crate::frames::PREFIX_BYTES;
 use crate::metrics::GatewayMetrics;
 use crate::unary::{UnaryService, parse_timeout};
 use crate::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
@@ -285,7 +284,7 @@ async fn run_unary(
 /// Checks the size of an encoded request. Counting its fields is work, too, so its bytes are paid
 /// first.
 fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<(), Failure> {
-    let message = body.get(PREFIX_BYTES..).unwrap_or_default();
+    let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
     let prepay = |each, items| meter.map_or(Ok(()), |one| one.prepay(work::price(each, items)));
     prepay(
         REQUEST_KIB_PRICE,

@@ -12,6 +12,9 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 use crate::json::descriptor;
 
+/// Size of the prefix of each gRPC message, in bytes: a compression flag and a length.
+pub const GRPC_PREFIX_BYTES: usize = 5;
+
 /// The text of the error for a request with an unknown field in a `Content`. Without the field,
 /// readers would get another message than the one that was sent.
 pub const UNKNOWN_CONTENT_FIELD: &str = "the content has a field that this server does not know";

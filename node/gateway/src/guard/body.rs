@@ -6,13 +6,13 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use http_body::Frame;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tonic::Status;
 use tonic::body::Body;
 
 use crate::budget::Permit;
-use crate::frames::PREFIX_BYTES;
 use crate::pacer::Pacer;
 use carillon_base::error::{Failure, Reason};
 
@@ -121,7 +121,7 @@ impl MessageCounter {
     fn count(&mut self, mut bytes: &[u8]) -> usize {
         let mut messages = 0;
         while let Some((first, rest)) = bytes.split_first() {
-            if usize::from(self.prefix_bytes) < PREFIX_BYTES {
+            if usize::from(self.prefix_bytes) < GRPC_PREFIX_BYTES {
                 messages += usize::from(self.prefix_bytes == 0);
                 // The length shifts the flag out.
                 self.length = self.length << 8 | u32::from(*first);
@@ -235,7 +235,7 @@ mod tests {
         };
         let first_part_takes = async |user: &[u8]| {
             let began = Instant::now();
-            let messages = Full::new(Bytes::from(vec![0; 3_000 * PREFIX_BYTES]));
+            let messages = Full::new(Bytes::from(vec![0; 3_000 * GRPC_PREFIX_BYTES]));
             let pacer = Pacer::new(limiter.clone(), user, rate);
             let part = PacedBody::new(Body::new(messages), pacer).frame().await;
             assert!(part.is_some_and(|part| part.is_ok()));

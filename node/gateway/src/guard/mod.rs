@@ -20,6 +20,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_proto::USER_METADATA_KEY;
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::methods::Method;
 use http::{HeaderMap, Request, Response};
 use tonic::body::Body;
@@ -27,7 +28,6 @@ use tower_service::Service;
 
 use crate::Gateway;
 use crate::budget::{Class, Holder, Permit};
-use crate::frames::PREFIX_BYTES;
 use crate::guard::backlog::BacklogBody;
 use crate::guard::body::{BodyLimit, LimitedBody, PacedBody};
 pub use crate::guard::http1::serve_http1;
@@ -175,9 +175,9 @@ fn admit(
         _ => {
             let (bytes_max, framing_bytes) = match (port, known) {
                 (PortKind::Probes, _) => (usize::MAX, 0),
-                (_, None) => (SMALL_REQUEST_BYTES_MAX, PREFIX_BYTES),
+                (_, None) => (SMALL_REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES),
                 (PortKind::Grpc | PortKind::WebSocket, Some(_)) => {
-                    (REQUEST_BYTES_MAX, PREFIX_BYTES)
+                    (REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES)
                 }
                 (PortKind::Web, Some(_)) => (JSON_BYTES_MAX, 0),
             };

@@ -2,12 +2,11 @@
 //! message.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-
-use crate::frames::PREFIX_BYTES;
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
 
 /// Frames a message.
 pub(super) fn frame(message: &[u8]) -> Bytes {
-    let mut frame = BytesMut::with_capacity(PREFIX_BYTES + message.len());
+    let mut frame = BytesMut::with_capacity(GRPC_PREFIX_BYTES + message.len());
     frame.put_u8(0);
     // The size limits of messages are far below 4 GiB.
     frame.put_u32(message.len() as u32);
@@ -17,12 +16,12 @@ pub(super) fn frame(message: &[u8]) -> Bytes {
 
 /// Removes the first complete message from the received bytes. Returns `None` if it is incomplete.
 pub(super) fn next(received: &mut BytesMut) -> Option<Bytes> {
-    let length = received.get(1..PREFIX_BYTES)?.try_into().ok()?;
+    let length = received.get(1..GRPC_PREFIX_BYTES)?.try_into().ok()?;
     let length = u32::from_be_bytes(length) as usize;
-    if received.len() < PREFIX_BYTES + length {
+    if received.len() < GRPC_PREFIX_BYTES + length {
         return None;
     }
-    received.advance(PREFIX_BYTES);
+    received.advance(GRPC_PREFIX_BYTES);
     Some(received.split_to(length).freeze())
 }
 
