@@ -4,9 +4,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use prost_reflect::MessageDescriptor;
 
+use crate::intake::content;
+use crate::intake::request_size;
+use crate::session::frames;
 pub use crate::unary::page_token::fuzzing::{page_token, reencode_page_token};
 use crate::web::contract::{self, UnknownNames};
-use crate::{content, frames, request_size};
 
 /// Decodes a frame of a client's stream, and encodes it again.
 pub fn reencode_frame(frame: Bytes) -> Option<Vec<u8>> {

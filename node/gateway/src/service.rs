@@ -21,12 +21,14 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::budget::UNCHARGED_BYTES;
+use crate::Gateway;
+use crate::admission::budget::UNCHARGED_BYTES;
+use crate::admission::guard;
+use crate::admission::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
 use crate::connect::connect;
+use crate::intake::request_size;
 use crate::metrics::GatewayMetrics;
 use crate::unary::{UnaryService, parse_timeout};
-use crate::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
-use crate::{Gateway, guard, request_size};
 use carillon_base::error::{self, Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, REQUEST_BYTES_MAX};
 use carillon_base::overload::CallClass;

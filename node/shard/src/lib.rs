@@ -7,7 +7,7 @@
 //! - `reads`, `query`: answers to queries
 //! - [`fanout`]: delivery of stored messages to inboxes
 //! - [`timers`]: expiry, retention and scheduled messages
-//! - `subscribers`, `pushes`: the nodes with streams that need news of the shard
+//! - `subscribers`, `publish`: the nodes with streams that need news of the shard
 //! - [`merge`]: the steps of a merge
 //! - [`flush`], [`snapshot`]: durable state, and its transfer to other nodes
 //!
@@ -32,7 +32,7 @@ pub mod meta;
 pub mod proposal_batcher;
 mod proposal_pause;
 mod proposals;
-mod pushes;
+mod publish;
 mod query;
 mod queue;
 mod reads;

@@ -8,7 +8,7 @@ use futures_util::future::maybe_done;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::backend::Call;
-use crate::content;
+use crate::intake::content;
 use crate::unary::encoded_content;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;

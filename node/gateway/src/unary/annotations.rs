@@ -8,7 +8,7 @@ use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::annotation_change::Change;
 
-use crate::emoji::fully_qualified;
+use crate::intake::emoji::fully_qualified;
 use crate::unary::page_token::{PinsPageToken, UserList, UserPageToken};
 use crate::unary::{Call, page_entries};
 use carillon_base::error::{Failure, Reason};

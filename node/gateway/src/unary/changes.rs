@@ -10,8 +10,8 @@ use carillon_core::{ConversationId, Seq};
 use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::content;
-use crate::reviews::MessageUnderReview;
+use crate::intake::content;
+use crate::intake::reviews::MessageUnderReview;
 use crate::unary::{Call, encoded_content};
 use carillon_base::error::Failure;
 

@@ -11,9 +11,9 @@ use carillon_proto::v1::list_conversations_request::Which;
 
 use super::page_token::{ChangeToken, ConversationsPageToken};
 use super::{Call, page_entries};
+use crate::admission::work::{self, ROW_PRICE};
 use crate::now_ms;
 use crate::resolve::ResolvedMessages;
-use crate::work::{self, ROW_PRICE};
 
 impl Call {
     pub(super) async fn list_conversations(

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::Gateway;
-use crate::consent::user_ids;
+use crate::intake::consent::user_ids;
 use crate::unary::groups::settings;
 use crate::unary::{Call, members};
 use carillon_base::convert::conversation;

@@ -4,7 +4,7 @@ use carillon_core::command::DeleteDevice;
 use carillon_core::{DeviceId, UserId};
 use carillon_proto::v1;
 
-use crate::presence::presence;
+use crate::live::presence::presence;
 use crate::unary::Call;
 use carillon_base::error::Failure;
 use carillon_base::limits::PRESENCE_USERS_MAX;

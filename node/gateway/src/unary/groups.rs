@@ -10,9 +10,9 @@ use carillon_core::{ConversationId, ConversationName, TimestampMs, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::update_member_request::Change;
 
+use crate::accounts::attributes;
 use crate::now_ms;
 use crate::unary::Call;
-use crate::users::attributes;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{MUTE_SECONDS_MAX, text};

@@ -6,10 +6,10 @@ use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::consent::user_ids;
+use crate::admission::work::{self, MEMBER_PRICE};
+use crate::intake::consent::user_ids;
 use crate::unary::page_token::{UserList, UserPageToken};
 use crate::unary::{Call, page_entries};
-use crate::work::{self, MEMBER_PRICE};
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{MEMBERS_CHANGED_MAX, PAGE_ENTRIES_DEFAULT};

@@ -8,11 +8,12 @@ use carillon_proto::v1::list_messages_request::Start;
 use tokio::time::Instant;
 
 use super::page_token::MessageOrder;
-use crate::consent::initial_can_message;
-use crate::reviews::MessageUnderReview;
+use crate::intake::consent::initial_can_message;
+use crate::intake::content;
+use crate::intake::reviews::MessageUnderReview;
+use crate::now_ms;
 use crate::session::{sent, trace_send};
 use crate::unary::{Call, encoded_content, page_entries};
-use crate::{content, now_ms};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits;
 use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};

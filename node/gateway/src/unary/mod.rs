@@ -42,11 +42,13 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::active_users::Activity;
+use crate::Gateway;
+use crate::accounts::active_users::Activity;
+use crate::admission::work;
+use crate::intake::direct;
+use crate::intake::reviews::MessageUnderReview;
 use crate::resolve::Reader;
-use crate::reviews::MessageUnderReview;
 pub(super) use crate::unary::page_token::{DeadLettersPageToken, invalid as invalid_page_token};
-use crate::{Gateway, direct, work};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, PAGE_ENTRIES_MAX, announced};
 use carillon_routing::query::{TypedQuery, typed_answer};

@@ -9,8 +9,8 @@ use carillon_proto::internal;
 use carillon_proto::v1::{self, user::Restriction};
 use tokio::time::Instant;
 
+use crate::accounts::{parse_users, profile_change};
 use crate::unary::Call;
-use crate::users::{parse_users, profile_change};
 use carillon_base::clock::now;
 use carillon_base::convert::profile;
 use carillon_base::error::Failure;

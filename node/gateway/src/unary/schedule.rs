@@ -10,10 +10,11 @@ use carillon_core::{ClientMessageId, ConversationId, TimestampMs};
 use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::reviews::MessageUnderReview;
+use crate::intake::content;
+use crate::intake::reviews::MessageUnderReview;
+use crate::now_ms;
 use crate::unary::page_token::ScheduledMessagesPageToken;
 use crate::unary::{Call, encoded_content, page_entries};
-use crate::{content, now_ms};
 use carillon_base::error::Failure;
 use carillon_base::limits::{self, PAGE_ENTRIES_DEFAULT};
 

@@ -9,8 +9,8 @@ use carillon_proto::v1;
 use tokio::time::Instant;
 
 use crate::Gateway;
+use crate::admission::work::{self, CONVERSATION_PRICE};
 use crate::unary::{Call, page_entries, page_token};
-use crate::work::{self, CONVERSATION_PRICE};
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_services::search::resolve_periods;

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::Gateway;
-use crate::ephemeral::is_direct_message_to;
 use crate::history;
+use crate::live::ephemeral::is_direct_message_to;
+use crate::live::registry::{InboxWaiter, Listener};
 use crate::metrics::SYNC_METHOD;
-use crate::registry::{InboxWaiter, Listener};
 use crate::resolve::ResolvedMessages;
 use crate::session::SessionPermit;
 use crate::unary::{Call, page_entries};
@@ -111,7 +111,7 @@ impl Call {
         }
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
         let subscription = InboxSubscription::new(&self, self.gateway.admit()?)?;
-        crate::work::end_turn();
+        crate::admission::work::end_turn();
         subscription.start(self.deadline).await?;
         let generation = page.history_generation.clone();
         let news = subscription.beyond(request.inbox_cursor, &generation);

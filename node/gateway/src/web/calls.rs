@@ -14,12 +14,12 @@ use http_body_util::{BodyExt as _, StreamBody};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use crate::budget::Charge;
-use crate::guard::{self, Admitted};
-use crate::request_size::count_json_values;
+use crate::admission::budget::Charge;
+use crate::admission::guard::{self, Admitted};
+use crate::admission::work::{self, JSON_KIB_PRICE, JSON_VALUE_PRICE};
+use crate::intake::request_size::count_json_values;
 use crate::web::contract::{Encoding, UnknownNames, from_json, to_json};
 use crate::web::{Web, errors, frames};
-use crate::work::{self, JSON_KIB_PRICE, JSON_VALUE_PRICE};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::listen::ConnectionInfo;
 

@@ -7,8 +7,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::time::{Sleep, sleep_until};
 
-use crate::pacer::Pacer;
-use crate::socket::ReadLimit;
+use crate::admission::pacer::Pacer;
+use crate::admission::socket::ReadLimit;
 
 /// The longest header of a frame: two bytes, a length of eight, and a mask of four.
 const HEADER_BYTES_MAX: usize = 14;
@@ -97,7 +97,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::socket::LimitedSocket;
+    use crate::admission::socket::LimitedSocket;
 
     const EMPTY_FRAGMENT: [u8; 6] = [0, 0x80, 1, 2, 3, 4];
 

@@ -27,7 +27,7 @@ use tonic::body::Body;
 use tower_http::cors::{AllowOrigin, CorsLayer};
 use tower_service::Service as _;
 
-use crate::guard::{Guard, PortKind, serve_http1};
+use crate::admission::guard::{Guard, PortKind, serve_http1};
 use crate::web::contract::Contract;
 pub use crate::web::origins::Origins;
 use crate::{BackendService, ChatService};

@@ -36,10 +36,10 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower_service::Service as _;
 
-use crate::guard::{self, Guard, PortKind};
-use crate::pacer::Pacer;
-use crate::request_size::count_json_values;
-use crate::socket::LimitedSocket;
+use crate::admission::guard::{self, Guard, PortKind};
+use crate::admission::pacer::Pacer;
+use crate::admission::socket::LimitedSocket;
+use crate::intake::request_size::count_json_values;
 use crate::web::contract::{Contract, Encoding, frame_from_json, to_json};
 use crate::web::fragments::FragmentLimit;
 use crate::web::{Web, calls, errors, frames};

@@ -1,0 +1,99 @@
+//! Applies what the application backend changes about accounts, such as bans, on all nodes before
+//! the backend gets its answer.
+//!
+//! The node that serves the backend tells all reachable nodes. The others learn of a ban from the
+//! user's shard: it pushes the ban to the nodes with streams of the user, and its answers to
+//! subscriptions say who is banned. Calls find it when their node reads the account again.
+//!
+//! Has no state: [`crate::accounts`] has the accounts, and [`crate::accounts::active_users`] what a ban ends.
+
+use std::time::Duration;
+
+use carillon_core::{NodeId, UserId};
+use carillon_proto::internal::UpdateAccountRequest;
+use carillon_proto::v1;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::Gateway;
+use carillon_base::error::{Failure, Reason};
+
+/// How long to wait for another node's answer before checking whether it is still reachable.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Delay before a call to another node is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Gateway {
+    /// Applies the changed account of a user on this node. If the user is banned or deleted,
+    /// rejects the user from now on, and returns when the user's streams and calls have ended and
+    /// none of their commands is in flight to a shard.
+    ///
+    /// # Errors
+    /// INVALID_ARGUMENT when the account has no valid user id.
+    pub async fn update_account(&self, account: &v1::User) -> Result<(), Failure> {
+        let profile = account.profile.as_ref();
+        let user = UserId::copied(profile.map_or("", |profile| &profile.user_id))?;
+        if let Some(mut ended) = self.accounts.update(&user, account) {
+            // The channel closes when the last stream or call has ended.
+            ended.recv().await;
+            self.router.settled(&user).await;
+        }
+        Ok(())
+    }
+
+    /// Applies a changed account on all reachable nodes.
+    ///
+    /// # Errors
+    /// DEADLINE_EXCEEDED when a node does not confirm in time. The caller may repeat the change.
+    pub(crate) async fn announce_account(
+        &self,
+        account: &v1::User,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let meta = self.cluster.meta();
+        let nodes = meta.map.nodes.iter().map(|node| node.node_id);
+        let others = nodes.filter(|node| *node != self.node);
+        let told = join_all(others.map(|node| self.tell(node, account)));
+        let applied = async { tokio::join!(self.update_account(account), told).0 };
+        timeout_at(deadline, applied).await.unwrap_or_else(|_| {
+            let message = "the account is changed, but not all nodes have ended the user's streams \
+                           and calls in time; repeat the call";
+            Err(Failure::new(Reason::Timeout, message))
+        })
+    }
+
+    /// Tells another node of a changed account. Returns when the node has applied it, or is
+    /// unreachable.
+    async fn tell(&self, node: NodeId, account: &v1::User) {
+        while self.cluster.is_up(node) {
+            // Otherwise the node has left the cluster.
+            let Ok(mut client) = self.calls.client(node) else {
+                return;
+            };
+            let request = UpdateAccountRequest {
+                user: Some(account.clone()),
+            };
+            let mut call = std::pin::pin!(client.update_account(request));
+            let answer = loop {
+                match timeout(ANSWER_TIMEOUT, call.as_mut()).await {
+                    Ok(answer) => break Some(answer),
+                    // The node still waits for commands.
+                    Err(_) if self.cluster.is_up(node) => {}
+                    Err(_) => break None,
+                }
+            };
+            match answer {
+                Some(Ok(_)) => return,
+                Some(Err(error)) => {
+                    tracing::debug!(peer = node.0, %error, "cannot tell a node of a changed account; will retry");
+                    sleep(RETRY_INTERVAL).await;
+                }
+                None => {}
+            }
+        }
+        tracing::warn!(
+            peer = node.0,
+            "node is unreachable; it learns of a changed account later"
+        );
+    }
+}

@@ -1,0 +1,273 @@
+//! The layer in front of all services of the ports for clients, browsers, operators and probes.
+//!
+//! For each request it identifies the caller, keeps the connection open, and takes a [`Permit`] of
+//! the caller's budget. It limits the size and the time of the request's body, and charges the
+//! response until it is written. A service that is added to a port is covered without further code.
+//!
+//! Owner of no state.
+
+mod backlog;
+mod body;
+mod http1;
+mod response;
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use carillon_auth::caller::Caller;
+use carillon_proto::USER_METADATA_KEY;
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
+use carillon_proto::methods::Method;
+use http::{HeaderMap, Request, Response};
+use tonic::body::Body;
+use tower_service::Service;
+
+use crate::Gateway;
+use crate::admission::budget::{Class, Holder, Permit};
+use crate::admission::guard::backlog::BacklogBody;
+use crate::admission::guard::body::{BodyLimit, LimitedBody, PacedBody};
+pub use crate::admission::guard::http1::serve_http1;
+use crate::admission::guard::response::{ResponseBody, count_error};
+use crate::admission::pacer::Pacer;
+use carillon_base::connections::Client;
+use carillon_base::error::Failure;
+use carillon_base::limits::REQUEST_BYTES_MAX;
+use carillon_base::listen::ConnectionInfo;
+use carillon_base::security::Security;
+
+/// Maximum size of a message to the health service or to server reflection, in bytes.
+pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
+/// JSON is longer than protobuf: bytes are base64, and each value has a name.
+const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// Maximum number of headers of a request, as hyper has for HTTP/1.1. A call holds about 200 bytes
+/// for each, however short it is.
+const HEADERS_MAX: usize = 100;
+/// The paths of the health service, which is open to all callers.
+const HEALTH: &str = "/grpc.health.";
+/// The paths of server reflection, whose calls are streams.
+const REFLECTION: &str = "/grpc.reflection.";
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// What a port serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortKind {
+    /// gRPC.
+    Grpc,
+    /// The gRPC stream that the node makes of a WebSocket.
+    WebSocket,
+    /// Calls over HTTP/1.1. Its handlers report rejections, so that pages can read them.
+    Web,
+    /// Probes and metrics. All callers are anonymous; only uploads in development mode have a body,
+    /// and a size limit of their own.
+    Probes,
+}
+
+/// What the guard has found out about a request. It is an extension of the request.
+#[derive(Clone)]
+pub(crate) struct Admitted {
+    caller: Result<Caller, Failure>,
+    pub permit: Arc<Permit>,
+}
+
+/// The caller of a request. Verifies the credential unless the guard has done so.
+///
+/// # Errors
+/// `UNAUTHENTICATED`; at the web port also `RESOURCE_EXHAUSTED` for a user with too many calls.
+pub(crate) fn caller<B>(security: &Security, request: &Request<B>) -> Result<Caller, Failure> {
+    match request.extensions().get::<Admitted>() {
+        Some(admitted) => admitted.caller.clone(),
+        None => security.caller(request.headers(), request.extensions().get()),
+    }
+}
+
+/// The services of a port, behind the guard.
+#[derive(Clone)]
+pub struct Guard<S> {
+    gateway: Arc<Gateway>,
+    port: PortKind,
+    inner: S,
+}
+
+impl<S> Guard<S> {
+    /// Guards the services of a port.
+    pub fn new(gateway: Arc<Gateway>, port: PortKind, inner: S) -> Self {
+        Self {
+            gateway,
+            port,
+            inner,
+        }
+    }
+}
+
+fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
+    let (max, actual) = (HEADERS_MAX as u64, headers.len() as u64);
+    match actual <= max {
+        true => Ok(()),
+        false => Err(Failure::argument_limit("headers_max", max, actual)),
+    }
+}
+
+/// Admits a request, and limits its body.
+fn admit(
+    gateway: &Arc<Gateway>,
+    port: PortKind,
+    method: Option<&Method>,
+    request: &mut Request<Body>,
+) -> Result<Arc<Permit>, Failure> {
+    let is_http2 = port == PortKind::Grpc;
+    if is_http2 {
+        check_headers(request.headers())?;
+    }
+    let path = request.uri().path();
+    let is_grpc = is_http2 || port == PortKind::WebSocket;
+    let is_health = is_grpc && path.starts_with(HEALTH);
+    let is_stream = is_grpc
+        && match method {
+            Some(method) => method.descriptor().is_client_streaming(),
+            None => path.starts_with(REFLECTION),
+        };
+    let info = request.extensions().get::<ConnectionInfo>();
+    let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
+    let needs_caller = !is_health && port != PortKind::Probes;
+    let mut caller = needs_caller.then(|| gateway.security.caller(request.headers(), info));
+    let budgets = &gateway.budgets;
+    let permit = match &caller {
+        None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), is_health)?,
+        Some(Ok(Caller::User(token))) => {
+            let holder = Holder::User(token.user_id.as_bytes().into());
+            let class = match is_stream {
+                true => Class::Stream,
+                false => Class::Call,
+            };
+            match budgets.admit(holder, class, begin(Client::User(&token.user_id))) {
+                Err(failure) if port == PortKind::Web => {
+                    caller = Some(Err(failure));
+                    budgets.admit_anonymous(None, false)?
+                }
+                admitted => admitted?,
+            }
+        }
+        Some(Ok(caller)) => {
+            let holder = match (caller, request.headers().get(USER_METADATA_KEY)) {
+                // In development mode a user names themselves.
+                (Caller::Anyone, Some(user)) => Holder::User(user.as_bytes().into()),
+                _ => Holder::Connection(info.map_or(0, |info| info.connection().id())),
+            };
+            budgets.admit(holder, Class::Trusted, begin(Client::Trusted))?
+        }
+    };
+    let known = caller.as_ref().and_then(|caller| caller.as_ref().ok());
+    let body = std::mem::take(request.body_mut());
+    *request.body_mut() = match known {
+        Some(caller) if is_stream => match gateway.pacer(caller) {
+            Some(pacer) if is_http2 => {
+                let body = Body::new(BacklogBody::new(body, permit.clone()));
+                Body::new(PacedBody::new(body, pacer))
+            }
+            Some(pacer) => Body::new(PacedBody::new(body, pacer)),
+            None => body,
+        },
+        _ => {
+            let (bytes_max, framing_bytes) = match (port, known) {
+                (PortKind::Probes, _) => (usize::MAX, 0),
+                (_, None) => (SMALL_REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES),
+                (PortKind::Grpc | PortKind::WebSocket, Some(_)) => {
+                    (REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES)
+                }
+                (PortKind::Web, Some(_)) => (JSON_BYTES_MAX, 0),
+            };
+            let limit = BodyLimit {
+                bytes_max,
+                framing_bytes,
+                timeout: gateway.limits.request_timeout,
+            };
+            Body::new(LimitedBody::new(body, limit, permit.clone()))
+        }
+    };
+    if let Some(caller) = caller {
+        let permit = permit.clone();
+        request.extensions_mut().insert(Admitted { caller, permit });
+    }
+    Ok(permit)
+}
+
+/// The pacer for the response to a user's request, if it needs one. Only server reflection does: a
+/// frame of a few bytes asks it for a whole file of the contract.
+fn response_pacer(gateway: &Gateway, request: &Request<Body>) -> Option<Pacer> {
+    if !request.uri().path().starts_with(REFLECTION) {
+        return None;
+    }
+    gateway.pacer(&caller(&gateway.security, request).ok()?)
+}
+
+impl<S, B, R> Service<Request<B>> for Guard<S>
+where
+    S: Service<Request<Body>, Response = Response<R>, Error = Infallible>,
+    S::Future: Send + 'static,
+    B: http_body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BoxError>,
+    R: http_body::Body<Data = Bytes> + Send + 'static,
+    R::Error: Into<BoxError>,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        let mut request = request.map(Body::new);
+        let method = Method::at(request.uri().path());
+        // Only HTTP/2 has many responses on a connection at a time.
+        let info = request.extensions().get::<ConnectionInfo>();
+        let info = info.filter(|_| self.port == PortKind::Grpc);
+        let connection = info.map(|info| info.connection().clone());
+        let permit = match admit(&self.gateway, self.port, method, &mut request) {
+            Ok(permit) => permit,
+            Err(failure) => {
+                let mut response = failure.into_status().into_http();
+                count_error(response.headers_mut(), connection.as_deref());
+                return Box::pin(ready(Ok(response)));
+            }
+        };
+        let (port, pacer) = (self.port, response_pacer(&self.gateway, &request));
+        let call = self.inner.call(request);
+        Box::pin(async move {
+            let paced = |body| match pacer {
+                Some(pacer) => Body::new(PacedBody::new(Body::new(body), pacer)),
+                None => Body::new(body),
+            };
+            let response = call.await?.map(paced);
+            Ok(ResponseBody::wrap(
+                response,
+                permit,
+                connection,
+                (method, port),
+            ))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn repeated_headers_count_against_limit() {
+        let mut headers = HeaderMap::new();
+        for _ in 0..=HEADERS_MAX {
+            assert_eq!(check_headers(&headers), Ok(()));
+            headers.append("x", HeaderValue::from_static("v"));
+        }
+        assert!(check_headers(&headers).is_err());
+    }
+}

@@ -1,0 +1,130 @@
+//! Counts a response until the transport has written it.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use carillon_base::connections::Connection;
+use carillon_proto::methods::Method;
+use http::{HeaderMap, HeaderValue, Response};
+use http_body::{Frame, SizeHint};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::PortKind;
+use super::body::Polled;
+use crate::admission::budget::{Charge, Permit};
+
+/// Counts the gRPC error in these headers or trailers, if there is one, until they are written.
+pub(super) fn count_error(headers: &mut HeaderMap, connection: Option<&Connection>) {
+    if let Some(code) = headers.get_mut(Status::GRPC_STATUS)
+        && code != "0"
+        && let Some(error) = connection.and_then(Connection::begin_error)
+        && let Ok(mut counted) = HeaderValue::from_maybe_shared(Bytes::from_owner(ChargedBytes {
+            bytes: Bytes::copy_from_slice(code.as_bytes()),
+            _charge: error,
+        }))
+    {
+        // Otherwise the table of the header compression would keep it.
+        counted.set_sensitive(true);
+        *code = counted;
+    }
+}
+
+/// A part of a response, charged until the transport drops it.
+struct ChargedBytes<C> {
+    bytes: Bytes,
+    _charge: C,
+}
+
+impl<C> AsRef<[u8]> for ChargedBytes<C> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// The body of a response. The transport keeps the parts that the client does not read, also after
+/// the body has ended. So each part holds the call's permit and its own charge.
+pub(super) struct ResponseBody {
+    inner: Body,
+    permit: Arc<Permit>,
+    /// Whether gRPC trailers with an error replace a part that does not fit into the budget.
+    may_reject: bool,
+    /// The HTTP/2 connection, which counts errors.
+    connection: Option<Arc<Connection>>,
+    earns_credit: bool,
+    has_begun: bool,
+}
+
+impl ResponseBody {
+    pub fn wrap(
+        mut response: Response<Body>,
+        permit: Arc<Permit>,
+        connection: Option<Arc<Connection>>,
+        (method, port): (Option<&Method>, PortKind),
+    ) -> Response<Body> {
+        count_error(response.headers_mut(), connection.as_deref());
+        // A read has changed nothing, so an error may replace its response.
+        let may_reject = port == PortKind::Grpc && method.is_some_and(Method::is_read);
+        // Only the methods of the API have rate limits; files and server reflection do not.
+        let earns_credit = method.is_some() && response.status().is_success();
+        response.map(|inner| {
+            Body::new(Self {
+                inner,
+                permit,
+                may_reject,
+                connection,
+                earns_credit,
+                has_begun: false,
+            })
+        })
+    }
+
+    fn charged(&mut self, bytes: Bytes) -> Result<Frame<Bytes>, Status> {
+        let mut charge = Charge::new(self.permit.clone());
+        if !self.may_reject {
+            charge.resize(bytes.len());
+        } else if let Err(failure) = charge.try_resize(bytes.len()) {
+            self.inner = Body::empty();
+            let mut trailers = HeaderMap::new();
+            failure.into_status().add_header(&mut trailers)?;
+            return Ok(Frame::trailers(trailers));
+        }
+        if self.earns_credit {
+            let has_begun = std::mem::replace(&mut self.has_begun, true);
+            self.permit.earn_credit(bytes.len(), !has_begun);
+        }
+        Ok(Frame::data(Bytes::from_owner(ChargedBytes {
+            bytes,
+            _charge: charge,
+        })))
+    }
+}
+
+impl http_body::Body for ResponseBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+        Poll::Ready(frame.map(|frame| {
+            let mut frame = match frame?.into_data() {
+                Ok(bytes) => self.charged(bytes)?,
+                Err(trailers) => trailers,
+            };
+            if let Some(trailers) = frame.trailers_mut() {
+                count_error(trailers, self.connection.as_deref());
+            }
+            Ok(frame)
+        }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.inner.size_hint()
+    }
+}

@@ -1,0 +1,689 @@
+//! Reads the frames of one `Connect` stream, from hello to the end.
+//!
+//! Owner of the state: the [`Reader`], which is the stream's only task. The state that other tasks
+//! use is in the [`Session`].
+
+mod device;
+mod watch;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use carillon_auth::caller::{Access, Caller};
+use carillon_core::command::{SendMessageRef, TypedCommand as _};
+use carillon_core::devices::DeviceEvent;
+use carillon_core::{ClientMessageId, ConversationId, DeviceId, UserId};
+use carillon_proto::internal;
+use carillon_proto::v1;
+use carillon_proto::v1::server_frame::Frame as ServerFrame;
+use futures_util::Stream;
+use tokio::time::{Instant, Sleep};
+use tonic::codec::Streaming;
+use tonic::{Code, Status};
+
+use crate::accounts::active_users::Activity;
+use crate::admission::budget::{Class, Holder};
+use crate::admission::guard::Admitted;
+use crate::admission::rate_limiter::Bucket;
+use crate::connect::device::DiscardReplies;
+use crate::intake::consent::initial_can_message;
+use crate::intake::content;
+use crate::intake::direct;
+use crate::intake::direct_sends::{DirectSends, PendingSend};
+use crate::intake::reviews::MessageUnderReview;
+use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
+use crate::live::presence::Watch;
+use crate::live::registry::Listener;
+use crate::session::frame_decoder::FrameDecoder;
+use crate::session::frames;
+use crate::session::frames::{ClientFrame, Frame, Hello};
+use crate::session::queue::ReadGate;
+use crate::session::{Session, SessionBody};
+use crate::{Gateway, history, now_ms};
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits;
+use carillon_base::limits::{
+    CLIENT_BYTES_MAX, CURSOR_INTERVAL, DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX,
+    HEARTBEATS_MISSED_MAX, PLATFORM_BYTES_MAX, SENDS_IN_FLIGHT_MAX,
+};
+use carillon_base::security::denied;
+use carillon_config::rate_limits::device_key;
+use carillon_routing::operation::RequestContext;
+
+/// Answers a `Connect` request. The stream continues in a task and in the response body.
+pub(super) fn connect(
+    gateway: &Arc<Gateway>,
+    caller: Caller,
+    request: http::Request<tonic::body::Body>,
+) -> http::Response<tonic::body::Body> {
+    let (parts, body) = request.into_parts();
+    if let Some(encoding) = parts.headers.get("grpc-encoding")
+        && encoding != "identity"
+    {
+        let message = "compressed frames are not supported on this stream; use identity encoding";
+        let failure = Failure::new(Reason::NotSupported, message);
+        let mut response = failure.into_status().into_http();
+        let identity = http::HeaderValue::from_static("identity");
+        response
+            .headers_mut()
+            .insert("grpc-accept-encoding", identity);
+        return response;
+    }
+    let decoder = FrameDecoder {
+        pacer: gateway.pacer(&caller),
+    };
+    let (number, session) = match gateway.open_session(caller) {
+        Ok(opened) => opened,
+        Err(failure) => return failure.into_status().into_http(),
+    };
+    if let Some(admitted) = parts.extensions.get::<Admitted>()
+        && admitted.permit.is_stream_of_user()
+    {
+        session.charge_to(admitted.permit.clone());
+    }
+    let frames = Streaming::new_request(decoder, body, None, Some(FRAME_BYTES_MAX));
+    let now = Instant::now();
+    let reader = Reader {
+        gateway: gateway.clone(),
+        session: session.clone(),
+        number,
+        frames,
+        timer: Box::pin(tokio::time::sleep_until(now + gateway.limits.hello_timeout)),
+        heard_at: now,
+        ephemeral_events: Bucket::full(EPHEMERAL_EVENT_RATE, now),
+        reported_at: now,
+        presence: None,
+        watched: Vec::new(),
+        has_broadcasts: false,
+        direct_sends: None,
+        discard: Arc::new(DiscardReplies),
+    };
+    tokio::spawn(reader.run());
+    let mut response = http::Response::new(tonic::body::Body::new(SessionBody(session)));
+    let grpc = http::HeaderValue::from_static("application/grpc");
+    response
+        .headers_mut()
+        .insert(http::header::CONTENT_TYPE, grpc);
+    response
+}
+
+/// The user and device of a stream, from its hello.
+struct Identity {
+    user: UserId,
+    device: DeviceId,
+    /// The key of the device's share of its user's rate limits.
+    share_key: Box<[u8]>,
+    /// The platform that the device reported.
+    platform: Bytes,
+    /// The application and SDK that the device reported.
+    client: Bytes,
+    /// The cursor of the hello, unless it belongs to another history generation.
+    inbox_cursor: Option<u64>,
+    /// The cluster's generation at the hello. The stream ends when it changes.
+    history_generation: Box<str>,
+}
+
+impl Identity {
+    fn check(hello: Hello, caller: &Caller, generation: String) -> Result<Self, Failure> {
+        for (limit, max, text) in [
+            ("platform_bytes_max", PLATFORM_BYTES_MAX, &hello.platform),
+            ("client_bytes_max", CLIENT_BYTES_MAX, &hello.client),
+        ] {
+            if text.len() > max {
+                let actual = text.len() as u64;
+                return Err(Failure::argument_limit(limit, max as u64, actual));
+            }
+        }
+        let user = UserId::parse(hello.user_id)?;
+        let device = DeviceId::parse(hello.device_id)?;
+        caller
+            .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
+            .map_err(|why| denied(&why))?;
+        let is_stale = history::is_other(&hello.history_generation, &generation);
+        Ok(Self {
+            share_key: device_key(user.as_bytes(), device.as_bytes()),
+            user,
+            device,
+            platform: hello.platform,
+            client: hello.client,
+            inbox_cursor: hello.inbox_cursor.filter(|_| !is_stale),
+            history_generation: generation.into(),
+        })
+    }
+}
+
+/// The inbox position that the device has acknowledged.
+struct AcknowledgedCursor {
+    /// The cursor that still has to be stored; 0 if there is none.
+    pending: u64,
+    stored_at: Option<Instant>,
+}
+
+/// The events that wake the reader.
+enum Wake {
+    Frame(Option<Result<ClientFrame, Status>>),
+    Timer,
+    Ended,
+}
+
+/// The task that reads the frames of one `Connect` stream.
+struct Reader {
+    gateway: Arc<Gateway>,
+    session: Arc<Session>,
+    number: u64,
+    frames: Streaming<ClientFrame>,
+    /// The hello timeout; later the next check for an idle stream or an unstored cursor. It is
+    /// moved when it fires, not with every frame.
+    timer: Pin<Box<Sleep>>,
+    heard_at: Instant,
+    ephemeral_events: Bucket,
+    /// When the device was last reported online to the user's shard.
+    reported_at: Instant,
+    /// The users that the stream watches, if any.
+    presence: Option<Arc<Watch>>,
+    /// The conversations that the stream watches.
+    watched: Vec<ConversationId>,
+    /// The stream has joined all broadcasts for its user.
+    has_broadcasts: bool,
+    /// Created by the first send to a direct conversation.
+    direct_sends: Option<Arc<DirectSends>>,
+    discard: Arc<DiscardReplies>,
+}
+
+impl Reader {
+    async fn run(mut self) {
+        if let Some(identity) = self.hello().await {
+            let active_users = &self.gateway.accounts.active_users;
+            let activity = active_users.begin(&identity.user);
+            let listener = Listener::Session {
+                device: identity.device.clone(),
+                session: self.session.clone(),
+            };
+            match self.gateway.listen(&identity.user, listener.clone()) {
+                Ok(replaced) => {
+                    if let Some(replaced) = replaced {
+                        replaced.replace();
+                    }
+                    self.serve(&identity, &listener, activity).await;
+                }
+                Err(failure) => self.session.reject(failure),
+            }
+            self.session.closed().await;
+            let session_id = self.gateway.session_id(self.number);
+            tracing::debug!(session = session_id, "stream closed");
+        }
+        self.gateway.close_session(self.number);
+    }
+
+    /// Serves the stream after its hello, until it ends or a ban ends it.
+    async fn serve(&mut self, identity: &Identity, listener: &Listener, mut activity: Activity) {
+        let mut was_live = false;
+        // Rare steps are boxed: otherwise each idle stream would hold the memory of the largest
+        // one.
+        let served = Box::pin(async {
+            was_live = Box::pin(self.welcome(identity)).await;
+            if was_live {
+                self.report_device(identity, self.connected_event(identity));
+                self.notify_presence(identity, true);
+                Box::pin(self.join_broadcasts(identity)).await;
+                self.live(identity).await;
+            }
+            Ok(())
+        });
+        if let Err(why) = activity.run(served).await {
+            match was_live {
+                true => self.session.remove(&why.message),
+                false => self.session.reject(why),
+            }
+        }
+        for room in self.session.leave_rooms() {
+            self.gateway.subscriptions.leave_room(&identity.user, room);
+        }
+        if let Some(presence) = &self.presence {
+            presence.end();
+        }
+        self.set_watched(&identity.user, Vec::new());
+        // Accepted sends are still answered; pushes have stopped.
+        self.gateway.unlisten(&identity.user, listener);
+        let is_back = || {
+            let registry = &self.gateway.registry;
+            registry.has_device(&identity.user, &identity.device)
+        };
+        if was_live && !is_back() {
+            let node = self.gateway.node;
+            self.report_device(identity, DeviceEvent::Disconnected { node });
+            self.notify_presence(identity, false);
+        }
+    }
+
+    /// Waits for the hello. Returns `None` when the stream has ended.
+    async fn hello(&mut self) -> Option<Identity> {
+        let failure = match std::future::poll_fn(|cx| self.poll_wake(cx)).await {
+            Wake::Frame(Some(Ok(ClientFrame {
+                frame: Some(Frame::Hello(hello)),
+                ..
+            }))) => match self.identify(*hello) {
+                Ok(identity) => return Some(identity),
+                Err(failure) => failure,
+            },
+            Wake::Frame(Some(Ok(_))) => {
+                let message = "the first frame must be hello";
+                self.session
+                    .protocol_error(Failure::new(Reason::HelloExpected, message));
+                return None;
+            }
+            Wake::Frame(Some(Err(status))) => {
+                self.end_unreadable(&status);
+                return None;
+            }
+            Wake::Frame(None) => {
+                self.session.finish();
+                return None;
+            }
+            Wake::Timer => {
+                let seconds = self.gateway.limits.hello_timeout.as_secs_f64();
+                let message = format!("no hello within {seconds} s");
+                Failure::new(Reason::HelloTimeout, message)
+            }
+            Wake::Ended => return None,
+        };
+        self.session.reject(failure);
+        None
+    }
+
+    /// Ends the stream because its next frame cannot be read.
+    fn end_unreadable(&self, status: &Status) {
+        match status.code() {
+            // The guard has dropped the unread frames. The client may connect again.
+            Code::ResourceExhausted => {
+                let max = self.gateway.limits.user_bytes_max as u64;
+                let failure = Failure::rate_limited("user_bytes_max", max, max + 1);
+                self.session.reject(failure);
+            }
+            _ => self.session.protocol_error(unreadable(status)),
+        }
+    }
+
+    /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
+    fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
+        let generation = self.gateway.history_generation();
+        let identity = Identity::check(hello, self.session.caller(), generation)?;
+        if !matches!(self.session.caller(), Caller::User(_)) {
+            let user = Holder::User(identity.user.as_bytes().into());
+            let permit = self.gateway.budgets.admit(user, Class::Stream, None)?;
+            self.session.charge_to(permit);
+        }
+        Ok(identity)
+    }
+
+    /// Subscribes to the inbox and answers the hello. Returns false when the stream has ended.
+    async fn welcome(&mut self, identity: &Identity) -> bool {
+        let deadline = Instant::now() + self.gateway.limits.op_timeout;
+        let prepared = {
+            let session = self.session.clone();
+            // Both branches are cancel-safe: dropping them loses no data.
+            tokio::select! {
+                prepared = prepare(&self.gateway, session.caller(), identity, deadline) => prepared,
+                () = session.ending() => return false,
+            }
+        };
+        let (cursor, head) = match prepared {
+            Ok(prepared) => prepared,
+            Err(failure) => {
+                self.session.reject(failure);
+                return false;
+            }
+        };
+        let interval = self.gateway.limits.heartbeat_interval;
+        let session_id = self.gateway.session_id(self.number);
+        tracing::debug!(
+            session = session_id,
+            user = identity.user.as_str(),
+            device = identity.device.as_str(),
+            platform = ?identity.platform,
+            client = ?identity.client,
+            "stream opened"
+        );
+        self.heard_at = Instant::now();
+        self.timer
+            .as_mut()
+            .reset(self.heard_at + interval * HEARTBEATS_MISSED_MAX);
+        let features = self.gateway.features();
+        self.session.go_live(head, |inbox_head| {
+            ServerFrame::Welcome(v1::Welcome {
+                session_id,
+                server_time_ms: now_ms(),
+                heartbeat_interval_ms: u32::try_from(interval.as_millis()).unwrap_or(u32::MAX),
+                limits: Some(limits::announced()),
+                inbox_cursor: cursor,
+                inbox_head,
+                features,
+                history_generation: identity.history_generation.to_string(),
+            })
+        })
+    }
+
+    /// Reads frames until the stream ends.
+    async fn live(&mut self, identity: &Identity) {
+        let mut acknowledged = AcknowledgedCursor {
+            pending: 0,
+            stored_at: None,
+        };
+        loop {
+            match std::future::poll_fn(|cx| self.poll_wake(cx)).await {
+                Wake::Frame(Some(Ok(mut frame))) => {
+                    self.heard_at = Instant::now();
+                    direct::resolve_in_frame(&identity.user, &mut frame);
+                    if !self.has_broadcasts && matches!(frame.frame, Some(Frame::Heartbeat(_))) {
+                        Box::pin(self.join_broadcasts(identity)).await;
+                    }
+                    let request_id = frame.request_id;
+                    if let Some(Frame::Watch(watch)) = frame.frame {
+                        Box::pin(self.watch(identity, request_id, watch)).await;
+                        continue;
+                    }
+                    if let Some(Frame::Send(mut send)) = frame.frame {
+                        let caller = self.session.caller();
+                        let reviewed = match self.gateway.needs_review(caller, &send.content) {
+                            true => Box::pin(self.review(identity, &mut send)).await,
+                            false => self.acquire_share(identity),
+                        };
+                        self.send(identity, request_id, send, reviewed);
+                    } else if let Err(failure) =
+                        self.handle_frame(identity, &mut acknowledged, frame)
+                    {
+                        self.session.protocol_error(failure);
+                    }
+                }
+                Wake::Frame(Some(Err(status))) => self.end_unreadable(&status),
+                Wake::Frame(None) => self.session.finish(),
+                Wake::Timer => self.on_timer(identity, &mut acknowledged),
+                Wake::Ended => break,
+            }
+            // Yields, so that a client that sends without pause does not starve other tasks.
+            tokio::task::coop::consume_budget().await;
+        }
+        // In another generation the cursor would skip entries that the device has not seen.
+        if *identity.history_generation == *self.gateway.history_generation() {
+            self.store_cursor(identity, &mut acknowledged, Instant::now());
+        }
+    }
+
+    /// Charges the rate limit, stores the files that the message names, and asks the review
+    /// webhook. Later frames of this stream wait, so that messages stay in order.
+    async fn review(
+        &mut self,
+        identity: &Identity,
+        send: &mut frames::Send,
+    ) -> Result<(), Failure> {
+        self.acquire_share(identity)?;
+        content::check(&send.content)?;
+        let submitted = MessageUnderReview {
+            conversation_id: &send.conversation_id,
+            client_message_id: &send.client_message_id,
+            edited_seq: 0,
+            content: send.content.clone(),
+        };
+        let (gateway, caller) = (&self.gateway, self.session.caller());
+        send.content = gateway.reviewed(caller, &identity.user, submitted).await?;
+        Ok(())
+    }
+
+    fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake> {
+        let gate = self.session.poll_gate(cx);
+        if gate == ReadGate::Closed {
+            return Poll::Ready(Wake::Ended);
+        }
+        if self.timer.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Wake::Timer);
+        }
+        if gate == ReadGate::Full {
+            return Poll::Pending;
+        }
+        let frame = ready!(Pin::new(&mut self.frames).poll_next(cx));
+        Poll::Ready(Wake::Frame(frame))
+    }
+
+    /// Handles one frame. An error is a protocol violation.
+    fn handle_frame(
+        &mut self,
+        identity: &Identity,
+        acknowledged: &mut AcknowledgedCursor,
+        frame: ClientFrame,
+    ) -> Result<(), Failure> {
+        match frame.frame {
+            Some(Frame::CursorAck(ack)) => {
+                // The client cannot have read beyond the entries that it got, so this can only be a
+                // mistake. The shard would limit the cursor to the inbox's end.
+                acknowledged.pending = acknowledged.pending.max(ack.inbox_seq);
+                let due = acknowledged
+                    .stored_at
+                    .map_or(self.heard_at, |at| at + CURSOR_INTERVAL);
+                if due <= self.heard_at {
+                    self.store_cursor(identity, acknowledged, self.heard_at);
+                } else if due < self.timer.deadline() {
+                    self.timer.as_mut().reset(due);
+                }
+            }
+            Some(Frame::Heartbeat(heartbeat)) => {
+                let ack = v1::HeartbeatAck {
+                    nonce: heartbeat.nonce,
+                    server_time_ms: now_ms(),
+                    inbox_head: self.session.delivered_through(),
+                };
+                self.session.answer(ServerFrame::HeartbeatAck(ack));
+            }
+            Some(Frame::EphemeralEvent(event)) => {
+                if self
+                    .ephemeral_events
+                    .acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
+                {
+                    self.gateway
+                        .ephemeral_events
+                        .on_client_event(&identity.user, event);
+                }
+            }
+            // `live` handles these frames.
+            Some(Frame::Send(_) | Frame::Watch(_)) => {}
+            Some(Frame::Hello(_)) => {
+                let message = "hello may be sent only once";
+                return Err(Failure::new(Reason::HelloRepeated, message));
+            }
+            None => {
+                let message = "the frame is empty or of a kind that this server does not know";
+                let failure = Failure::new(Reason::UnknownFrame, message);
+                let error = failure.into_request_error(frame.request_id);
+                self.session.answer(ServerFrame::Error(error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Charges one message to the rate limits of the user and the device.
+    fn acquire_share(&self, identity: &Identity) -> Result<(), Failure> {
+        let (caller, user) = (self.session.caller(), identity.user.as_bytes());
+        let (rate_limiter, device) = (&self.gateway.rate_limiter, Some(&*identity.share_key));
+        rate_limiter.acquire_send(caller, user, device, self.heard_at)
+    }
+
+    /// Sends a message if `allowed`; otherwise answers with the error.
+    fn send(
+        &mut self,
+        identity: &Identity,
+        request_id: u64,
+        send: frames::Send,
+        allowed: Result<(), Failure>,
+    ) {
+        let admitted = allowed.and_then(|()| match self.session.begin_send() {
+            true => Ok(()),
+            false => {
+                let max = u64::from(SENDS_IN_FLIGHT_MAX);
+                Err(Failure::rate_limited("sends_in_flight_max", max, max + 1))
+            }
+        });
+        if let Err(failure) = admitted {
+            let error = failure.into_request_error(request_id);
+            self.gateway.metrics.send_error(&error, None);
+            self.session.answer(ServerFrame::Error(error));
+            return;
+        }
+        match prepare_send(&self.gateway, self.session.caller(), identity, send) {
+            Ok((conversation, command)) => {
+                let deadline = self.heard_at + self.gateway.limits.op_timeout;
+                let sink = self.gateway.sink(&self.session, &conversation);
+                let context = RequestContext {
+                    request: request_id,
+                    at: self.heard_at,
+                };
+                let send = PendingSend {
+                    slot: conversation.slot(),
+                    command,
+                    deadline,
+                    sink,
+                    context,
+                };
+                let (gateway, caller) = (&self.gateway, self.session.caller());
+                if !conversation.is_direct() || initial_can_message(caller).is_some() {
+                    return send.submit(&gateway.router);
+                }
+                let direct_sends = self.direct_sends.get_or_insert_with(|| {
+                    DirectSends::new(gateway.router.clone(), gateway.first_message_rules(caller))
+                });
+                direct_sends.submit(&conversation, send);
+            }
+            Err(failure) => self.session.finish_send(request_id, Err(failure)),
+        }
+    }
+
+    /// Joins the broadcasts to all users and to the user's tags. If the tags cannot be read now, a
+    /// later heartbeat tries again.
+    async fn join_broadcasts(&mut self, identity: &Identity) {
+        let tags = self.gateway.tags(&identity.user).await;
+        self.has_broadcasts = tags.is_some();
+        let tags = tags.unwrap_or_default();
+        let tagged = tags.iter().map(Some);
+        for tag in [None].into_iter().chain(tagged) {
+            let id = ConversationId::broadcast(tag);
+            if self.session.enter_room(&id) {
+                self.gateway.subscriptions.enter_room(&identity.user, id);
+            }
+        }
+    }
+
+    fn on_timer(&mut self, identity: &Identity, acknowledged: &mut AcknowledgedCursor) {
+        let now = Instant::now();
+        if self.reported_at + DEVICE_REPORT_INTERVAL <= now {
+            self.reported_at = now;
+            let node = self.gateway.node;
+            self.report_device(identity, DeviceEvent::StillConnected { node });
+        }
+        let idle_deadline =
+            self.heard_at + self.gateway.limits.heartbeat_interval * HEARTBEATS_MISSED_MAX;
+        if idle_deadline <= now {
+            self.session.time_out();
+            return;
+        }
+        if acknowledged
+            .stored_at
+            .is_none_or(|at| at + CURSOR_INTERVAL <= now)
+        {
+            self.store_cursor(identity, acknowledged, now);
+        }
+        let next = match acknowledged.stored_at {
+            Some(at) if acknowledged.pending > 0 => idle_deadline.min(at + CURSOR_INTERVAL),
+            _ => idle_deadline,
+        };
+        self.timer.as_mut().reset(next);
+    }
+}
+
+/// Subscribes to the inbox. Returns the cursor to use and the inbox's end.
+async fn prepare(
+    gateway: &Gateway,
+    caller: &Caller,
+    identity: &Identity,
+    deadline: Instant,
+) -> Result<(u64, u64), Failure> {
+    let cursor = async {
+        match identity.inbox_cursor {
+            Some(cursor) => Ok(cursor),
+            None => stored_cursor(gateway, identity, deadline).await,
+        }
+    };
+    let head = gateway.subscriptions.inbox_head(&identity.user, deadline);
+    let account = gateway.check_account(caller, &identity.user, deadline);
+    let (cursor, head, ()) = futures_util::try_join!(cursor, head, account)?;
+    if cursor > head {
+        return Err(Failure::cursor_beyond_head(cursor, head));
+    }
+    Ok((cursor, head))
+}
+
+async fn stored_cursor(
+    gateway: &Gateway,
+    identity: &Identity,
+    deadline: Instant,
+) -> Result<u64, Failure> {
+    let query = internal::CursorQuery {
+        user_id: identity.user.as_str().to_owned(),
+        device_id: identity.device.as_str().to_owned(),
+    };
+    let answer = gateway.query(identity.user.slot(), query, deadline);
+    Ok(answer.await?.inbox_seq)
+}
+
+fn prepare_send(
+    gateway: &Gateway,
+    caller: &Caller,
+    identity: &Identity,
+    send: frames::Send,
+) -> Result<(ConversationId, Bytes), Failure> {
+    content::check(&send.content)?;
+    let expiry = limits::expiry(send.expiry)?;
+    let first_attempt = limits::first_attempt(send.first_attempt_ms, now_ms());
+    let conversation = ConversationId::parse(send.conversation_id)?;
+    gateway.admit_message(caller, &conversation)?;
+    let client_message_id = ClientMessageId::parse(send.client_message_id)?;
+    let message = SendMessageRef {
+        conversation: &conversation,
+        sender: &identity.user,
+        client_message_id: &client_message_id,
+        content: &send.content,
+        can_message: initial_can_message(caller),
+        expiry,
+        first_attempt,
+    };
+    let command = message.encoded();
+    Ok((conversation, command))
+}
+
+/// The error for bytes that are not a valid frame.
+fn unreadable(status: &Status) -> Failure {
+    if status.code() == Code::OutOfRange {
+        let max = FRAME_BYTES_MAX;
+        let message = format!("the frame is larger than frame_bytes_max ({max} bytes)");
+        return Failure::new(Reason::TooLarge, message)
+            .with("limit", "frame_bytes_max")
+            .with("max", max);
+    }
+    Failure::new(Reason::InvalidFrame, status.message())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_stream_holds_little_memory() {
+        fn task_bytes<F>(_: impl Fn(Reader) -> F) -> usize {
+            size_of::<F>()
+        }
+        fn loop_bytes<F>(_: impl Fn(&'static mut Reader, &'static Identity) -> F) -> usize {
+            size_of::<F>()
+        }
+        let bytes = task_bytes(Reader::run) + loop_bytes(Reader::live);
+        assert!(bytes <= 3 << 10, "{bytes} bytes");
+    }
+}

@@ -1,0 +1,69 @@
+//! `@bob` as a conversation id: the caller's direct conversation with bob.
+//!
+//! The calls and frames of users pass through this module before other code reads their
+//! conversation ids. It leaves invalid ids unchanged, and the code that parses them rejects them.
+
+use bytes::Bytes;
+use carillon_base::limits::WATCHED_CONVERSATIONS_MAX;
+use carillon_core::{ConversationId, UserId};
+
+use crate::session::frames::{ClientFrame, Frame};
+
+/// The conversation that an id of the form `@bob` names; `None` for all other ids.
+fn named(caller: &UserId, id: &[u8]) -> Option<ConversationId> {
+    let other = id.strip_prefix(b"@")?;
+    let other = UserId::parse(Bytes::copy_from_slice(other)).ok()?;
+    Some(ConversationId::direct(caller, &other))
+}
+
+/// Replaces an id of the form `@bob`.
+pub(crate) fn resolve(caller: &UserId, id: &mut String) {
+    if let Some(conversation) = named(caller, id.as_bytes()) {
+        *id = conversation.as_str().to_owned();
+    }
+}
+
+/// Replaces an id of the form `@bob` in a frame.
+pub(crate) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
+    match &mut frame.frame {
+        Some(Frame::Send(send)) => {
+            if let Some(conversation) = named(caller, &send.conversation_id) {
+                send.conversation_id = conversation.to_bytes();
+            }
+        }
+        Some(Frame::EphemeralEvent(event)) => resolve(caller, &mut event.conversation_id),
+        Some(Frame::Watch(watch)) => {
+            // A longer list is rejected.
+            let ids = watch
+                .conversation_ids
+                .iter_mut()
+                .take(WATCHED_CONVERSATIONS_MAX);
+            ids.for_each(|id| resolve(caller, id));
+        }
+        Some(Frame::Hello(_) | Frame::CursorAck(_) | Frame::Heartbeat(_)) | None => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn at_sign_names_the_callers_direct_conversation() {
+        let ann = UserId::copied("ann").expect("an id");
+        for (id, expected) in [
+            ("@bob", "direct:ann,bob"),
+            ("@al", "direct:al,ann"),
+            ("@ann", "direct:ann,ann"),
+            ("@@bob", "direct:@bob,ann"),
+            ("@f:1f3:bob", "direct:ann,f:1f3:bob"),
+            ("@", "@"),
+            ("@a,b", "@a,b"),
+            ("team", "team"),
+        ] {
+            let mut resolved = id.to_owned();
+            resolve(&ann, &mut resolved);
+            assert_eq!(resolved, expected);
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Checks the size of a request before it is decoded.
+//!
+//! Decoding costs time and memory for each field, and a field may have only two bytes. So the
+//! bytes alone say little: this module counts the fields without building them, and stops at the
+//! first limit.
+//!
+//! A malformed request is rejected here, because prost may decode much more of it than was counted:
+//! it reads a field beyond the end of its message, and a map whatever its wire type is.
+
+use bytes::{Bytes, BytesMut};
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
+use http_body_util::BodyExt as _;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use prost_reflect::{Kind, MessageDescriptor};
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::intake::content;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::{CONTENT_BYTES_MAX, REQUEST_BYTES_MAX};
+
+/// Maximum number of fields and list items in a request. No valid one has as many.
+const REQUEST_FIELDS_MAX: usize = 65_536;
+/// Size up to which a request is cheap, whatever its fields are.
+const UNCOUNTED_BYTES_MAX: usize = 1 << 10;
+/// Number of fields up to which a content is checked only after it is decoded.
+const FEW_FIELDS_MAX: usize = 4_096;
+/// Maximum depth that is counted. prost rejects deeper messages.
+const DEPTH_MAX: u32 = 100;
+/// Number of fields that a nested message counts as: it takes much more memory than a number.
+const FIELDS_PER_MESSAGE: usize = 2;
+
+/// Reads the body of a unary gRPC call: one message with its prefix. It may be incomplete; the
+/// generated server reports that.
+///
+/// # Errors
+/// When the body fails, announces too many bytes, or has more than one message.
+pub(crate) async fn read_body(mut body: Body) -> Result<Bytes, Status> {
+    let (mut first, mut all) = (Bytes::new(), BytesMut::new());
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame?.into_data() else {
+            continue;
+        };
+        // Most bodies have a single part, which needs no copy.
+        let received: &[u8] = if first.is_empty() && all.is_empty() {
+            first = data;
+            &first
+        } else {
+            all.extend_from_slice(&std::mem::take(&mut first));
+            all.extend_from_slice(&data);
+            &all
+        };
+        let Some((&[_, length @ ..], message)) = received.split_first_chunk::<GRPC_PREFIX_BYTES>()
+        else {
+            continue;
+        };
+        let length = u32::from_be_bytes(length) as usize;
+        if length > REQUEST_BYTES_MAX {
+            let (max, actual) = (REQUEST_BYTES_MAX as u64, length as u64);
+            return Err(Failure::argument_limit("request_bytes_max", max, actual).into());
+        }
+        if message.len() > length {
+            let message = "the body has more than one message; a unary call takes one";
+            return Err(Failure::new(Reason::InvalidRequest, message).into());
+        }
+    }
+    Ok(if all.is_empty() { first } else { all.freeze() })
+}
+
+/// Counts the fields of an encoded request; 0 for a small one.
+///
+/// # Errors
+/// INVALID_ARGUMENT when it is malformed or has too many, or its content is too large, or large and
+/// invalid.
+pub(crate) fn count_fields(kind: &MessageDescriptor, encoded: &[u8]) -> Result<usize, Failure> {
+    if encoded.len() <= UNCOUNTED_BYTES_MAX {
+        return Ok(0);
+    }
+    let count = Count::of(kind, encoded, FEW_FIELDS_MAX);
+    if count.fields <= FEW_FIELDS_MAX {
+        return checked(&count);
+    }
+    // This stops at the first list that is too long.
+    count.content.map(content::check).transpose()?;
+    checked(&Count::of(kind, encoded, REQUEST_FIELDS_MAX))
+}
+
+fn checked(count: &Count<'_>) -> Result<usize, Failure> {
+    if count.content_bytes > CONTENT_BYTES_MAX {
+        let (max, actual) = (CONTENT_BYTES_MAX as u64, count.content_bytes as u64);
+        return Err(Failure::argument_limit("content_bytes_max", max, actual));
+    }
+    let fields = within_limit(count.fields)?;
+    if !count.is_complete {
+        let message = "request is not a valid protobuf message: a field is malformed";
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
+    Ok(fields)
+}
+
+/// Counts the values of a request in JSON, which need not be valid.
+///
+/// # Errors
+/// INVALID_ARGUMENT when it has too many.
+pub(crate) fn count_json_values(json: &[u8]) -> Result<usize, Failure> {
+    let (mut values, mut is_in_text, mut is_escaped) = (0, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = is_in_text,
+            b'"' => is_in_text = !is_in_text,
+            b',' | b'[' | b'{' if !is_in_text => values += 1,
+            _ => {}
+        }
+        if values > REQUEST_FIELDS_MAX {
+            break;
+        }
+    }
+    within_limit(values)
+}
+
+fn within_limit(fields: usize) -> Result<usize, Failure> {
+    let (max, actual) = (REQUEST_FIELDS_MAX as u64, fields as u64);
+    match actual <= max {
+        true => Ok(fields),
+        false => Err(Failure::argument_limit("request_fields_max", max, actual)),
+    }
+}
+
+#[derive(Default)]
+struct Count<'a> {
+    fields: usize,
+    fields_max: usize,
+    /// The request's content, if the count has reached it.
+    content: Option<&'a [u8]>,
+    /// Size of the request's content. A decoder merges the occurrences of a field.
+    content_bytes: usize,
+    /// Whether the count has reached the end of the request.
+    is_complete: bool,
+}
+
+impl<'a> Count<'a> {
+    fn of(kind: &MessageDescriptor, encoded: &'a [u8], fields_max: usize) -> Self {
+        let mut count = Self {
+            fields_max,
+            ..Self::default()
+        };
+        count.is_complete = count.walk(kind, encoded, 0).is_some();
+        count
+    }
+
+    /// Returns `None` at the first limit or malformed field.
+    fn walk(&mut self, kind: &MessageDescriptor, mut rest: &'a [u8], depth: u32) -> Option<()> {
+        // The items of a list have the same number, and need one lookup.
+        let (mut known_number, mut known_kind) = (0, None);
+        while !rest.is_empty() {
+            self.fields += 1;
+            if self.fields > self.fields_max || depth > DEPTH_MAX {
+                return None;
+            }
+            let (number, wire_type) = decode_key(&mut rest).ok()?;
+            if number != known_number {
+                known_number = number;
+                known_kind = kind.get_field(number).map(|field| field.kind());
+            }
+            if wire_type != WireType::LengthDelimited {
+                if matches!(known_kind, Some(Kind::Message(_))) {
+                    return None;
+                }
+                skip_field(wire_type, number, &mut rest, DecodeContext::default()).ok()?;
+                continue;
+            }
+            let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+            let value = rest.split_off(..length)?;
+            match &known_kind {
+                Some(Kind::Message(inner)) => {
+                    if depth == 0 && inner.name() == "Content" {
+                        self.content_bytes += length;
+                        self.content = Some(value);
+                    }
+                    if self.content_bytes > CONTENT_BYTES_MAX {
+                        return None;
+                    }
+                    self.fields += FIELDS_PER_MESSAGE - 1;
+                    self.walk(inner, value, depth + 1)?;
+                }
+                None | Some(Kind::String | Kind::Bytes) => {}
+                // A packed list of numbers.
+                Some(_) => self.fields += length,
+            }
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::{json, v1};
+    use prost::Message as _;
+
+    use super::*;
+
+    fn count(name: &str, encoded: &[u8]) -> Result<usize, String> {
+        let kind = json::CONTRACT.get_message_by_name(&format!("carillon.v1.{name}"));
+        let counted = count_fields(&kind.expect("a message"), encoded);
+        counted.map_err(|failure| failure.metadata[0].1.clone())
+    }
+
+    #[test]
+    fn content_is_limited_also_when_sent_in_parts() {
+        let part = v1::SendMessageRequest {
+            content: Some(v1::Content::plain("x".repeat(40_000))),
+            ..Default::default()
+        };
+        let part = part.encode_to_vec();
+        assert_eq!(count("SendMessageRequest", &part), Ok(3));
+        let twice = count("SendMessageRequest", &part.repeat(2));
+        assert_eq!(twice, Err("content_bytes_max".to_owned()));
+    }
+
+    #[test]
+    fn empty_list_items_are_counted() {
+        let request = |members| v1::CreateConversationRequest {
+            member_ids: vec![String::new(); members],
+            ..Default::default()
+        };
+        let count = |members| {
+            count(
+                "CreateConversationRequest",
+                &request(members).encode_to_vec(),
+            )
+        };
+        assert_eq!(count(5_000), Ok(5_000));
+        assert_eq!(count(500_000), Err("request_fields_max".to_owned()));
+    }
+
+    #[test]
+    fn malformed_fields_cannot_hide_others_from_the_count() {
+        let mentions = b"\x2a\x00".repeat(1_000);
+        let map_as_number = [b"\x1a\xd2\x0f\x38\x00", &mentions[..]].concat();
+        let longer_than_its_message = [b"\x1a\x03\x1a\xd0\x0f", &mentions[..]].concat();
+        for request in [map_as_number, longer_than_its_message] {
+            let counted = count_fields(&json::descriptor("SendMessageRequest"), &request);
+            assert_eq!(
+                counted.expect_err("malformed").reason,
+                Reason::InvalidRequest
+            );
+        }
+    }
+
+    #[test]
+    fn json_values_are_counted_outside_of_texts() {
+        let json = br#"{"text": "a, \"b\", [c\\", "seqs": [1, 2]}"#;
+        assert_eq!(count_json_values(json), Ok(4));
+        assert!(count_json_values(&b"{},".repeat(40_000)).is_err());
+    }
+}

@@ -1,0 +1,357 @@
+//! The streams and waiting calls on this node, by the user to whose inbox they listen.
+//!
+//! Owner of the state: striped locks, each held during one push.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Waker;
+
+use bytes::Bytes;
+use carillon_core::{ConversationId, DeviceId, Seq, Slot, UserId};
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::session::Session;
+use crate::session::frames::Entry;
+use carillon_base::error::Failure;
+
+/// Number of locks over which users are spread.
+const STRIPES: usize = 64;
+
+/// A stream or a call that listens to an inbox.
+#[derive(Clone)]
+pub(crate) enum Listener {
+    /// A device's stream, which gets the entries.
+    Session {
+        /// The device.
+        device: DeviceId,
+        /// Its stream.
+        session: Arc<Session>,
+    },
+    /// A waiting `Sync` call, which only learns that new entries exist.
+    InboxWaiter(Arc<InboxWaiter>),
+}
+
+impl Listener {
+    fn is(&self, other: &Listener) -> bool {
+        match (self, other) {
+            (Listener::Session { session: a, .. }, Listener::Session { session: b, .. }) => {
+                Arc::ptr_eq(a, b)
+            }
+            (Listener::InboxWaiter(a), Listener::InboxWaiter(b)) => Arc::ptr_eq(a, b),
+            _ => false,
+        }
+    }
+
+    fn on_inbox_head(&self, head: u64) {
+        match self {
+            Listener::Session { session, .. } => session.on_inbox_head(head),
+            Listener::InboxWaiter(waiter) => waiter.advance(head),
+        }
+    }
+}
+
+/// Tracks the end of an inbox and wakes the call that waits for it.
+#[derive(Debug, Default)]
+pub(crate) struct InboxWaiter {
+    head: AtomicU64,
+    news: Notify,
+}
+
+impl InboxWaiter {
+    /// Records that the inbox has grown to `head`.
+    pub fn advance(&self, head: u64) {
+        if self.head.fetch_max(head, Ordering::AcqRel) < head {
+            self.news.notify_one();
+        }
+    }
+
+    /// Waits until the inbox ends beyond `cursor`. Cancel-safe.
+    pub async fn beyond(&self, cursor: u64) {
+        while self.head.load(Ordering::Acquire) <= cursor {
+            self.news.notified().await;
+        }
+    }
+}
+
+type Stripe = HashMap<Bytes, Vec<Listener>>;
+
+/// What happened to an inbox entry that was pushed to a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PushResult {
+    /// The user has no listener on this node.
+    NoListener,
+    /// The listeners are waiting calls, which read the entry themselves, or streams that dropped
+    /// it.
+    NotQueued,
+    /// A stream will send the entry.
+    Queued,
+}
+
+/// The streams and waiting calls of this node, by user.
+pub(crate) struct Registry {
+    stripes: Box<[Mutex<Stripe>]>,
+}
+
+impl Registry {
+    pub fn new() -> Self {
+        Self {
+            stripes: (0..STRIPES)
+                .map(|_| Mutex::new(Stripe::default()))
+                .collect(),
+        }
+    }
+
+    fn stripe(&self, user: &[u8]) -> &Mutex<Stripe> {
+        &self.stripes[(xxh3_64(user) % STRIPES as u64) as usize]
+    }
+
+    /// Adds a listener. Returns the stream of the same device that it replaces.
+    ///
+    /// # Errors
+    /// RESOURCE_EXHAUSTED when the user already has `listeners_max` others.
+    pub fn add(
+        &self,
+        user: &UserId,
+        listener: Listener,
+        listeners_max: usize,
+    ) -> Result<Option<Arc<Session>>, Failure> {
+        let mut stripe = self.stripe(user.as_bytes()).lock();
+        let listeners = stripe.entry(user.to_bytes()).or_default();
+        let replaced = match &listener {
+            Listener::InboxWaiter(_) => None,
+            Listener::Session { device, .. } => listeners.iter().position(
+                |other| matches!(other, Listener::Session { device: same, .. } if same == device),
+            ),
+        };
+        let others = listeners.len() - usize::from(replaced.is_some());
+        if others >= listeners_max {
+            let (max, actual) = (listeners_max as u64, others as u64 + 1);
+            return Err(Failure::rate_limited("streams_per_user_max", max, actual));
+        }
+        let replaced = replaced.map(|index| listeners.swap_remove(index));
+        listeners.push(listener);
+        match replaced {
+            Some(Listener::Session { session, .. }) => Ok(Some(session)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Removes a listener. Returns true if it was the user's last one.
+    pub fn remove(&self, user: &UserId, listener: &Listener) -> bool {
+        let mut stripe = self.stripe(user.as_bytes()).lock();
+        let Some(listeners) = stripe.get_mut(user.as_bytes()) else {
+            return false;
+        };
+        let Some(index) = listeners.iter().position(|other| other.is(listener)) else {
+            return false;
+        };
+        listeners.swap_remove(index);
+        let last = listeners.is_empty();
+        if last {
+            stripe.remove(user.as_bytes());
+        }
+        last
+    }
+
+    /// Whether a device of the user has a stream on this node.
+    pub fn has_device(&self, user: &UserId, device: &DeviceId) -> bool {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        let mut listeners = stripe.get(user.as_bytes()).into_iter().flatten();
+        listeners.any(|one| matches!(one, Listener::Session { device: same, .. } if same == device))
+    }
+
+    /// Ends the stream of a device, if it has one on this node.
+    pub fn end_device(&self, user: &[u8], device: &[u8]) {
+        let session = {
+            let stripe = self.stripe(user).lock();
+            let mut listeners = stripe.get(user).into_iter().flatten();
+            listeners.find_map(|listener| match listener {
+                Listener::Session {
+                    device: same,
+                    session,
+                } if same.as_bytes() == device => Some(session.clone()),
+                _ => None,
+            })
+        };
+        if let Some(session) = session {
+            session.remove("the device was removed, or replaced by another device");
+        }
+    }
+
+    /// Whether the user's inbox has listeners.
+    pub fn contains(&self, user: &UserId) -> bool {
+        self.stripe(user.as_bytes())
+            .lock()
+            .contains_key(user.as_bytes())
+    }
+
+    /// Pushes an entry to all listeners of the user. Adds the wakers that must be woken to send it.
+    pub fn push(&self, user: &[u8], entry: &Entry<'_>, wakers: &mut Vec<Waker>) -> PushResult {
+        let stripe = self.stripe(user).lock();
+        let Some(listeners) = stripe.get(user) else {
+            return PushResult::NoListener;
+        };
+        let mut is_queued = false;
+        for listener in listeners {
+            match listener {
+                Listener::Session { session, .. } => is_queued |= session.push(entry, wakers),
+                Listener::InboxWaiter(waiter) => waiter.advance(entry.inbox_seq),
+            }
+        }
+        match is_queued {
+            true => PushResult::Queued,
+            false => PushResult::NotQueued,
+        }
+    }
+
+    /// Pushes a message of a large group, as a complete frame, to the streams of a user. Those of a
+    /// non-member get it only if they have entered the room. Returns false if the user has no
+    /// listeners for it. Adds the wakers that must be woken to send it.
+    pub fn post(
+        &self,
+        user: &UserId,
+        group: &ConversationId,
+        seq: Seq,
+        frame: &Bytes,
+        is_member: bool,
+        wakers: &mut Vec<Waker>,
+    ) -> bool {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        let Some(listeners) = stripe.get(user.as_bytes()) else {
+            return false;
+        };
+        for listener in listeners {
+            if let Listener::Session { session, .. } = listener {
+                wakers.extend(session.post(group, seq, frame, is_member));
+            }
+        }
+        true
+    }
+
+    /// Makes all streams of a user leave a room.
+    /// Those that were in it get `last_frame`, unless they are slow.
+    pub fn leave_room(
+        &self,
+        user: &UserId,
+        room: &ConversationId,
+        last_frame: &[u8],
+        wakers: &mut Vec<Waker>,
+    ) {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        for listener in stripe.get(user.as_bytes()).into_iter().flatten() {
+            if let Listener::Session { session, .. } = listener
+                && session.leave_room(room)
+            {
+                session.try_push_encoded(last_frame, wakers);
+            }
+        }
+    }
+
+    /// Sends the last `seq` of a large group or a room to the same streams.
+    pub fn timeline_head(&self, user: &UserId, group: &ConversationId, last: Seq, is_member: bool) {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        for listener in stripe.get(user.as_bytes()).into_iter().flatten() {
+            if let Listener::Session { session, .. } = listener {
+                session.timeline_head(group, last, is_member);
+            }
+        }
+    }
+
+    /// Reports the end of a user's inbox to all listeners.
+    pub fn on_inbox_head(&self, user: &UserId, head: u64) {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        for listener in stripe.get(user.as_bytes()).into_iter().flatten() {
+            listener.on_inbox_head(head);
+        }
+    }
+
+    /// The users with listeners whose slot is selected.
+    pub fn users_of(&self, slots: impl Fn(Slot) -> bool) -> Vec<UserId> {
+        let mut users = Vec::new();
+        for stripe in &self.stripes {
+            let ids = stripe.lock();
+            let wanted = ids.keys().filter(|id| slots(Slot::of(id)));
+            users.extend(wanted.map(|id| {
+                UserId::parse(id.clone()).expect("the key was a user's id when it was added")
+            }));
+        }
+        users
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_base::error::Reason;
+    use carillon_routing::pushes::EntryKind;
+
+    use super::*;
+
+    /// Maximum number of listeners of a user in these tests.
+    const LISTENERS_MAX: usize = 2;
+
+    fn waiter() -> Listener {
+        Listener::InboxWaiter(Arc::default())
+    }
+
+    fn add(registry: &Registry, user: &UserId, listener: &Listener) {
+        let added = registry.add(user, listener.clone(), LISTENERS_MAX);
+        assert!(added.is_ok_and(|replaced| replaced.is_none()));
+    }
+
+    #[test]
+    fn remove_reports_last_listener_of_user() {
+        let registry = Registry::new();
+        let alice = UserId::copied("alice").expect("an id");
+        let (one, two) = (waiter(), waiter());
+        let entry = Entry {
+            inbox_seq: 1,
+            unread: 0,
+            mentions: 0,
+            kind: EntryKind::Message,
+            subject: b"",
+        };
+        let push = || registry.push(b"alice", &entry, &mut Vec::new());
+        assert_eq!(push(), PushResult::NoListener);
+        add(&registry, &alice, &one);
+        add(&registry, &alice, &two);
+        let third = registry.add(&alice, waiter(), LISTENERS_MAX);
+        let failure = third.err().expect("the user has too many listeners");
+        assert_eq!(failure.reason, Reason::RateLimited);
+        assert_eq!(push(), PushResult::NotQueued);
+        assert!(!registry.remove(&alice, &one), "another listener is left");
+        assert!(!registry.remove(&alice, &one), "only once");
+        assert!(registry.contains(&alice));
+        assert!(registry.remove(&alice, &two));
+        assert!(!registry.contains(&alice));
+        assert!(!registry.remove(&alice, &two));
+    }
+
+    #[test]
+    fn users_of_selects_by_slot() {
+        let registry = Registry::new();
+        let users: Vec<UserId> = (0..100)
+            .map(|n| UserId::copied(&format!("user-{n}")).expect("an id"))
+            .collect();
+        for user in &users {
+            add(&registry, user, &waiter());
+        }
+        assert_eq!(registry.users_of(|_| true).len(), users.len());
+        let slot = users[7].slot();
+        assert!(registry.users_of(|other| other == slot).contains(&users[7]));
+        assert!(registry.users_of(|_| false).is_empty());
+    }
+
+    #[tokio::test]
+    async fn inbox_waiter_wakes_when_inbox_grows() {
+        let waiter = InboxWaiter::default();
+        waiter.advance(4);
+        waiter.beyond(3).await;
+        let (woken, ()) = tokio::join!(waiter.beyond(4), async { waiter.advance(5) });
+        let () = woken;
+        waiter.advance(2);
+        waiter.beyond(4).await;
+    }
+}

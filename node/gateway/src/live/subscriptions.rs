@@ -1,0 +1,545 @@
+//! Subscribes this node to the topics that its streams and calls need, at the leaders of their
+//! shards: inboxes, timelines of large groups and rooms, watched conversations, and the presence of
+//! users. The leaders
+//! push later changes to this node.
+//!
+//! Level-triggered: a topic that may have changed is **marked**. Each shard with marked topics has
+//! one task for each kind of topic. It takes a batch of them, looks up which ones this node needs,
+//! and reports both groups to the leader in one query. Then it takes the next batch. So a topic
+//! that changes during the query is marked again, and reported again in the right order. Kinds have
+//! separate tasks, so that clients that connect wait only for inboxes.
+//!
+//! The meaning of a topic is elsewhere: [`crate::live::registry`] has the listeners of inboxes,
+//! [`crate::live::timelines`] the members of groups and the participants of rooms,
+//! [`crate::live::watchers`] the streams that watch conversations, and
+//! [`crate::live::presence`] the streams that watch users.
+//!
+//! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use carillon_core::{ConversationId, NodeId, ShardId, Slot, UserId};
+use carillon_proto::internal::{SubscribeQuery, TopicKind, TopicRequest, TopicState};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use crate::accounts::Accounts;
+use crate::live::presence::Watches;
+use crate::live::push_rounds::Pushes;
+use crate::live::registry::Registry;
+use crate::live::timelines::{TimelineRequest, Timelines};
+use crate::live::watchers::{Watchers, WatchersRequest};
+use crate::session::Session;
+use carillon_base::error::Failure;
+use carillon_base::limits::SUBSCRIBE_TOPICS_MAX;
+use carillon_routing::operation::OperationError;
+use carillon_routing::pushes::{RevisionUpdate, TimelineUpdate};
+use carillon_routing::router::Router;
+
+/// Time limit of a query before it is retried.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after the first failed query; doubled after each further one. A new leader ends it early.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// Maximum delay after a failed query.
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of users in a query for their large groups. Each may have 1,000.
+const LARGE_GROUPS_USERS_MAX: usize = 100;
+
+/// Something that this node needs from the leader of a shard while it has streams for it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Topic {
+    /// The inbox of a user.
+    Inbox(UserId),
+    /// The list of a user's large groups. It is only read: the inbox reports changes.
+    LargeGroups(UserId),
+    /// The timeline of a large group or a room.
+    Timeline(ConversationId),
+    /// The presence of a user.
+    Presence(UserId),
+    /// The revisions and ephemeral events of a conversation.
+    Watchers(ConversationId),
+}
+
+impl Topic {
+    fn kind(&self) -> TopicKind {
+        match self {
+            Topic::Inbox(_) => TopicKind::Inbox,
+            Topic::LargeGroups(_) => TopicKind::LargeGroups,
+            Topic::Timeline(_) => TopicKind::Timeline,
+            Topic::Presence(_) => TopicKind::Presence,
+            Topic::Watchers(_) => TopicKind::Watchers,
+        }
+    }
+
+    fn slot(&self) -> Slot {
+        match self {
+            Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.slot(),
+            Topic::Timeline(id) | Topic::Watchers(id) => id.slot(),
+        }
+    }
+
+    fn id(&self) -> String {
+        let id = match self {
+            Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.as_str(),
+            Topic::Timeline(id) | Topic::Watchers(id) => id.as_str(),
+        };
+        id.to_owned()
+    }
+}
+
+/// What must be done when the leader has answered for a topic. Only inboxes need it.
+#[derive(Default)]
+struct PendingChange {
+    /// The leader changed, so earlier pushes may be missing. All listeners must get the inbox's
+    /// end.
+    announce: bool,
+    /// The callers that wait for the inbox's end.
+    waiters: Vec<oneshot::Sender<u64>>,
+}
+
+impl PendingChange {
+    fn merge(&mut self, other: PendingChange) {
+        self.announce |= other.announce;
+        self.waiters.extend(other.waiters);
+    }
+}
+
+#[derive(Default)]
+struct PendingChanges {
+    topics: BTreeMap<Topic, PendingChange>,
+    leader_changed: Arc<Notify>,
+}
+
+/// The task that reports the topics of one kind to one shard.
+type Task = (TopicKind, ShardId);
+
+/// Subscribes this node to topics at the leaders of their shards.
+pub(crate) struct Subscriptions {
+    node: NodeId,
+    router: Arc<Router>,
+    registry: Arc<Registry>,
+    accounts: Arc<Accounts>,
+    watches: Arc<Watches>,
+    timelines: Timelines,
+    watchers: Arc<Watchers>,
+    /// The marked topics of each running task.
+    tasks: Mutex<HashMap<Task, PendingChanges>>,
+    myself: Weak<Subscriptions>,
+}
+
+/// A topic of a query that this node needs.
+struct NeededTopic {
+    topic: Topic,
+    change: PendingChange,
+    details: Details,
+}
+
+/// What a query says about a topic, besides its id.
+enum Details {
+    None,
+    Timeline(TimelineRequest),
+    Watchers(WatchersRequest),
+}
+
+impl Details {
+    /// The users that the query names, and the number that it reports.
+    fn users(&self) -> (&[UserId], u32) {
+        match self {
+            Details::None => (&[], 0),
+            Details::Timeline(request) => (&request.users, request.participant_count),
+            Details::Watchers(request) => (&request.users, request.count),
+        }
+    }
+}
+
+/// The topics of a query.
+struct Batch {
+    needed: Vec<NeededTopic>,
+    ended: Vec<Topic>,
+    leader_changed: Arc<Notify>,
+}
+
+impl Batch {
+    /// A slot of the shard that has the topics; `None` if there are none.
+    fn slot(&self) -> Option<Slot> {
+        let needed = self.needed.iter().map(|needed| &needed.topic);
+        needed.chain(&self.ended).next().map(Topic::slot)
+    }
+}
+
+impl Subscriptions {
+    pub fn new(
+        node: NodeId,
+        router: Arc<Router>,
+        (registry, accounts): (Arc<Registry>, Arc<Accounts>),
+        (watches, watchers): (Arc<Watches>, Arc<Watchers>),
+        pushes: Arc<Pushes>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|myself| Self {
+            node,
+            router,
+            timelines: Timelines::new(registry.clone(), pushes),
+            registry,
+            accounts,
+            watches,
+            watchers,
+            tasks: Mutex::default(),
+            myself: myself.clone(),
+        })
+    }
+
+    /// Subscribes to the inbox of a user who is in the registry, and returns the inbox's end. Every
+    /// later entry is pushed to this node.
+    ///
+    /// # Errors
+    /// DEADLINE_EXCEEDED, or UNAVAILABLE when the node stops.
+    pub async fn inbox_head(&self, user: &UserId, deadline: Instant) -> Result<u64, Failure> {
+        let (sender, receiver) = oneshot::channel();
+        let change = PendingChange {
+            announce: false,
+            waiters: vec![sender],
+        };
+        self.enqueue(Topic::Inbox(user.clone()), change);
+        match tokio::time::timeout_at(deadline, receiver).await {
+            Ok(Ok(head)) => Ok(head),
+            Ok(Err(_)) => Err(Failure::draining()),
+            Err(_) => Err(OperationError::DeadlineExceeded {
+                shard: self.router.shard_of(user.slot()).0,
+            }
+            .into()),
+        }
+    }
+
+    /// Removes the ends of timelines, which may have moved back.
+    pub fn history_changed(&self) {
+        for id in self.timelines.rewind() {
+            self.mark(Topic::Timeline(id));
+        }
+    }
+
+    /// Marks a user whose listeners have changed.
+    pub fn listeners_changed(&self, user: UserId) {
+        self.mark(Topic::Inbox(user));
+    }
+
+    /// Marks a user who may have joined a large group.
+    pub fn large_groups_changed(&self, user: UserId) {
+        self.mark(Topic::LargeGroups(user));
+    }
+
+    /// Marks a user whom the first stream watches, or the last one no longer does. If the user is
+    /// watched, the watching streams read the presence after the leader's answer.
+    pub fn presence_watchers_changed(&self, user: UserId) {
+        self.mark(Topic::Presence(user));
+    }
+
+    /// Adds a user's stream that has entered a room.
+    pub fn enter_room(&self, user: &UserId, room: ConversationId) {
+        self.timelines.enter(user, &room);
+        self.mark(Topic::Timeline(room));
+    }
+
+    /// Removes a user's stream that has left a room.
+    pub fn leave_room(&self, user: &UserId, room: ConversationId) {
+        self.timelines.leave(user, &room);
+        self.mark(Topic::Timeline(room));
+    }
+
+    /// Adds a stream that watches a conversation.
+    pub fn watch(&self, id: &ConversationId, user: &UserId, stream: u64, session: &Arc<Session>) {
+        self.watchers.add(id, user, stream, session);
+        self.mark(Topic::Watchers(id.clone()));
+    }
+
+    /// Removes a stream that no longer watches a conversation.
+    pub fn unwatch(&self, id: &ConversationId, user: &UserId, stream: u64) {
+        self.watchers.remove(id, user, stream);
+        self.mark(Topic::Watchers(id.clone()));
+    }
+
+    /// Passes a new revision of a conversation to its watchers.
+    pub fn on_revision(&self, update: &RevisionUpdate) {
+        if !self.watchers.on_update(update) {
+            // The leader does not know that no stream watches the conversation.
+            self.mark(Topic::Watchers(update.conversation.clone()));
+        }
+    }
+
+    /// Passes the next entry of a timeline to the streams of its subscribers.
+    pub fn on_timeline_update(&self, update: &TimelineUpdate) {
+        let stale = self.timelines.on_update(update);
+        for user in stale.users {
+            self.mark(Topic::LargeGroups(user));
+        }
+        if stale.group {
+            self.mark(Topic::Timeline(update.group.clone()));
+        }
+    }
+
+    /// Tells the streams that watch a user of a possible change of the user's presence.
+    pub fn on_presence(&self, user: UserId) {
+        if !self.watches.enqueue(&user) {
+            // The leader does not know that no stream watches the user.
+            self.mark(Topic::Presence(user));
+        }
+    }
+
+    /// Marks all topics of a shard with a new leader, which does not know this node's
+    /// subscriptions.
+    pub fn leader_changed(&self, shard: ShardId) {
+        for ((_, other), pending) in self.tasks.lock().iter() {
+            if *other == shard {
+                pending.leader_changed.notify_one();
+            }
+        }
+        let is_there = |slot: Slot| self.router.shard_of(slot) == shard;
+        for user in self.registry.users_of(is_there) {
+            let change = PendingChange {
+                announce: true,
+                waiters: Vec::new(),
+            };
+            self.enqueue(Topic::Inbox(user), change);
+        }
+        for id in self.timelines.reset(is_there) {
+            self.mark(Topic::Timeline(id));
+        }
+        for id in self.watchers.reset(is_there) {
+            self.mark(Topic::Watchers(id));
+        }
+        for user in self.watches.users_of(is_there) {
+            self.mark(Topic::Presence(user));
+        }
+    }
+
+    fn mark(&self, topic: Topic) {
+        self.enqueue(topic, PendingChange::default());
+    }
+
+    fn enqueue(&self, topic: Topic, change: PendingChange) {
+        let task = (topic.kind(), self.router.shard_of(topic.slot()));
+        let mut tasks = self.tasks.lock();
+        let mut idle = false;
+        let pending = tasks.entry(task).or_insert_with(|| {
+            idle = true;
+            PendingChanges::default()
+        });
+        pending.topics.entry(topic).or_default().merge(change);
+        drop(tasks);
+        if idle && let Some(myself) = self.myself.upgrade() {
+            tokio::spawn(myself.run(task));
+        }
+    }
+
+    /// Reports all marked topics of a task to the shard's leader.
+    async fn run(self: Arc<Self>, task: Task) {
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let version = self.router.routing_version();
+            let Some(batch) = self.next_batch(task) else {
+                return;
+            };
+            let Some(slot) = batch.slot() else {
+                continue;
+            };
+            match self.send(task.0, slot, &batch).await {
+                Ok(states) => {
+                    backoff = BACKOFF_MIN;
+                    self.apply_answer(batch, states);
+                }
+                Err(OperationError::ShuttingDown) => {
+                    // Dropping the changes wakes the waiting callers with an error.
+                    self.tasks.lock().remove(&task);
+                    return;
+                }
+                // The topics are marked again, each in its new shard.
+                Err(OperationError::Moved) => {
+                    self.router.rerouted(version).await;
+                    self.requeue(batch);
+                }
+                Err(error) => {
+                    let (kind, shard) = task;
+                    tracing::warn!(%shard, ?kind, topics = batch.needed.len(), %error, "subscription failed; will retry");
+                    let leader_changed = batch.leader_changed.clone();
+                    self.requeue(batch);
+                    let changed = tokio::time::timeout(backoff, leader_changed.notified()).await;
+                    backoff = if changed.is_ok() {
+                        BACKOFF_MIN
+                    } else {
+                        (backoff * 2).min(BACKOFF_MAX)
+                    };
+                }
+            }
+        }
+    }
+
+    /// Takes the next batch of marked topics. Returns `None` and ends the task if none is marked.
+    fn next_batch(&self, task: Task) -> Option<Batch> {
+        let topics_max = match task.0 {
+            TopicKind::LargeGroups => LARGE_GROUPS_USERS_MAX,
+            _ => SUBSCRIBE_TOPICS_MAX,
+        };
+        let (marked, leader_changed) = {
+            let mut tasks = self.tasks.lock();
+            let pending = tasks.get_mut(&task)?;
+            let mut marked = Vec::with_capacity(pending.topics.len().min(topics_max));
+            while marked.len() < topics_max
+                && let Some(next) = pending.topics.pop_first()
+            {
+                marked.push(next);
+            }
+            if marked.is_empty() {
+                tasks.remove(&task);
+                return None;
+            }
+            (marked, pending.leader_changed.clone())
+        };
+        let mut batch = Batch {
+            needed: Vec::with_capacity(marked.len()),
+            ended: Vec::new(),
+            leader_changed,
+        };
+        // A timeline takes the space of the users that its request names.
+        let mut space = topics_max;
+        for (topic, change) in marked {
+            if space == 0 {
+                self.enqueue(topic, change);
+                continue;
+            }
+            match self.request(&topic, space) {
+                Some(details) => {
+                    space = space.saturating_sub(details.users().0.len().max(1));
+                    batch.needed.push(NeededTopic {
+                        topic,
+                        change,
+                        details,
+                    });
+                }
+                None => match topic {
+                    // The leader has no subscription for it.
+                    Topic::LargeGroups(user) => self.set_large_groups(&user, Vec::new()),
+                    topic => batch.ended.push(topic),
+                },
+            }
+        }
+        Some(batch)
+    }
+
+    /// What to ask the leader about a topic; `None` if this node does not need the topic now. Names
+    /// at most `users_max` users.
+    fn request(&self, topic: &Topic, users_max: usize) -> Option<Details> {
+        let is_needed = match topic {
+            Topic::Inbox(user) | Topic::LargeGroups(user) => self.registry.contains(user),
+            Topic::Timeline(id) => {
+                return self.timelines.request(id, users_max).map(Details::Timeline);
+            }
+            Topic::Watchers(id) => return self.watchers.request(id).map(Details::Watchers),
+            Topic::Presence(user) => self.watches.contains(user),
+        };
+        is_needed.then_some(Details::None)
+    }
+
+    async fn send(
+        &self,
+        kind: TopicKind,
+        slot: Slot,
+        batch: &Batch,
+    ) -> Result<Vec<TopicState>, OperationError> {
+        let topics = batch.needed.iter().map(|needed| {
+            let (users, participant_count) = needed.details.users();
+            TopicRequest {
+                id: needed.topic.id(),
+                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+                participant_count,
+            }
+        });
+        let subscribe = SubscribeQuery {
+            node_id: self.node.0,
+            kind: kind.into(),
+            topics: topics.collect(),
+            ended_ids: batch.ended.iter().map(Topic::id).collect(),
+        };
+        let deadline = Instant::now() + QUERY_TIMEOUT;
+        match self.router.query(slot, subscribe, deadline).await? {
+            Ok(answer) if answer.topics.len() == batch.needed.len() => Ok(answer.topics),
+            other => Err(OperationError::unexpected_answer("a subscription", other)),
+        }
+    }
+
+    fn apply_answer(&self, batch: Batch, states: Vec<TopicState>) {
+        for (needed, state) in batch.needed.into_iter().zip(states) {
+            match needed.topic {
+                Topic::Inbox(user) => self.on_inbox_state(user, needed.change, &state),
+                Topic::LargeGroups(user) => {
+                    let ids = state.large_group_ids.into_iter();
+                    let groups = ids.filter_map(|id| ConversationId::parse(id).ok());
+                    self.set_large_groups(&user, groups.collect());
+                }
+                Topic::Timeline(id) => {
+                    if let Details::Timeline(request) = &needed.details
+                        && self.timelines.apply_answer(&id, request, &state)
+                    {
+                        self.mark(Topic::Timeline(id));
+                    }
+                }
+                Topic::Watchers(id) => {
+                    if let Details::Watchers(request) = &needed.details {
+                        self.watchers
+                            .apply_answer(&id, request.number, state.last_entry);
+                    }
+                }
+                Topic::Presence(user) => {
+                    self.watches.enqueue(&user);
+                }
+            }
+        }
+        for topic in batch.ended {
+            if let Topic::Inbox(user) = topic
+                && self.timelines.has_large_groups(&user)
+            {
+                self.mark(Topic::LargeGroups(user));
+            }
+        }
+    }
+
+    fn on_inbox_state(&self, user: UserId, change: PendingChange, state: &TopicState) {
+        if let Some(account) = &state.restricted_user {
+            // This node was unreachable when the user was banned.
+            self.accounts.update(&user, account);
+        }
+        if change.announce {
+            self.registry.on_inbox_head(&user, state.last_entry);
+        }
+        for waiter in change.waiters {
+            // The waiting caller may have stopped waiting.
+            let _ = waiter.send(state.last_entry);
+        }
+        if state.has_large_groups {
+            self.mark(Topic::LargeGroups(user));
+        }
+    }
+
+    fn set_large_groups(&self, user: &UserId, groups: Vec<ConversationId>) {
+        for id in self.timelines.set_large_groups(user, groups) {
+            self.mark(Topic::Timeline(id));
+        }
+    }
+
+    /// Marks the topics of a failed query again. Skips users whom this node does not need: this
+    /// bounds the number of marks. If the leader still pushes to this node for such a user, the
+    /// push marks the user. Rooms are marked in any case, since their leader counts participants.
+    fn requeue(&self, batch: Batch) {
+        for needed in batch.needed {
+            let mut change = needed.change;
+            change.waiters.retain(|waiter| !waiter.is_closed());
+            self.enqueue(needed.topic, change);
+        }
+        for topic in batch.ended {
+            if let Topic::Timeline(_) | Topic::Watchers(_) = topic {
+                self.mark(topic);
+            }
+        }
+    }
+}

@@ -1,0 +1,427 @@
+//! The large groups of users with streams on this node, and the rooms that these streams have
+//! entered. Their messages are in no inbox. The leader of a group's shard sends this node one copy
+//! of each message, and the node passes it to all its streams.
+//!
+//! [`crate::live::subscriptions`] keeps this state current:
+//! - For a user, it asks the user's own shard for the user's large groups.
+//! - For a group, it subscribes this node at the group's leader and asks which of the users are
+//!   members.
+//!
+//! Only members get messages, and only those after the end that the leader reported, so no user
+//! gets messages from before joining. Removed members get nothing from the removal on, because the
+//! removal is an entry of the same timeline.
+//!
+//! Owner of the state: the mutex. It is held while entries are queued to streams, which keeps them
+//! in order. Invariant: a stream that got a `TimelineHead` gets every later entry in order, or
+//! another `TimelineHead`.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use carillon_core::{ConversationId, Seq, Slot, UserId};
+use carillon_proto::internal::TopicState;
+use parking_lot::Mutex;
+
+use crate::live::push_rounds::Pushes;
+use crate::live::registry::Registry;
+use crate::session::frames::put_timeline_message;
+use carillon_routing::pushes::{RemainingMembers, TimelineUpdate};
+
+/// A user on this node who gets a group's entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Subscriber {
+    /// The user gets the entries after this one. `None`: the leader must still be asked.
+    from: Option<Seq>,
+    /// The first entry that the user may see.
+    visible_from: Seq,
+    /// The user's own shard lists the user as a member. Otherwise, only streams that have entered
+    /// the room get its entries.
+    is_member: bool,
+    /// The number of the user's streams that have entered the room.
+    streams: u32,
+}
+
+/// A group with subscribers on this node, as far as this node knows it.
+#[derive(Default)]
+struct Group {
+    users: HashMap<UserId, Subscriber>,
+    /// The users about whom the leader must be asked. The group may have many others.
+    unknown: HashSet<UserId>,
+    /// The leader knows that this node subscribes.
+    is_subscribed: bool,
+    /// How often the group was reset.
+    resets: u32,
+    /// The number of users here who have entered the room.
+    participant_count: u32,
+    /// The last received entry; at first, the end that the leader reported.
+    last_seq: Seq,
+    /// The users who were removed since the last request, with the `seq` of the removal.
+    removed: HashMap<UserId, Seq>,
+}
+
+impl Group {
+    /// Starts over after entries, and removals among them, may have been missed.
+    fn reset(&mut self) {
+        self.is_subscribed = false;
+        self.resets = self.resets.wrapping_add(1);
+        for (user, subscriber) in &mut self.users {
+            subscriber.from = None;
+            self.unknown.insert(user.clone());
+        }
+    }
+
+    /// Marks a user who needs a `TimelineHead`. This includes known users, for their new streams.
+    fn expect(&mut self, user: &UserId) -> &mut Subscriber {
+        self.unknown.insert(user.clone());
+        let subscriber = self.users.entry(user.clone()).or_default();
+        subscriber.from = None;
+        subscriber
+    }
+
+    /// Counts a stream of the user that enters the room.
+    fn enter(&mut self, user: &UserId) {
+        let subscriber = self.expect(user);
+        subscriber.streams += 1;
+        self.participant_count += u32::from(subscriber.streams == 1);
+    }
+
+    /// Counts a stream of the user that leaves the room.
+    fn leave(&mut self, user: &UserId) {
+        let Some(subscriber) = self.users.get_mut(user) else {
+            return;
+        };
+        if subscriber.streams == 0 {
+            return;
+        }
+        subscriber.streams -= 1;
+        self.participant_count -= u32::from(subscriber.streams == 0);
+        self.remove_if_idle(user);
+    }
+
+    /// Removes a user who is neither a member nor in the room.
+    fn remove_if_idle(&mut self, user: &UserId) {
+        let subscriber = self.users.get(user);
+        if subscriber.is_some_and(|subscriber| !subscriber.is_member && subscriber.streams == 0) {
+            self.remove(user);
+        }
+    }
+
+    /// Removes a user, including all streams that entered the room.
+    fn remove(&mut self, user: &UserId) {
+        self.unknown.remove(user);
+        if let Some(subscriber) = self.users.remove(user) {
+            self.participant_count -= u32::from(subscriber.streams > 0);
+        }
+    }
+
+    /// The users who get the entry `seq`, and whether they are members.
+    fn receivers(&self, seq: Seq) -> Vec<(UserId, bool)> {
+        let users = self.users.iter();
+        let users = users.filter(|(_, subscriber)| subscriber.from.is_some_and(|from| from < seq));
+        users
+            .map(|(user, subscriber)| (user.clone(), subscriber.is_member))
+            .collect()
+    }
+
+    /// Accepts an entry and returns its recipients. Returns `None` if entries before it are
+    /// missing.
+    fn accept(&mut self, seq: Seq, remaining: &RemainingMembers) -> Option<Vec<(UserId, bool)>> {
+        if let RemainingMembers::AllBut(removed) = remaining {
+            // Only a query in flight can return a member list from before the removal.
+            let has_unknown = !self.unknown.is_empty();
+            for user in removed {
+                self.remove(user);
+                if has_unknown {
+                    self.removed.insert(user.clone(), seq);
+                }
+            }
+        }
+        if self.is_subscribed && seq > self.last_seq.next() {
+            self.reset();
+            self.last_seq = seq;
+            return None;
+        }
+        if seq <= self.last_seq {
+            return Some(Vec::new());
+        }
+        self.last_seq = seq;
+        Some(self.receivers(seq))
+    }
+
+    /// Applies the leader's answer: `members` are those of the requested users who are members at
+    /// the entry `end`. Returns for each where its entries start, and whether the user's own shard
+    /// lists it as a member.
+    fn admit(&mut self, end: Seq, members: Vec<UserId>) -> Vec<(UserId, Seq, bool)> {
+        if !std::mem::replace(&mut self.is_subscribed, true) {
+            self.last_seq = self.last_seq.max(end);
+        }
+        let from = end.max(self.last_seq);
+        let mut admitted = Vec::new();
+        for user in members {
+            let was_removed = self.removed.get(&user).is_some_and(|at| *at > end);
+            if let Some(subscriber) = self.users.get_mut(&user)
+                && !was_removed
+            {
+                subscriber.from = Some(from);
+                self.unknown.remove(&user);
+                admitted.push((user, from, subscriber.is_member));
+            }
+        }
+        admitted
+    }
+}
+
+#[derive(Default)]
+struct State {
+    groups: HashMap<ConversationId, Group>,
+    /// The large groups of each user, as reported by the user's shard.
+    of_users: HashMap<UserId, Vec<ConversationId>>,
+}
+
+/// What the leader of a group is asked.
+#[derive(Debug, Default)]
+pub(crate) struct TimelineRequest {
+    /// The users who may be members.
+    pub users: Vec<UserId>,
+    /// The number of users here who have entered the room.
+    pub participant_count: u32,
+    /// How often the group had been reset.
+    resets: u32,
+}
+
+/// What must be refreshed after an entry.
+#[derive(Debug, Default)]
+pub(crate) struct StaleSubscriptions {
+    /// The group of the entry.
+    pub group: bool,
+    /// Users without listeners on this node.
+    pub users: Vec<UserId>,
+}
+
+/// The large groups and rooms that streams on this node receive.
+pub(crate) struct Timelines {
+    registry: Arc<Registry>,
+    pushes: Arc<Pushes>,
+    state: Mutex<State>,
+}
+
+impl Timelines {
+    pub fn new(registry: Arc<Registry>, pushes: Arc<Pushes>) -> Self {
+        Self {
+            registry,
+            pushes,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Adds a user's stream that has entered a room. The room must be refreshed.
+    pub fn enter(&self, user: &UserId, room: &ConversationId) {
+        let mut state = self.state.lock();
+        state.groups.entry(room.clone()).or_default().enter(user);
+    }
+
+    /// Removes a user's stream that has left a room. The room must be refreshed.
+    pub fn leave(&self, user: &UserId, room: &ConversationId) {
+        if let Some(group) = self.state.lock().groups.get_mut(room) {
+            group.leave(user);
+        }
+    }
+
+    /// Starts over with the groups in these slots, whose leader does not know this node's
+    /// subscriptions. Returns them: they must be refreshed.
+    pub fn reset(&self, slots: impl Fn(Slot) -> bool) -> Vec<ConversationId> {
+        let mut reset = Vec::new();
+        for (id, group) in &mut self.state.lock().groups {
+            if slots(id.slot()) {
+                group.reset();
+                reset.push(id.clone());
+            }
+        }
+        reset
+    }
+
+    /// Starts over with all groups, and removes their ends: a group would drop new entries with
+    /// positions that it has seen. Returns the groups: they must be refreshed.
+    pub fn rewind(&self) -> Vec<ConversationId> {
+        let mut state = self.state.lock();
+        for group in state.groups.values_mut() {
+            group.reset();
+            group.last_seq = Seq(0);
+        }
+        state.groups.keys().cloned().collect()
+    }
+
+    /// Passes the next entry of a group to the streams of its subscribers.
+    pub fn on_update(&self, update: &TimelineUpdate) -> StaleSubscriptions {
+        let mut state = self.state.lock();
+        if let RemainingMembers::AllBut(removed) = &update.remaining {
+            // Removed users must enter again if they return. Visitors get the entry in no inbox.
+            let (mut frame, mut wakers) = (BytesMut::new(), Vec::new());
+            put_timeline_message(&mut frame, &update.message);
+            for user in removed {
+                self.registry
+                    .leave_room(user, &update.group, &frame, &mut wakers);
+            }
+            self.pushes.add(wakers);
+        }
+        let (accepted, ends) = match update.remaining {
+            // Members get the entry through their inboxes.
+            RemainingMembers::Nobody => {
+                let group = state.groups.remove(&update.group).unwrap_or_default();
+                let mut receivers = group.receivers(update.seq);
+                receivers.retain(|(_, is_member)| !is_member);
+                (Some(receivers), true)
+            }
+            _ => {
+                let group = state.groups.get_mut(&update.group);
+                let accepted = group.and_then(|group| group.accept(update.seq, &update.remaining));
+                (accepted, false)
+            }
+        };
+        let mut stale = StaleSubscriptions {
+            group: ends || accepted.is_none(),
+            users: Vec::new(),
+        };
+        let receivers = accepted.unwrap_or_default();
+        let mut wakers = Vec::with_capacity(receivers.len());
+        if !receivers.is_empty() {
+            let encode = |message: &Bytes| {
+                let mut frame = BytesMut::new();
+                put_timeline_message(&mut frame, message);
+                frame.freeze()
+            };
+            let plain = encode(&update.message);
+            let with_changed = update
+                .with_changed
+                .as_ref()
+                .map(|(seq, entry)| (*seq, encode(entry)));
+            let subscribers = state.groups.get(&update.group).map(|group| &group.users);
+            for (user, is_member) in receivers {
+                let may_see = |seq: Seq| {
+                    subscribers
+                        .and_then(|all| all.get(&user))
+                        .is_some_and(|one| one.visible_from <= seq)
+                };
+                let frame = match &with_changed {
+                    Some((seq, frame)) if may_see(*seq) => frame,
+                    _ => &plain,
+                };
+                let (registry, group) = (&self.registry, &update.group);
+                if !registry.post(&user, group, update.seq, frame, is_member, &mut wakers) {
+                    stale.users.push(user);
+                }
+            }
+        }
+        drop(state);
+        self.pushes.add(wakers);
+        stale
+    }
+
+    /// Whether the user was in large groups when they were last read.
+    pub fn has_large_groups(&self, user: &UserId) -> bool {
+        self.state.lock().of_users.contains_key(user)
+    }
+
+    /// Stores the large groups of a user. Returns the groups that must be refreshed.
+    pub fn set_large_groups(
+        &self,
+        user: &UserId,
+        groups: Vec<ConversationId>,
+    ) -> Vec<ConversationId> {
+        let mut state = self.state.lock();
+        let mut stale = Vec::new();
+        for id in &groups {
+            // This includes groups that already know the user: a new stream needs their
+            // `TimelineHead`.
+            let group = state.groups.entry(id.clone()).or_default();
+            group.expect(user).is_member = true;
+            stale.push(id.clone());
+        }
+        let before = match groups.is_empty() {
+            true => state.of_users.remove(user),
+            false => state.of_users.insert(user.clone(), groups.clone()),
+        };
+        for id in before.unwrap_or_default() {
+            if groups.contains(&id) {
+                continue;
+            }
+            if let Some(group) = state.groups.get_mut(&id) {
+                if let Some(subscriber) = group.users.get_mut(user) {
+                    subscriber.is_member = false;
+                }
+                group.remove_if_idle(user);
+                if group.users.is_empty() {
+                    stale.push(id);
+                }
+            }
+        }
+        stale
+    }
+
+    /// What to ask the leader of a group, for at most `users_max` users; `None` if the group has no
+    /// subscribers left.
+    pub fn request(&self, id: &ConversationId, users_max: usize) -> Option<TimelineRequest> {
+        let mut state = self.state.lock();
+        let group = state.groups.get_mut(id)?;
+        if group.users.is_empty() {
+            state.groups.remove(id);
+            return None;
+        }
+        group.removed.clear();
+        Some(TimelineRequest {
+            users: group.unknown.iter().take(users_max).cloned().collect(),
+            participant_count: group.participant_count,
+            resets: group.resets,
+        })
+    }
+
+    /// Applies the leader's answer about which of the requested users are members. Returns whether
+    /// the group must be refreshed again.
+    pub fn apply_answer(
+        &self,
+        id: &ConversationId,
+        request: &TimelineRequest,
+        answer: &TopicState,
+    ) -> bool {
+        let mut state = self.state.lock();
+        let Some(group) = state.groups.get_mut(id) else {
+            // All users left meanwhile; the leader must be told.
+            return true;
+        };
+        if group.resets != request.resets {
+            // The answer may be that of an earlier leader.
+            return true;
+        }
+        for (index, first) in answer.members.iter().zip(&answer.visible_from) {
+            let user = request.users.get(*index as usize);
+            if let Some(subscriber) = user.and_then(|user| group.users.get_mut(user)) {
+                subscriber.visible_from = Seq(*first);
+            }
+        }
+        let members = answer.members.iter();
+        let members = members.filter_map(|index| request.users.get(*index as usize).cloned());
+        for (user, from, is_member) in group.admit(Seq(answer.last_entry), members.collect()) {
+            // A broadcast without messages needs no `TimelineHead`.
+            if from > Seq(0) {
+                self.registry.timeline_head(&user, id, from, is_member);
+            }
+        }
+        // Users who are not members get nothing. If they join again, their inbox reports it. Those
+        // who were removed and joined again during the query are asked about again.
+        for user in &request.users {
+            let subscriber = group.users.get(user);
+            if subscriber.is_some_and(|subscriber| subscriber.from.is_none())
+                && !group.removed.contains_key(user)
+            {
+                group.remove(user);
+            }
+        }
+        group.users.is_empty()
+            || !group.unknown.is_empty()
+            || group.participant_count != request.participant_count
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,427 @@
+//! The streams of this node that watch conversations, and the changes that they get.
+//!
+//! Level-triggered: the leader of a conversation pushes only its new revision. A task of this node
+//! then reads the changes once for up to [`WATCHERS_PER_QUERY_MAX`] streams, together with what
+//! each may see, and pauses. So the work follows the number of watchers, not the number of
+//! reactions, and a slow stream gets the changes later instead of losing them.
+//!
+//! [`crate::live::subscriptions`] subscribes this node to all watched conversations.
+//!
+//! Owner of the state: the mutex. A conversation has a task only while a watcher is behind.
+//! Invariant: each frame of a stream continues at or before the revision of its previous frame, or
+//! has no messages.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
+use carillon_core::ids::Slot;
+use carillon_core::{ConversationId, UserId};
+use carillon_proto::internal::{self, ChangesAnswer, ChangesQuery, WatcherView};
+use carillon_proto::v1::MessagesUpdated;
+use carillon_proto::v1::server_frame::Frame;
+use carillon_routing::pushes::RevisionUpdate;
+use carillon_routing::router::Router;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::live::push_rounds::Pushes;
+use crate::session::Session;
+use crate::session::frames::put_frame;
+
+/// Minimum time between two frames of a conversation to a stream.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
+/// The same for a crowded conversation, after an error, and for slow streams.
+const LONG_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit of a query before it is retried.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of watchers in one query.
+const WATCHERS_PER_QUERY_MAX: usize = 1_000;
+/// Watchers share a query if they are at most this number of revisions apart. So a stream that is
+/// far behind delays no other.
+const REVISIONS_APART_MAX: u64 = 500;
+
+/// A stream that watches a conversation.
+#[derive(Clone)]
+struct Watcher {
+    /// The number of the stream on this node.
+    stream: u64,
+    session: Weak<Session>,
+    /// It gets frames once the leader has answered a subscription with this number, or a later one.
+    request: u64,
+    /// It has all changes through this revision. `None`: it needs a first frame.
+    revision: Option<u64>,
+    /// Its user has reacted after this revision, so it needs its own reactions.
+    reacted_after: Option<u64>,
+}
+
+impl Watcher {
+    /// The revision after which its next frame starts.
+    fn after(&self) -> Option<u64> {
+        let revision = self.revision?;
+        Some(
+            self.reacted_after
+                .map_or(revision, |after| after.min(revision)),
+        )
+    }
+
+    fn note_reaction_after(&mut self, revision: u64) {
+        self.reacted_after = Some(
+            self.reacted_after
+                .map_or(revision, |after| after.min(revision)),
+        );
+    }
+}
+
+/// A watched conversation.
+#[derive(Default)]
+struct Conversation {
+    users: HashMap<UserId, Vec<Watcher>>,
+    /// The last known revision.
+    revision: u64,
+    /// The number of the last subscription that the leader has answered.
+    answered: u64,
+    has_task: bool,
+}
+
+#[derive(Default)]
+struct State {
+    conversations: HashMap<ConversationId, Conversation>,
+    /// The number of subscriptions that this node has requested.
+    requests: u64,
+}
+
+/// What the leader of a watched conversation is told.
+pub(crate) struct WatchersRequest {
+    /// The number of the subscription.
+    pub number: u64,
+    /// The number of watching users.
+    pub count: u32,
+    /// These users, unless they alone make the conversation crowded.
+    pub users: Vec<UserId>,
+}
+
+/// The streams of this node that watch conversations.
+pub(crate) struct Watchers {
+    router: Arc<Router>,
+    pushes: Arc<Pushes>,
+    state: Mutex<State>,
+}
+
+impl Watchers {
+    pub fn new(router: Arc<Router>, pushes: Arc<Pushes>) -> Arc<Self> {
+        Arc::new(Self {
+            router,
+            pushes,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Adds a stream. The conversation must be subscribed again.
+    pub fn add(&self, id: &ConversationId, user: &UserId, stream: u64, session: &Arc<Session>) {
+        let mut state = self.state.lock();
+        let watcher = Watcher {
+            stream,
+            session: Arc::downgrade(session),
+            request: state.requests + 1,
+            revision: None,
+            reacted_after: None,
+        };
+        let conversation = state.conversations.entry(id.clone()).or_default();
+        conversation
+            .users
+            .entry(user.clone())
+            .or_default()
+            .push(watcher);
+    }
+
+    /// Removes a stream. The conversation must be subscribed again.
+    pub fn remove(&self, id: &ConversationId, user: &UserId, stream: u64) {
+        let mut state = self.state.lock();
+        let Some(conversation) = state.conversations.get_mut(id) else {
+            return;
+        };
+        if let Some(watchers) = conversation.users.get_mut(user) {
+            watchers.retain(|watcher| watcher.stream != stream);
+            if watchers.is_empty() {
+                conversation.users.remove(user);
+            }
+        }
+        if conversation.users.is_empty() && !conversation.has_task {
+            state.conversations.remove(id);
+        }
+    }
+
+    /// What to tell the leader of a conversation; `None` if no stream watches it.
+    pub fn request(&self, id: &ConversationId) -> Option<WatchersRequest> {
+        let mut state = self.state.lock();
+        state.requests += 1;
+        let users = &state.conversations.get(id)?.users;
+        let count = users.len() as u32;
+        (count > 0).then(|| WatchersRequest {
+            number: state.requests,
+            count,
+            users: match count > UNCROWDED_WATCHERS_MAX {
+                true => Vec::new(),
+                false => users.keys().cloned().collect(),
+            },
+        })
+    }
+
+    /// Applies the leader's answer to a subscription: the conversation's last revision.
+    pub fn apply_answer(self: &Arc<Self>, id: &ConversationId, request: u64, revision: u64) {
+        if let Some(conversation) = self.state.lock().conversations.get_mut(id) {
+            conversation.answered = conversation.answered.max(request);
+            self.advance(id, conversation, revision);
+        }
+    }
+
+    /// Handles a new revision. Returns false if no stream watches the conversation.
+    pub fn on_update(self: &Arc<Self>, update: &RevisionUpdate) -> bool {
+        let mut state = self.state.lock();
+        let Some(conversation) = state.conversations.get_mut(&update.conversation) else {
+            return false;
+        };
+        let reactor = update
+            .reactor
+            .as_ref()
+            .and_then(|user| conversation.users.get_mut(user));
+        for watcher in reactor.into_iter().flatten() {
+            watcher.note_reaction_after(update.revision.0.saturating_sub(1));
+        }
+        self.advance(&update.conversation, conversation, update.revision.0);
+        true
+    }
+
+    /// Starts over with the conversations in these slots, whose pushes may have been lost: it is
+    /// not known which users have reacted. Returns them: they must be subscribed again.
+    pub fn reset(&self, slots: impl Fn(Slot) -> bool) -> Vec<ConversationId> {
+        let mut state = self.state.lock();
+        let request = state.requests + 1;
+        let mut reset = Vec::new();
+        for (id, conversation) in state
+            .conversations
+            .iter_mut()
+            .filter(|(id, _)| slots(id.slot()))
+        {
+            conversation.revision = 0;
+            for watcher in conversation.users.values_mut().flatten() {
+                (watcher.request, watcher.revision) = (request, None);
+            }
+            reset.push(id.clone());
+        }
+        reset
+    }
+
+    /// Sends a complete frame to the streams of these users that watch the conversation, except to
+    /// slow ones.
+    pub fn push_event(
+        &self,
+        id: &ConversationId,
+        users: impl Iterator<Item = UserId>,
+        frame: &[u8],
+    ) {
+        let mut wakers = Vec::new();
+        if let Some(conversation) = self.state.lock().conversations.get(id) {
+            let watchers = users
+                .filter_map(|user| conversation.users.get(&user))
+                .flatten();
+            for session in watchers.filter_map(|watcher| watcher.session.upgrade()) {
+                session.try_push_encoded(frame, &mut wakers);
+            }
+        }
+        self.pushes.add(wakers);
+    }
+
+    fn advance(
+        self: &Arc<Self>,
+        id: &ConversationId,
+        conversation: &mut Conversation,
+        revision: u64,
+    ) {
+        conversation.revision = conversation.revision.max(revision);
+        if !std::mem::replace(&mut conversation.has_task, true) {
+            tokio::spawn(self.clone().run(id.clone()));
+        }
+    }
+
+    /// Sends changes until no watcher of the conversation is behind.
+    async fn run(self: Arc<Self>, id: ConversationId) {
+        while let Some(mut behind) = self.take_behind(&id) {
+            behind.sort_unstable_by_key(|(_, watcher)| watcher.after());
+            let mut interval = match behind.is_empty() {
+                true => LONG_UPDATE_INTERVAL,
+                false => UPDATE_INTERVAL,
+            };
+            let mut rest = &behind[..];
+            while let Some((_, first)) = rest.first() {
+                let after = first.after();
+                let last = after.map(|after| after + REVISIONS_APART_MAX);
+                let near = rest.partition_point(|(_, watcher)| watcher.after() <= last);
+                let watchers;
+                (watchers, rest) = rest.split_at(near.min(WATCHERS_PER_QUERY_MAX));
+                let answer = self.query(&id, after, watchers).await;
+                if answer
+                    .as_ref()
+                    .is_none_or(|answer| answer.watcher_count > UNCROWDED_WATCHERS_MAX)
+                {
+                    interval = LONG_UPDATE_INTERVAL;
+                }
+                self.send(&id, watchers, answer.as_ref());
+            }
+            tokio::time::sleep(interval).await;
+        }
+    }
+
+    /// Copies the watchers that are behind, except slow ones. Returns `None` and ends the task if
+    /// none is behind.
+    fn take_behind(&self, id: &ConversationId) -> Option<Vec<(UserId, Watcher)>> {
+        let mut state = self.state.lock();
+        let conversation = state.conversations.get_mut(id)?;
+        let (mut behind, mut has_slow) = (Vec::new(), false);
+        for (user, watchers) in &mut conversation.users {
+            for watcher in watchers {
+                if watcher.request > conversation.answered
+                    || watcher.after() >= Some(conversation.revision)
+                {
+                    continue;
+                }
+                if watcher
+                    .session
+                    .upgrade()
+                    .is_some_and(|session| session.has_space())
+                {
+                    behind.push((user.clone(), watcher.clone()));
+                    watcher.reacted_after = None;
+                } else {
+                    has_slow = true;
+                }
+            }
+        }
+        if behind.is_empty() && !has_slow {
+            conversation.has_task = false;
+            if conversation.users.is_empty() {
+                state.conversations.remove(id);
+            }
+            return None;
+        }
+        Some(behind)
+    }
+
+    async fn query(
+        &self,
+        id: &ConversationId,
+        after: Option<u64>,
+        watchers: &[(UserId, Watcher)],
+    ) -> Option<ChangesAnswer> {
+        let watchers = watchers.iter().map(|(user, watcher)| internal::Watcher {
+            user_id: user.as_str().to_owned(),
+            has_reacted: watcher.reacted_after.is_some(),
+        });
+        let query = ChangesQuery {
+            conversation_id: id.as_str().to_owned(),
+            after_revision: after,
+            watchers: watchers.collect(),
+        };
+        match self
+            .router
+            .query(id.slot(), query, Instant::now() + QUERY_TIMEOUT)
+            .await
+        {
+            Ok(Ok(answer)) => Some(answer),
+            failed => {
+                tracing::debug!(conversation = %id, ?failed, "cannot read changes for watchers; will retry");
+                None
+            }
+        }
+    }
+
+    /// Sends each watcher its part of an answer. Without an answer, they stay behind.
+    fn send(
+        &self,
+        id: &ConversationId,
+        asked: &[(UserId, Watcher)],
+        answer: Option<&ChangesAnswer>,
+    ) {
+        let mut wakers = Vec::with_capacity(asked.len());
+        let mut shared: HashMap<(u64, &[u32]), Bytes> = HashMap::new();
+        for (index, (user, before)) in asked.iter().enumerate() {
+            let answer = answer.and_then(|answer| Some((answer, answer.views.get(index)?)));
+            let frame = answer
+                .filter(|(_, view)| view.is_member)
+                .map(|(answer, view)| {
+                    let after = before.after().filter(|_| !answer.is_gap);
+                    let after = after.map_or(answer.revision, |after| after.min(answer.revision));
+                    let encode = || update_frame(id, after, answer, view);
+                    match view.own_reactions.is_empty() {
+                        true => shared
+                            .entry((after, &view.hidden))
+                            .or_insert_with(encode)
+                            .clone(),
+                        false => encode(),
+                    }
+                });
+            let mut state = self.state.lock();
+            let watchers = state
+                .conversations
+                .get_mut(id)
+                .and_then(|all| all.users.get_mut(user));
+            let is_same =
+                |now: &&mut Watcher| (now.stream, now.request) == (before.stream, before.request);
+            let Some(watcher) = watchers.into_iter().flatten().find(is_same) else {
+                continue;
+            };
+            let is_sent = frame.is_none_or(|frame| {
+                let session = watcher.session.upgrade();
+                session.is_some_and(|session| session.try_push_encoded(&frame, &mut wakers))
+            });
+            let mut reacted_after = before.reacted_after;
+            if let Some((answer, _)) = answer.filter(|_| is_sent) {
+                watcher.revision = watcher.revision.max(Some(answer.revision));
+                reacted_after = reacted_after
+                    .filter(|_| answer.more)
+                    .map(|_| answer.revision);
+            }
+            if let Some(after) = reacted_after {
+                watcher.note_reaction_after(after);
+            }
+        }
+        self.pushes.add(wakers);
+    }
+}
+
+/// Encodes the changes after a revision as one watcher sees them.
+fn update_frame(
+    id: &ConversationId,
+    after: u64,
+    answer: &ChangesAnswer,
+    view: &WatcherView,
+) -> Bytes {
+    let mut messages = Vec::new();
+    for (index, message) in (0..).zip(&answer.messages) {
+        if message.revision() <= after || view.hidden.binary_search(&index).is_ok() {
+            continue;
+        }
+        let mut message = message.clone();
+        if let (Some(own), Some(annotations)) = (
+            view.own_reactions.get(index as usize),
+            &mut message.annotations,
+        ) {
+            for (bit, reaction) in annotations.reactions.iter_mut().enumerate() {
+                reaction.own = Some(own >> bit & 1 == 1);
+            }
+        }
+        messages.push(message);
+    }
+    let update = MessagesUpdated {
+        conversation_id: id.as_str().to_owned(),
+        after_revision: after,
+        revision: answer.revision,
+        messages,
+    };
+    let mut frame = BytesMut::new();
+    put_frame(&mut frame, Frame::MessagesUpdated(update));
+    frame.freeze()
+}

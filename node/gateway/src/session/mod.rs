@@ -1,0 +1,585 @@
+//! One `Connect` stream: the state that its reader task, its response body and the tasks that push
+//! and answer share.
+//!
+//! Owner of the state: the mutex around the queue. It is held while one frame is encoded; wakers
+//! are called after it is released.
+
+pub(crate) mod frame_decoder;
+pub(crate) mod frames;
+pub(crate) mod queue;
+pub(crate) mod rooms;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use carillon_auth::caller::Caller;
+use carillon_core::command::SendMessage;
+use carillon_core::reply::MessageSent;
+use carillon_core::{ConversationId, Reply, Seq};
+use carillon_proto::v1::server_frame::Frame;
+use carillon_proto::v1::{Disconnect, SendAck, disconnect};
+use futures_util::task::AtomicWaker;
+use http_body::Frame as BodyFrame;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use crate::admission::budget::{Charge, Permit};
+use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
+use crate::session::frames::Entry;
+use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
+use carillon_base::error::Failure;
+use carillon_base::trace::Tracer;
+use carillon_routing::operation::{
+    CommandResult, CommandSink, OperationError, RequestContext, typed_reply,
+};
+
+/// Counts the permits in use, up to `sessions_max`, and notifies when none is left.
+#[derive(Debug, Default)]
+pub(super) struct SessionPermits {
+    in_use: AtomicUsize,
+    emptied: Notify,
+}
+
+/// A permit for a stream or a waiting call; dropping it returns it.
+#[derive(Debug)]
+pub(super) struct SessionPermit(Arc<SessionPermits>);
+
+impl SessionPermits {
+    /// Acquires a permit.
+    ///
+    /// # Errors
+    /// RESOURCE_EXHAUSTED when `max` permits are in use.
+    pub fn acquire(self: &Arc<Self>, max: usize) -> Result<SessionPermit, Failure> {
+        let in_use = self.in_use.fetch_add(1, Ordering::AcqRel);
+        // From here on, dropping the permit returns it.
+        let permit = SessionPermit(self.clone());
+        if in_use >= max {
+            return Err(Failure::rate_limited(
+                "sessions_max",
+                max as u64,
+                in_use as u64 + 1,
+            ));
+        }
+        Ok(permit)
+    }
+
+    /// The number of permits in use.
+    pub fn in_use(&self) -> usize {
+        self.in_use.load(Ordering::Acquire)
+    }
+
+    /// Waits until no permit is in use.
+    pub async fn empty(&self) {
+        loop {
+            let emptied = self.emptied.notified();
+            if self.in_use() == 0 {
+                return;
+            }
+            emptied.await;
+        }
+    }
+}
+
+impl Drop for SessionPermit {
+    fn drop(&mut self) {
+        if self.0.in_use.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.emptied.notify_waiters();
+        }
+    }
+}
+
+struct Inner {
+    queue: SessionQueue,
+    /// The waker of the response body; set only while the queue is empty.
+    body: Option<Waker>,
+    /// The reader waits until the queue is shorter.
+    reader_waits: bool,
+}
+
+/// One `Connect` stream: the state that its reader task and its response body share.
+pub(super) struct Session {
+    inner: Mutex<Inner>,
+    /// Wakes the reader task, which waits for space in the queue or for the stream's end.
+    reader: AtomicWaker,
+    metrics: Arc<GatewayMetrics>,
+    tracer: Option<Arc<Tracer>>,
+    caller: Caller,
+    _permit: SessionPermit,
+}
+
+impl Session {
+    pub fn new(
+        queue_bytes_max: usize,
+        metrics: Arc<GatewayMetrics>,
+        tracer: Option<Arc<Tracer>>,
+        caller: Caller,
+        permit: SessionPermit,
+    ) -> Arc<Self> {
+        metrics.sessions.inc();
+        Arc::new(Self {
+            inner: Mutex::new(Inner {
+                queue: SessionQueue::new(queue_bytes_max),
+                body: None,
+                reader_waits: false,
+            }),
+            reader: AtomicWaker::new(),
+            metrics,
+            tracer,
+            caller,
+            _permit: permit,
+        })
+    }
+
+    /// The caller who opened the stream.
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Counts the stream and its queue in its user's budget, for as long as the session exists.
+    pub fn charge_to(&self, permit: Arc<Permit>) {
+        self.inner.lock().queue.set_charge(Charge::new(permit));
+    }
+
+    /// Changes the queue and wakes the response body if it waits for frames.
+    fn change<R>(&self, change: impl FnOnce(&mut SessionQueue) -> R) -> R {
+        let (result, body) = {
+            let mut inner = self.inner.lock();
+            (change(&mut inner.queue), inner.body.take())
+        };
+        if let Some(body) = body {
+            body.wake();
+        }
+        result
+    }
+
+    /// Queues a committed inbox entry. Returns false if the stream drops it. Adds the waker that
+    /// must be woken to send it.
+    pub fn push(&self, entry: &Entry<'_>, wakers: &mut Vec<Waker>) -> bool {
+        let outcome = {
+            let mut inner = self.inner.lock();
+            wakers.extend(inner.body.take());
+            inner.queue.push(entry)
+        };
+        match outcome {
+            PushOutcome::Delivered => {
+                self.metrics.deliveries.inc();
+            }
+            PushOutcome::DeliveredAfterGap => {
+                self.metrics.deliveries.inc();
+                self.metrics.resync(ResyncReason::Gap);
+            }
+            PushOutcome::Overflowed => self.metrics.resync(ResyncReason::SlowConsumer),
+            PushOutcome::DeliveredForOlder | PushOutcome::Dropped => {}
+        }
+        !matches!(outcome, PushOutcome::Overflowed | PushOutcome::Dropped)
+    }
+
+    /// Queues a message of a large group or a room, as a complete frame. Returns the waker that
+    /// must be woken to send it.
+    #[must_use]
+    pub fn post(
+        &self,
+        group: &ConversationId,
+        seq: Seq,
+        frame: &Bytes,
+        is_member: bool,
+    ) -> Option<Waker> {
+        let (outcome, body) = {
+            let mut inner = self.inner.lock();
+            let outcome = inner.queue.post(group, seq, frame, is_member);
+            (outcome, inner.body.take())
+        };
+        match outcome {
+            PushOutcome::Delivered | PushOutcome::DeliveredAfterGap => {
+                self.metrics.deliveries.inc();
+            }
+            PushOutcome::DeliveredForOlder => {
+                self.metrics.deliveries.inc();
+                self.metrics.skipped.inc();
+            }
+            PushOutcome::Overflowed => self.metrics.resync(ResyncReason::SlowConsumer),
+            PushOutcome::Dropped => {}
+        }
+        body
+    }
+
+    /// Queues the last `seq` of a large group or a room.
+    pub fn timeline_head(&self, group: &ConversationId, last: Seq, is_member: bool) {
+        self.change(|queue| queue.timeline_head(group, last, is_member));
+    }
+
+    /// Enters a room. Returns false if the stream is already in it, or is not live.
+    pub fn enter_room(&self, room: &ConversationId) -> bool {
+        let mut inner = self.inner.lock();
+        inner
+            .queue
+            .rooms()
+            .is_some_and(|rooms| !rooms.contains(room) && rooms.enter(room))
+    }
+
+    /// Leaves a room. Returns false if the stream was not in it.
+    pub fn leave_room(&self, room: &ConversationId) -> bool {
+        let mut inner = self.inner.lock();
+        inner.queue.rooms().is_some_and(|rooms| rooms.leave(room))
+    }
+
+    /// Leaves all rooms.
+    pub fn leave_rooms(&self) -> Vec<ConversationId> {
+        self.inner.lock().queue.leave_rooms()
+    }
+
+    /// Whether [`Session::try_push_encoded`] would accept a frame now.
+    pub fn has_space(&self) -> bool {
+        self.inner.lock().queue.has_space()
+    }
+
+    /// Queues a complete frame, and adds the waker that must be woken to send it. Returns false if
+    /// the stream is slow or ending.
+    pub fn try_push_encoded(&self, frame: &[u8], wakers: &mut Vec<Waker>) -> bool {
+        let mut inner = self.inner.lock();
+        let is_queued = inner.queue.try_push_encoded(frame);
+        wakers.extend(inner.body.take_if(|_| is_queued));
+        is_queued
+    }
+
+    /// Handles the inbox's end as reported by a new leader.
+    pub fn on_inbox_head(&self, head: u64) {
+        if self.change(|queue| queue.on_inbox_head(head)) {
+            self.metrics.resync(ResyncReason::Gap);
+        }
+    }
+
+    /// Starts deliveries. `head` is the inbox's end; `welcome` gets the end after which deliveries
+    /// start and returns the frame to queue first. Returns false if the stream is already ending.
+    pub fn go_live(&self, head: u64, welcome: impl FnOnce(u64) -> Frame) -> bool {
+        self.change(|queue| match queue.go_live(head) {
+            Some(head) => {
+                queue.answer(welcome(head));
+                true
+            }
+            None => false,
+        })
+    }
+
+    /// Counts a new send. Returns false when too many are unanswered.
+    pub fn begin_send(&self) -> bool {
+        self.inner.lock().queue.begin_send()
+    }
+
+    /// Queues the answer to a send that was counted.
+    pub fn finish_send(&self, request_id: u64, result: Result<SendAck, Failure>) {
+        let frame = match result {
+            Ok(sent) => {
+                self.metrics.send_acknowledged(sent.duplicate);
+                Frame::SendAck(sent)
+            }
+            Err(failure) => {
+                let error = failure.into_request_error(request_id);
+                self.metrics.send_error(&error, None);
+                Frame::Error(error)
+            }
+        };
+        let closed = self.change(|queue| {
+            queue.finish_send(frame);
+            queue.is_closed()
+        });
+        if closed {
+            self.reader.wake();
+        }
+    }
+
+    /// Queues the answer to any other frame.
+    pub fn answer(&self, frame: Frame) {
+        self.change(|queue| queue.answer(frame));
+    }
+
+    /// Queues a frame that can also be sent later. Returns false if the stream is slow or ending.
+    pub fn try_push(&self, frame: Frame) -> bool {
+        self.change(|queue| queue.try_push(frame))
+    }
+
+    /// The last inbox entry that was delivered or covered by a Resync.
+    pub fn delivered_through(&self) -> u64 {
+        self.inner.lock().queue.delivered_through()
+    }
+
+    /// The client sends no more frames. The stream ends once every send is answered.
+    pub fn finish(&self) {
+        self.change(|queue| queue.finish(End::orderly()));
+        self.reader.wake();
+    }
+
+    /// Asks the client to reconnect to another node. The stream ends once every send is answered.
+    pub fn drain(&self, reconnect_after_ms: u32) {
+        let end = End {
+            disconnect: Some(disconnect_frame(
+                DisconnectReason::Draining,
+                "",
+                reconnect_after_ms,
+            )),
+            ..End::orderly()
+        };
+        if self.change(|queue| queue.finish(end)) {
+            self.metrics.disconnect(DisconnectReason::Draining);
+        }
+        self.reader.wake();
+    }
+
+    /// Ends the stream because the same device opened another one.
+    pub fn replace(&self) {
+        let message = "the same device connected again";
+        let end = End {
+            disconnect: Some(disconnect_frame(DisconnectReason::Replaced, message, 0)),
+            ..End::orderly()
+        };
+        self.disconnect(DisconnectReason::Replaced, end, false);
+    }
+
+    /// Ends the stream because the device was removed or replaced, or its user was banned, deleted
+    /// or signed out.
+    pub fn remove(&self, message: &str) {
+        let end = End {
+            disconnect: Some(disconnect_frame(
+                DisconnectReason::DeviceRemoved,
+                message,
+                0,
+            )),
+            ..End::orderly()
+        };
+        self.disconnect(DisconnectReason::DeviceRemoved, end, false);
+    }
+
+    /// Ends the stream because the history generation has changed. The client repeats its
+    /// unanswered sends.
+    pub fn history_changed(&self, reconnect_after_ms: u32) {
+        let reason = DisconnectReason::HistoryChanged;
+        let message = "the history generation has changed; connect again";
+        let end = End {
+            disconnect: Some(disconnect_frame(reason, message, reconnect_after_ms)),
+            ..End::orderly()
+        };
+        self.disconnect(reason, end, false);
+    }
+
+    /// Ends the stream because the client sent nothing for too long. Queued frames are discarded.
+    pub fn time_out(&self) {
+        let message = "no frame arrived within three heartbeat intervals";
+        let end = End {
+            disconnect: Some(disconnect_frame(
+                DisconnectReason::HeartbeatTimeout,
+                message,
+                0,
+            )),
+            ..End::orderly()
+        };
+        self.disconnect(DisconnectReason::HeartbeatTimeout, end, true);
+    }
+
+    /// Ends the stream because the client's credentials have become invalid.
+    pub fn disconnect_revoked(&self, failure: Failure) {
+        let disconnect = disconnect_frame(DisconnectReason::CredentialInvalid, &failure.message, 0);
+        let end = End {
+            disconnect: Some(disconnect),
+            status: failure.into_status(),
+        };
+        self.disconnect(DisconnectReason::CredentialInvalid, end, true);
+    }
+
+    /// Ends the stream because the client violated the protocol.
+    pub fn protocol_error(&self, failure: Failure) {
+        let disconnect = disconnect_frame(DisconnectReason::ProtocolError, &failure.message, 0);
+        let end = End {
+            disconnect: Some(disconnect),
+            status: failure.into_status(),
+        };
+        self.disconnect(DisconnectReason::ProtocolError, end, false);
+    }
+
+    /// Ends a stream with only a status, for example one that could not start.
+    pub fn reject(&self, failure: Failure) {
+        self.change(|queue| {
+            queue.close(
+                End {
+                    disconnect: None,
+                    status: failure.into_status(),
+                },
+                false,
+            )
+        });
+        self.reader.wake();
+    }
+
+    fn disconnect(&self, reason: DisconnectReason, end: End, discard: bool) {
+        if self.change(|queue| queue.close(end, discard)) {
+            self.metrics.disconnect(reason);
+        }
+        self.reader.wake();
+    }
+
+    /// Returns whether the reader task may read on. The task is woken when this may have changed.
+    pub fn poll_gate(&self, cx: &mut Context<'_>) -> ReadGate {
+        self.reader.register(cx.waker());
+        let mut inner = self.inner.lock();
+        let gate = inner.queue.gate();
+        inner.reader_waits = gate == ReadGate::Full;
+        gate
+    }
+
+    /// Waits until the stream is ending.
+    pub async fn ending(&self) {
+        std::future::poll_fn(|cx| match self.poll_gate(cx) {
+            ReadGate::Closed => Poll::Ready(()),
+            ReadGate::Open | ReadGate::Full => Poll::Pending,
+        })
+        .await;
+    }
+
+    /// Waits until the stream is closed and no more answers can be queued.
+    pub async fn closed(&self) {
+        std::future::poll_fn(|cx| {
+            self.reader.register(cx.waker());
+            if self.inner.lock().queue.is_closed() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+    }
+
+    /// Returns the next frames for the response body, which is woken when there are new ones.
+    fn poll_next_frame(&self, cx: &mut Context<'_>) -> NextFrame {
+        let (next, reader_waits) = {
+            let mut inner = self.inner.lock();
+            let next = inner.queue.next_frame();
+            inner.body = match next {
+                NextFrame::Nothing => Some(cx.waker().clone()),
+                NextFrame::Frames(_) | NextFrame::End(_) | NextFrame::Gone => None,
+            };
+            (next, std::mem::take(&mut inner.reader_waits))
+        };
+        if reader_waits {
+            self.reader.wake();
+        }
+        next
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.metrics.sessions.dec();
+    }
+}
+
+impl CommandSink for Session {
+    fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
+        let result = sent(result.and_then(typed_reply::<SendMessage>));
+        if let Some(tracer) = &self.tracer {
+            trace_send(tracer, context.at, &result);
+        }
+        if result.is_ok() {
+            self.metrics.send_duration.observe(context.at.elapsed(), 1);
+        }
+        let ack = |sent: MessageSent| SendAck {
+            request_id: context.request,
+            seq: sent.seq.0,
+            sent_at_ms: sent.at.0,
+            duplicate: sent.duplicate,
+        };
+        self.finish_send(context.request, result.map(ack));
+    }
+}
+
+/// Traces the reply to a send that was submitted to a shard.
+pub(super) fn trace_send(
+    tracer: &Tracer,
+    asked_at: Instant,
+    result: &Result<MessageSent, Failure>,
+) {
+    let began = asked_at.into_std();
+    match result {
+        Ok(sent) => tracer.sent(sent.message_id, sent.seq, began, sent.duplicate),
+        Err(failure) => tracer.rejected(began, failure.reason.name()),
+    }
+}
+
+/// Converts both kinds of errors of a send into the error for the client.
+pub(super) fn sent(
+    result: Result<CommandResult<SendMessage>, OperationError>,
+) -> Result<MessageSent, Failure> {
+    Ok(result??)
+}
+
+fn disconnect_frame(
+    reason: DisconnectReason,
+    message: &str,
+    reconnect_after_ms: u32,
+) -> Disconnect {
+    let reason = match reason {
+        DisconnectReason::Replaced => disconnect::Reason::Replaced,
+        DisconnectReason::Draining => disconnect::Reason::Draining,
+        DisconnectReason::HeartbeatTimeout => disconnect::Reason::HeartbeatTimeout,
+        DisconnectReason::ProtocolError => disconnect::Reason::ProtocolError,
+        DisconnectReason::CredentialInvalid => disconnect::Reason::CredentialInvalid,
+        DisconnectReason::DeviceRemoved => disconnect::Reason::DeviceRemoved,
+        DisconnectReason::HistoryChanged => disconnect::Reason::HistoryChanged,
+    };
+    let message = if reason == disconnect::Reason::Draining {
+        "this node is draining or shutting down; connect to another node"
+    } else {
+        message
+    };
+    Disconnect {
+        reason: reason.into(),
+        message: message.to_owned(),
+        reconnect_after_ms,
+    }
+}
+
+/// The response body of a stream: sends all queued frames whenever the connection can take more,
+/// then the trailers.
+pub(super) struct SessionBody(pub(super) Arc<Session>);
+
+impl http_body::Body for SessionBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<BodyFrame<Bytes>, Status>>> {
+        match self.0.poll_next_frame(cx) {
+            NextFrame::Frames(bytes) => {
+                self.0.metrics.bytes_out.inc_by(bytes.len() as u64);
+                Poll::Ready(Some(Ok(BodyFrame::data(bytes))))
+            }
+            NextFrame::End(status) => {
+                let mut trailers = http::HeaderMap::with_capacity(3);
+                let added = status.add_header(&mut trailers);
+                let frame = added.map(|()| BodyFrame::trailers(trailers));
+                Poll::Ready(Some(frame.map_err(|_| {
+                    Status::new(Code::Internal, "the status cannot be encoded as headers")
+                })))
+            }
+            NextFrame::Nothing => Poll::Pending,
+            NextFrame::Gone => Poll::Ready(None),
+        }
+    }
+}
+
+impl Drop for SessionBody {
+    fn drop(&mut self) {
+        // Either everything was sent or the client has disconnected. In both cases the reader
+        // stops.
+        self.0.inner.lock().queue.abandon();
+        self.0.reader.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests;
