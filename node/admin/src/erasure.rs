@@ -173,7 +173,10 @@ impl Erasure {
     async fn erase_profile(&self) -> Result<u64, Failure> {
         let (gateway, user) = (&self.gateway, &self.user);
         let deadline = Instant::now() + PAGE_LIMIT;
-        let known = gateway.users(std::slice::from_ref(user), deadline).await?;
+        let known = gateway
+            .accounts()
+            .users(std::slice::from_ref(user), deadline)
+            .await?;
         let profiles = known.into_iter().filter_map(|user| user.profile);
         let pictures = profiles.filter_map(|profile| MediaId::parse(&profile.avatar_url));
         let mut named: BTreeSet<MediaId> = pictures.collect();
@@ -192,8 +195,8 @@ impl Erasure {
                 break;
             }
         }
-        let files = gateway.delete_uploads(&named).await?;
-        gateway.erase_account(user, deadline).await?;
+        let files = gateway.intake().delete_uploads(&named).await?;
+        gateway.accounts().erase_account(user, deadline).await?;
         Ok(files)
     }
 
@@ -216,7 +219,7 @@ impl Erasure {
             let named: BTreeSet<MediaId> = named.collect();
             result.files += match self.is_dry {
                 true => named.len() as u64,
-                false => gateway.delete_uploads(&named).await?,
+                false => gateway.intake().delete_uploads(&named).await?,
             };
             if !self.is_dry {
                 let messages = page.messages.into_iter().chain(page.reacted);

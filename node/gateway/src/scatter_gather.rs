@@ -7,7 +7,7 @@ use carillon_core::{ShardId, Slot, SlotRange};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::Instant;
 
-use crate::Gateway;
+use crate::shards::Shards;
 use carillon_base::error::Failure;
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
 
@@ -19,7 +19,7 @@ struct Part<T> {
     items: Vec<T>,
 }
 
-impl Gateway {
+impl Shards {
     /// Queries all shards that have some of `items`, several at a time. Retries if a split moves
     /// items meanwhile. Returns each answer with the positions of its items.
     pub async fn ask_shards<T, A, F>(
@@ -66,7 +66,7 @@ impl Gateway {
     }
 }
 
-impl Gateway {
+impl Shards {
     /// Queries every shard, each for its own slots.
     pub async fn ask_all<A, F>(
         &self,

@@ -21,7 +21,6 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::Gateway;
 use crate::admission::budget::UNCHARGED_BYTES;
 use crate::admission::guard;
 use crate::admission::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
@@ -29,6 +28,7 @@ use crate::connect::connect;
 use crate::intake::request_size;
 use crate::metrics::GatewayMetrics;
 use crate::unary::{UnaryService, parse_timeout};
+use crate::{Gateway, history};
 use carillon_base::error::{self, Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, REQUEST_BYTES_MAX};
 use carillon_base::overload::CallClass;
@@ -133,10 +133,6 @@ impl ChatService {
         Self { gateway, unary }
     }
 
-    pub(super) fn gateway(&self) -> &Arc<Gateway> {
-        &self.gateway
-    }
-
     /// Authenticates and authorizes the caller. If the request names no user, the user of the token
     /// is added.
     fn admit(
@@ -144,7 +140,7 @@ impl ChatService {
         method: Option<&Method>,
         request: &mut Request<Body>,
     ) -> Result<Caller, Failure> {
-        let caller = guard::caller(&self.gateway.security, request)?;
+        let caller = guard::caller(&self.gateway.admission.security, request)?;
         request.extensions_mut().insert(caller.clone());
         if caller == Caller::Anyone {
             return Ok(caller);
@@ -186,8 +182,11 @@ impl ChatService {
             // The call is rejected because it names no user.
             return Ok(());
         };
-        let (user, rate_limiter, now) =
-            (user.as_bytes(), &self.gateway.rate_limiter, Instant::now());
+        let (user, rate_limiter, now) = (
+            user.as_bytes(),
+            &self.gateway.admission.rate_limiter,
+            Instant::now(),
+        );
         // Only a token names the device of a unary call.
         let device = match caller {
             Caller::User(token) => token.device_id.as_deref(),
@@ -225,9 +224,9 @@ impl Service<Request<Body>> for ChatService {
         let admitted = admitted.and_then(|()| self.admit(method, &mut request));
         let admitted = admitted.and_then(|caller| {
             self.gateway.check_standby(method)?;
-            self.gateway.check_history_generation(request.headers())?;
+            history::check_header(&self.gateway.cluster, request.headers())?;
             self.acquire_quota(method, &caller, &request)?;
-            let meter = self.gateway.meter(&caller, request.headers());
+            let meter = self.gateway.admission.meter(&caller, request.headers());
             if let Some(meter) = meter.as_ref().filter(|_| is_connect(method)) {
                 meter.prepay(STREAM_PRICE)?;
             }
@@ -245,7 +244,7 @@ impl Service<Request<Body>> for ChatService {
             }
         };
         if is_connect(method) {
-            let response = connect(&self.gateway, caller, request);
+            let response = connect(&self.gateway.streams, caller, request);
             return Box::pin(std::future::ready(Ok(response)));
         }
         let Some(method) = method else {

@@ -474,7 +474,7 @@ impl Peer for PeerService {
     ) -> Result<Response<UpdateAccountResponse>, Status> {
         let (_, UpdateAccountRequest { user }) = self.admitted(request)?;
         let user = user.ok_or_else(|| Status::invalid_argument("user is missing"))?;
-        self.jobs.gateway.update_account(&user).await?;
+        self.jobs.gateway.accounts().update_account(&user).await?;
         Ok(Response::new(UpdateAccountResponse {}))
     }
 

@@ -5,7 +5,7 @@
 //! user's shard: it pushes the ban to the nodes with streams of the user, and its answers to
 //! subscriptions say who is banned. Calls find it when their node reads the account again.
 //!
-//! Has no state: [`crate::accounts`] has the accounts, and [`crate::accounts::active_users`] what a ban ends.
+//! Has no state.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use carillon_proto::v1;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::Gateway;
+use crate::accounts::Accounts;
 use carillon_base::error::{Failure, Reason};
 
 /// How long to wait for another node's answer before checking whether it is still reachable.
@@ -23,7 +23,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before a call to another node is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-impl Gateway {
+impl Accounts {
     /// Applies the changed account of a user on this node. If the user is banned or deleted,
     /// rejects the user from now on, and returns when the user's streams and calls have ended and
     /// none of their commands is in flight to a shard.
@@ -33,10 +33,10 @@ impl Gateway {
     pub async fn update_account(&self, account: &v1::User) -> Result<(), Failure> {
         let profile = account.profile.as_ref();
         let user = UserId::copied(profile.map_or("", |profile| &profile.user_id))?;
-        if let Some(mut ended) = self.accounts.update(&user, account) {
+        if let Some(mut ended) = self.cache.update(&user, account) {
             // The channel closes when the last stream or call has ended.
             ended.recv().await;
-            self.router.settled(&user).await;
+            self.shards.router.settled(&user).await;
         }
         Ok(())
     }

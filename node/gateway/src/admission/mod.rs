@@ -1,4 +1,12 @@
 //! Decides how much of this node each caller may use.
+//!
+//! - [`guard`]: the layer in front of all services. It admits calls to the [`budget`] of their
+//!   caller. [`socket`]: limits the bytes that a connection reads.
+//! - [`rate_limiter`]: the rate limits of users, devices and conversations.
+//! - [`work`] and [`pacer`]: limit the processor time of a user's calls and streams.
+//! - [`limits`]: the values that an operator may change.
+//!
+//! Owner of the state: [`Admission`]. This module uses no other one of the gateway.
 
 pub(crate) mod budget;
 pub mod guard;
@@ -7,3 +15,54 @@ pub(crate) mod pacer;
 pub(crate) mod rate_limiter;
 pub(crate) mod socket;
 pub(crate) mod work;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_auth::caller::Caller;
+use carillon_base::error::Failure;
+use carillon_base::security::Security;
+
+use crate::admission::budget::Budgets;
+use crate::admission::limits::Limits;
+use crate::admission::rate_limiter::RateLimiter;
+use crate::admission::work::Turns;
+
+/// Interval at which the credentials of streams and waiting calls are checked again.
+pub(crate) const CREDENTIALS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Identifies callers, and counts what each of them uses on this node.
+pub struct Admission {
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) security: Arc<Security>,
+    pub(crate) rate_limiter: Arc<RateLimiter>,
+    pub(crate) budgets: Arc<Budgets>,
+    turns: Turns,
+}
+
+impl Admission {
+    pub(crate) fn new(limits: Arc<Limits>, security: Arc<Security>) -> Self {
+        Self {
+            rate_limiter: Arc::new(RateLimiter::new(limits.rate_limits.clone())),
+            budgets: Budgets::new(&limits),
+            turns: Turns::default(),
+            limits,
+            security,
+        }
+    }
+
+    /// Waits until the caller's credentials become invalid. Never returns in development mode.
+    pub(crate) async fn wait_until_revoked(&self, caller: &Caller) -> Failure {
+        if *caller == Caller::Anyone {
+            return std::future::pending().await;
+        }
+        let mut changes = self.security.watch_changes();
+        loop {
+            if let Err(failure) = self.security.revalidate(caller) {
+                return failure;
+            }
+            // `changed` fails only when the node stops.
+            let _ = tokio::time::timeout(CREDENTIALS_CHECK_INTERVAL, changes.changed()).await;
+        }
+    }
+}

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use carillon_auth::caller::Caller;
 use tokio::time::Instant;
 
-use crate::Gateway;
+use crate::admission::Admission;
 use crate::admission::rate_limiter::RateLimiter;
 use carillon_config::rate_limits::{Rate, RateLimitKey};
 
@@ -29,7 +29,7 @@ pub(crate) struct Pacer {
     unreported_bytes: u64,
 }
 
-impl Gateway {
+impl Admission {
     /// The pacer for a stream of this caller; `None` if the caller has no limit.
     pub(crate) fn pacer(&self, caller: &Caller) -> Option<Pacer> {
         let Caller::User(token) = caller else {

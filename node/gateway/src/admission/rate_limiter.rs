@@ -10,21 +10,17 @@
 //! Owner of the state: striped locks, each held for one lookup. Full buckets are evicted, so their
 //! number is about that of the users with recent requests.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_auth::caller::Caller;
-use carillon_core::{CommandError, ConversationId, Reply};
+use carillon_core::ConversationId;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::Gateway;
-use crate::session::Session;
 use carillon_base::error::Failure;
 use carillon_config::rate_limits::{Rate, RateLimitKey, RateLimits, method_key};
-use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 /// Number of locks over which users are spread.
@@ -186,6 +182,32 @@ impl RateLimiter {
         )
     }
 
+    /// Whether a conversation has a limit for the messages of this caller.
+    pub fn limits_conversation(&self, caller: &Caller, conversation: &ConversationId) -> bool {
+        let (what, id) = (RateLimitKey::ConversationSend, conversation.as_bytes());
+        self.rate_limits.rate(what, caller, id).is_some()
+    }
+
+    /// Checks that a conversation's limit allows a message now. Charges nothing: once the message
+    /// is stored, [`RateLimiter::charge_conversation`] does.
+    ///
+    /// # Errors
+    /// The same as [`RateLimiter::acquire_send`].
+    pub fn check_conversation(
+        &self,
+        caller: &Caller,
+        conversation: &ConversationId,
+    ) -> Result<(), Failure> {
+        let (what, id) = (RateLimitKey::ConversationSend, conversation.as_bytes());
+        self.has_token(what, caller, id, Instant::now())
+    }
+
+    /// Charges a stored message to its conversation's limit.
+    pub fn charge_conversation(&self, caller: &Caller, conversation: &ConversationId) {
+        let (what, id) = (RateLimitKey::ConversationSend, conversation.as_bytes());
+        self.owe(what, caller, id, Instant::now());
+    }
+
     /// Uses a token of each bucket, or of none.
     fn acquire<const USES: usize>(
         &self,
@@ -309,73 +331,6 @@ impl RateLimiter {
             RateLimitKey::Frame => &mut buckets.frames,
         };
         change(bucket.get_or_insert_with(|| Bucket::full(rate, now)))
-    }
-}
-
-impl Gateway {
-    /// Whether a caller may send to a conversation now. Once the message is stored,
-    /// [`Gateway::message_stored`] charges it to the conversation's limit.
-    ///
-    /// # Errors
-    /// PERMISSION_DENIED if a user sends to a broadcast; otherwise the same as
-    /// [`RateLimiter::acquire_send`].
-    pub(crate) fn admit_message(
-        &self,
-        caller: &Caller,
-        conversation: &ConversationId,
-    ) -> Result<(), Failure> {
-        if conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
-            return Err(CommandError::InsufficientRole.into());
-        }
-        let (what, id) = (RateLimitKey::ConversationSend, conversation.as_bytes());
-        self.rate_limiter
-            .has_token(what, caller, id, Instant::now())
-    }
-
-    /// Charges a stored message to the conversation's limit.
-    pub(crate) fn message_stored(&self, caller: &Caller, conversation: &ConversationId) {
-        let (what, id) = (RateLimitKey::ConversationSend, conversation.as_bytes());
-        self.rate_limiter.owe(what, caller, id, Instant::now());
-    }
-
-    /// Returns the sink for the reply to a send on a stream. It also charges the conversation's
-    /// limit, if there is one.
-    pub(crate) fn sink(
-        self: &Arc<Self>,
-        session: &Arc<Session>,
-        conversation: &ConversationId,
-    ) -> Arc<dyn CommandSink> {
-        let (what, id) = (RateLimitKey::ConversationSend, conversation.as_bytes());
-        match self
-            .rate_limiter
-            .rate_limits
-            .rate(what, session.caller(), id)
-        {
-            None => session.clone(),
-            Some(_) => Arc::new(ChargingSink {
-                gateway: self.clone(),
-                session: session.clone(),
-                conversation: conversation.clone(),
-            }),
-        }
-    }
-}
-
-/// A sink that charges a send to its conversation's limit once it is stored.
-struct ChargingSink {
-    gateway: Arc<Gateway>,
-    session: Arc<Session>,
-    conversation: ConversationId,
-}
-
-impl CommandSink for ChargingSink {
-    fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
-        let is_new = |reply: &Reply| matches!(reply, Reply::Sent(sent) if !sent.duplicate);
-        if result.as_ref().is_ok_and(is_new) {
-            let caller = self.session.caller();
-            self.gateway.message_stored(caller, &self.conversation);
-        }
-        self.session.complete(context, result);
     }
 }
 

@@ -27,7 +27,7 @@ use prost::Message as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::Gateway;
+use crate::admission::Admission;
 use crate::admission::rate_limiter::RateLimiter;
 use carillon_base::error::Failure;
 use carillon_config::rate_limits::{BURST_SECONDS, Rate, RateLimitKey};
@@ -55,7 +55,7 @@ pub(crate) const MEMBER_PRICE: Duration = Duration::from_micros(20);
 /// The price of indexing 1 KiB of text, from the speed of the index in docs/performance.md.
 const INDEXED_KIB_PRICE: Duration = Duration::from_micros(300);
 /// Size of the text of a message that is indexed for free, in bytes. The rate limits bound its sum.
-const INDEXED_BYTES_FREE: usize = 2 << 10;
+pub(crate) const INDEXED_BYTES_FREE: usize = 2 << 10;
 /// The price of opening a stream.
 pub(crate) const STREAM_PRICE: Duration = Duration::from_millis(2);
 /// The highest price of the time that one search takes, which may include an election.
@@ -104,7 +104,7 @@ impl Turns {
 
 /// The work of one call. It is charged when the call ends, also if the client cancels it.
 pub(crate) struct Meter {
-    gateway: Arc<Gateway>,
+    admission: Arc<Admission>,
     user: Arc<[u8]>,
     /// In milliseconds.
     rate: Rate,
@@ -114,7 +114,7 @@ pub(crate) struct Meter {
     turn: RefCell<Option<OwnedSemaphorePermit>>,
 }
 
-impl Gateway {
+impl Admission {
     /// The meter for a call with these headers; `None` if the caller has no limit.
     pub(crate) fn meter(self: &Arc<Self>, caller: &Caller, headers: &HeaderMap) -> Option<Meter> {
         let user = match caller {
@@ -122,11 +122,6 @@ impl Gateway {
             _ => headers.get(USER_METADATA_KEY)?.as_bytes(),
         };
         self.meter_of(caller, user)
-    }
-
-    /// Whether indexing this encoded content may have a price.
-    pub(crate) fn may_price_indexing(&self, content: &[u8]) -> bool {
-        content.len() > INDEXED_BYTES_FREE && self.features.is_configured("search")
     }
 
     /// Charges the indexing of a checked content to its sender, unless their messages have no limit.
@@ -140,8 +135,7 @@ impl Gateway {
         content: &[u8],
     ) -> Result<(), Failure> {
         let (limits, user) = (&self.limits.rate_limits, user.as_bytes());
-        if self.may_price_indexing(content)
-            && limits.rate(RateLimitKey::Send, caller, user).is_some()
+        if limits.rate(RateLimitKey::Send, caller, user).is_some()
             && let Some(meter) = self.meter_of(caller, user)
         {
             meter.prepay(indexing_price(content))?;
@@ -153,7 +147,7 @@ impl Gateway {
         let limits = &self.limits.rate_limits;
         Some(Meter {
             rate: limits.rate(RateLimitKey::Work, caller, user)?,
-            gateway: self.clone(),
+            admission: self.clone(),
             user: user.into(),
             used: Cell::default(),
             searches_since: Cell::default(),
@@ -196,8 +190,8 @@ impl Meter {
                 ),
                 false => (Kind::Read, "reads_concurrent_max", READS_CONCURRENT_MAX),
             };
-            let turn = self.gateway.turns.of((self.user.clone(), kind), max);
-            let turn = tokio::time::timeout(self.gateway.limits.op_timeout, turn.acquire_owned());
+            let turn = self.admission.turns.of((self.user.clone(), kind), max);
+            let turn = tokio::time::timeout(self.admission.limits.op_timeout, turn.acquire_owned());
             let Ok(Ok(turn)) = turn.await else {
                 return Err(Failure::rate_limited(limit, max as u64, max as u64 + 1));
             };
@@ -223,7 +217,7 @@ impl Meter {
 
     /// Returns the time in which the user's debt is paid.
     fn charge(&self, price: Duration) -> Duration {
-        charge(&self.gateway.rate_limiter, &self.user, self.rate, price)
+        charge(&self.admission.rate_limiter, &self.user, self.rate, price)
     }
 }
 

@@ -2,15 +2,13 @@
 
 use carillon_auth::caller::Access;
 use carillon_core::command::ImportMessage;
-use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
+use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 use futures_util::future::maybe_done;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::backend::Call;
-use crate::intake::content;
-use crate::unary::encoded_content;
-use carillon_base::clock::now;
+use crate::intake::{Actor, Draft};
 use carillon_base::error::Failure;
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
 use carillon_base::security::denied;
@@ -22,36 +20,7 @@ const IMPORTS_IN_FLIGHT_MAX: usize = 64;
 
 impl Call {
     pub(super) async fn import(&self, request: v1::ImportMessagesRequest) -> Result<u64, Failure> {
-        let count = request.messages.len();
-        Failure::check_list("messages", count, "imported_max", IMPORTED_MAX)?;
-        let conversation = ConversationId::parse(request.conversation_id)?;
-        let mut commands = Vec::with_capacity(count);
-        let mut media_contents = Vec::new();
-        let first_seq = request.first_seq.max(1);
-        for (offset, message) in (0..).zip(request.messages) {
-            let seq = first_seq.saturating_add(offset);
-            let sender = UserId::parse(message.sender_id)?;
-            let allowed = self.by.may_chat_as(sender.as_str(), None, Access::Write);
-            allowed.map_err(|why| denied(&why))?;
-            let content = encoded_content(message.content);
-            content::check(&content)?;
-            if self.gateway.names_media(&content) {
-                media_contents.push(content.clone());
-            }
-            commands.push(ImportMessage {
-                conversation: conversation.clone(),
-                seq: Seq(seq),
-                sender,
-                client_message_id: ClientMessageId::parse(message.client_message_id)?,
-                sent_at: TimestampMs(message.sent_at_ms.clamp(0, now().0)),
-                content,
-            });
-        }
-        let media_contents = media_contents
-            .into_iter()
-            .map(|content| async move { self.gateway.store_media(&content).await });
-        let media_contents = stream::iter(media_contents).buffer_unordered(QUERIES_CONCURRENT_MAX);
-        media_contents.try_collect::<()>().await?;
+        let commands = self.import_commands(request).await?;
         let router = &self.gateway.router;
         let mut last_seq = 0;
         for commands in commands.chunks(IMPORTS_IN_FLIGHT_MAX) {
@@ -72,5 +41,36 @@ impl Call {
             }
         }
         Ok(last_seq)
+    }
+
+    /// Checks all messages, and then stores their files. Returns the commands in their order.
+    async fn import_commands(
+        &self,
+        mut request: v1::ImportMessagesRequest,
+    ) -> Result<Vec<ImportMessage>, Failure> {
+        let count = request.messages.len();
+        Failure::check_list("messages", count, "imported_max", IMPORTED_MAX)?;
+        let conversation = ConversationId::parse(request.conversation_id)?;
+        let mut senders = Vec::with_capacity(count);
+        for message in &mut request.messages {
+            let sender = UserId::parse(std::mem::take(&mut message.sender_id))?;
+            let allowed = self.by.may_chat_as(sender.as_str(), None, Access::Write);
+            allowed.map_err(|why| denied(&why))?;
+            senders.push(sender);
+        }
+        let (intake, caller) = (&self.gateway.intake, &self.by);
+        let mut reviews = Vec::with_capacity(count);
+        let mut seq = Seq(request.first_seq.max(1));
+        for (message, user) in request.messages.into_iter().zip(&senders) {
+            let draft = Draft::import(Actor { caller, user }, conversation.clone(), seq, message)?;
+            let checked = intake.check(draft)?;
+            reviews.push(async move { Ok::<_, Failure>(intake.review(checked).await?.command()) });
+            seq = Seq(seq.0.saturating_add(1));
+        }
+        // Unordered, so that the texts between two files do not take the places of other files.
+        let reviews = stream::iter(reviews).buffer_unordered(QUERIES_CONCURRENT_MAX);
+        let mut commands: Vec<ImportMessage> = reviews.try_collect().await?;
+        commands.sort_by_key(|command| command.seq);
+        Ok(commands)
     }
 }

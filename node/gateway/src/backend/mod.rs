@@ -30,10 +30,10 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower_service::Service;
 
-use crate::Gateway;
 use crate::accounts::{check_count, parse_users, profile_change};
 use crate::service::{counted, timeout};
 use crate::unary::deadline;
+use crate::{Gateway, history};
 use carillon_base::clock::now;
 use carillon_base::convert::user;
 use carillon_base::error::Failure;
@@ -63,13 +63,13 @@ impl BackendService {
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Failure> {
-        let caller = crate::admission::guard::caller(&self.gateway.security, request)?;
+        let caller = crate::admission::guard::caller(&self.gateway.admission.security, request)?;
         let allowed = caller.may_manage_users();
         allowed.map_err(|why| denied(&why))?;
         request.extensions_mut().insert(caller);
         let method = Method::at(request.uri().path());
         self.gateway.check_standby(method)?;
-        self.gateway.check_history_generation(request.headers())
+        history::check_header(&self.gateway.cluster, request.headers())
     }
 }
 
@@ -164,9 +164,10 @@ impl Call {
         let by = self.by.name().unwrap_or("anyone");
         tracing::info!(target: "audit", actor = by, %user, change = what, error = failure, "user account change");
         // After an error the account may be changed nevertheless.
-        self.gateway.accounts.invalidate(&user);
+        self.gateway.accounts.cache.invalidate(&user);
         let account = changed?;
         self.gateway
+            .accounts
             .announce_account(&account, self.deadline)
             .await?;
         Ok(account)
@@ -185,7 +186,7 @@ impl Call {
         }
         let changes = changes.into_iter().map(|(id, change)| async move {
             let picture = change.avatar_url.as_ref();
-            self.gateway.store_picture(picture).await?;
+            self.gateway.intake.store_picture(picture).await?;
             let user = id.clone();
             self.execute(&id, &ChangeProfile { user, change }).await
         });
@@ -274,7 +275,7 @@ impl backend_server::Backend for Users {
     ) -> Result<tonic::Response<v1::GetUsersResponse>, Status> {
         let (call, request) = self.begin(request)?;
         let users = parse_users(request.user_ids)?;
-        let users = call.gateway.users(&users, call.deadline).await?;
+        let users = call.gateway.accounts.users(&users, call.deadline).await?;
         Ok(v1::GetUsersResponse { users }.into())
     }
 

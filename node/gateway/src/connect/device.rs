@@ -9,7 +9,7 @@ use carillon_proto::v1;
 use tokio::time::Instant;
 
 use crate::connect::{AcknowledgedCursor, Identity, Reader};
-use crate::now_ms;
+use carillon_base::clock::now;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 
 /// Discards the replies to commands that nothing waits for.
@@ -26,20 +26,20 @@ impl Reader {
             // The lossy conversion can make a text longer than its limit.
             platform: Text::parse(text(&identity.platform)).unwrap_or_default(),
             client: Text::parse(text(&identity.client)).unwrap_or_default(),
-            node: self.gateway.node,
-            concurrent_devices: self.gateway.limits.concurrent_devices,
+            node: self.streams.node,
+            concurrent_devices: self.streams.limits.concurrent_devices,
         }
     }
 
     /// Tells the application backend that the device has connected or disconnected.
     pub(super) fn notify_presence(&self, identity: &Identity, online: bool) {
-        if let Some(transient_events) = &self.gateway.transient_events {
+        if let Some(transient_events) = &self.streams.transient_events {
             let presence = v1::DevicePresence {
                 user_id: identity.user.as_str().to_owned(),
                 device_id: identity.device.as_str().to_owned(),
                 platform: String::from_utf8_lossy(&identity.platform).into_owned(),
                 online,
-                occurred_at_ms: now_ms(),
+                occurred_at_ms: now().0,
                 client: String::from_utf8_lossy(&identity.client).into_owned(),
             };
             transient_events.presence(presence, &identity.history_generation);
@@ -59,13 +59,14 @@ impl Reader {
 
     /// Submits a command to its shard. Its loss is harmless.
     fn submit(&self, command: &impl RoutedCommand, now: Instant) {
-        let deadline = now + self.gateway.limits.op_timeout;
+        let deadline = now + self.streams.limits.op_timeout;
         let context = RequestContext {
             request: 0,
             at: now,
         };
         let (slot, command, sink) = (command.slot(), command.encoded(), self.discard.clone());
-        self.gateway
+        self.streams
+            .shards
             .router
             .submit(slot, command, deadline, sink, context);
     }

@@ -4,6 +4,8 @@
 //! use is in the [`Session`].
 
 mod device;
+mod disconnect;
+mod send;
 mod watch;
 
 use std::pin::Pin;
@@ -12,9 +14,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use carillon_auth::caller::{Access, Caller};
-use carillon_core::command::{SendMessageRef, TypedCommand as _};
 use carillon_core::devices::DeviceEvent;
-use carillon_core::{ClientMessageId, ConversationId, DeviceId, UserId};
+use carillon_core::{ConversationId, DeviceId, NodeId, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
@@ -23,38 +24,65 @@ use tokio::time::{Instant, Sleep};
 use tonic::codec::Streaming;
 use tonic::{Code, Status};
 
+use crate::accounts::Accounts;
 use crate::accounts::active_users::Activity;
+use crate::admission::Admission;
 use crate::admission::budget::{Class, Holder};
 use crate::admission::guard::Admitted;
+use crate::admission::limits::Limits;
 use crate::admission::rate_limiter::Bucket;
 use crate::connect::device::DiscardReplies;
-use crate::intake::consent::initial_can_message;
-use crate::intake::content;
-use crate::intake::direct;
-use crate::intake::direct_sends::{DirectSends, PendingSend};
-use crate::intake::reviews::MessageUnderReview;
+use crate::features::Features;
+use crate::history;
+use crate::intake::direct_sends::DirectSends;
+use crate::intake::{Intake, direct};
+use crate::live::Live;
 use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::live::presence::Watch;
 use crate::live::registry::Listener;
+use crate::metrics::GatewayMetrics;
 use crate::session::frame_decoder::FrameDecoder;
-use crate::session::frames;
 use crate::session::frames::{ClientFrame, Frame, Hello};
 use crate::session::queue::ReadGate;
-use crate::session::{Session, SessionBody};
-use crate::{Gateway, history, now_ms};
+use crate::session::{Session, SessionBody, SessionTable};
+use crate::shards::Shards;
+use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits;
 use carillon_base::limits::{
     CLIENT_BYTES_MAX, CURSOR_INTERVAL, DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX,
-    HEARTBEATS_MISSED_MAX, PLATFORM_BYTES_MAX, SENDS_IN_FLIGHT_MAX,
+    HEARTBEATS_MISSED_MAX, PLATFORM_BYTES_MAX,
 };
 use carillon_base::security::denied;
 use carillon_config::rate_limits::device_key;
-use carillon_routing::operation::RequestContext;
+use carillon_routing::cluster::Cluster;
+use carillon_webhooks::transient::TransientEvents;
+
+/// What all `Connect` streams of this node share.
+pub(super) struct Streams {
+    pub node: NodeId,
+    pub limits: Arc<Limits>,
+    pub features: Features,
+    pub cluster: Arc<Cluster>,
+    pub shards: Shards,
+    pub metrics: Arc<GatewayMetrics>,
+    pub transient_events: Option<Arc<TransientEvents>>,
+    pub admission: Arc<Admission>,
+    pub intake: Arc<Intake>,
+    pub sessions: Arc<SessionTable>,
+    pub live: Arc<Live>,
+    pub accounts: Arc<Accounts>,
+}
+
+impl Streams {
+    fn history_generation(&self) -> String {
+        self.cluster.meta().history_generation()
+    }
+}
 
 /// Answers a `Connect` request. The stream continues in a task and in the response body.
 pub(super) fn connect(
-    gateway: &Arc<Gateway>,
+    streams: &Arc<Streams>,
     caller: Caller,
     request: http::Request<tonic::body::Body>,
 ) -> http::Response<tonic::body::Body> {
@@ -72,9 +100,9 @@ pub(super) fn connect(
         return response;
     }
     let decoder = FrameDecoder {
-        pacer: gateway.pacer(&caller),
+        pacer: streams.admission.pacer(&caller),
     };
-    let (number, session) = match gateway.open_session(caller) {
+    let (number, session) = match streams.sessions.open_session(caller) {
         Ok(opened) => opened,
         Err(failure) => return failure.into_status().into_http(),
     };
@@ -86,11 +114,11 @@ pub(super) fn connect(
     let frames = Streaming::new_request(decoder, body, None, Some(FRAME_BYTES_MAX));
     let now = Instant::now();
     let reader = Reader {
-        gateway: gateway.clone(),
+        streams: streams.clone(),
         session: session.clone(),
         number,
         frames,
-        timer: Box::pin(tokio::time::sleep_until(now + gateway.limits.hello_timeout)),
+        timer: Box::pin(tokio::time::sleep_until(now + streams.limits.hello_timeout)),
         heard_at: now,
         ephemeral_events: Bucket::full(EPHEMERAL_EVENT_RATE, now),
         reported_at: now,
@@ -170,7 +198,7 @@ enum Wake {
 
 /// The task that reads the frames of one `Connect` stream.
 struct Reader {
-    gateway: Arc<Gateway>,
+    streams: Arc<Streams>,
     session: Arc<Session>,
     number: u64,
     frames: Streaming<ClientFrame>,
@@ -195,13 +223,13 @@ struct Reader {
 impl Reader {
     async fn run(mut self) {
         if let Some(identity) = self.hello().await {
-            let active_users = &self.gateway.accounts.active_users;
+            let active_users = &self.streams.accounts.cache.active_users;
             let activity = active_users.begin(&identity.user);
             let listener = Listener::Session {
                 device: identity.device.clone(),
                 session: self.session.clone(),
             };
-            match self.gateway.listen(&identity.user, listener.clone()) {
+            match self.streams.live.listen(&identity.user, listener.clone()) {
                 Ok(replaced) => {
                     if let Some(replaced) = replaced {
                         replaced.replace();
@@ -211,10 +239,10 @@ impl Reader {
                 Err(failure) => self.session.reject(failure),
             }
             self.session.closed().await;
-            let session_id = self.gateway.session_id(self.number);
+            let session_id = self.streams.sessions.session_id(self.number);
             tracing::debug!(session = session_id, "stream closed");
         }
-        self.gateway.close_session(self.number);
+        self.streams.sessions.close_session(self.number);
     }
 
     /// Serves the stream after its hello, until it ends or a ban ends it.
@@ -239,20 +267,23 @@ impl Reader {
             }
         }
         for room in self.session.leave_rooms() {
-            self.gateway.subscriptions.leave_room(&identity.user, room);
+            self.streams
+                .live
+                .subscriptions
+                .leave_room(&identity.user, room);
         }
         if let Some(presence) = &self.presence {
             presence.end();
         }
         self.set_watched(&identity.user, Vec::new());
         // Accepted sends are still answered; pushes have stopped.
-        self.gateway.unlisten(&identity.user, listener);
+        self.streams.live.unlisten(&identity.user, listener);
         let is_back = || {
-            let registry = &self.gateway.registry;
+            let registry = &self.streams.live.registry;
             registry.has_device(&identity.user, &identity.device)
         };
         if was_live && !is_back() {
-            let node = self.gateway.node;
+            let node = self.streams.node;
             self.report_device(identity, DeviceEvent::Disconnected { node });
             self.notify_presence(identity, false);
         }
@@ -283,7 +314,7 @@ impl Reader {
                 return None;
             }
             Wake::Timer => {
-                let seconds = self.gateway.limits.hello_timeout.as_secs_f64();
+                let seconds = self.streams.limits.hello_timeout.as_secs_f64();
                 let message = format!("no hello within {seconds} s");
                 Failure::new(Reason::HelloTimeout, message)
             }
@@ -298,7 +329,7 @@ impl Reader {
         match status.code() {
             // The guard has dropped the unread frames. The client may connect again.
             Code::ResourceExhausted => {
-                let max = self.gateway.limits.user_bytes_max as u64;
+                let max = self.streams.limits.user_bytes_max as u64;
                 let failure = Failure::rate_limited("user_bytes_max", max, max + 1);
                 self.session.reject(failure);
             }
@@ -308,11 +339,15 @@ impl Reader {
 
     /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
     fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
-        let generation = self.gateway.history_generation();
+        let generation = self.streams.history_generation();
         let identity = Identity::check(hello, self.session.caller(), generation)?;
         if !matches!(self.session.caller(), Caller::User(_)) {
             let user = Holder::User(identity.user.as_bytes().into());
-            let permit = self.gateway.budgets.admit(user, Class::Stream, None)?;
+            let permit = self
+                .streams
+                .admission
+                .budgets
+                .admit(user, Class::Stream, None)?;
             self.session.charge_to(permit);
         }
         Ok(identity)
@@ -320,12 +355,12 @@ impl Reader {
 
     /// Subscribes to the inbox and answers the hello. Returns false when the stream has ended.
     async fn welcome(&mut self, identity: &Identity) -> bool {
-        let deadline = Instant::now() + self.gateway.limits.op_timeout;
+        let deadline = Instant::now() + self.streams.limits.op_timeout;
         let prepared = {
             let session = self.session.clone();
             // Both branches are cancel-safe: dropping them loses no data.
             tokio::select! {
-                prepared = prepare(&self.gateway, session.caller(), identity, deadline) => prepared,
+                prepared = prepare(&self.streams, session.caller(), identity, deadline) => prepared,
                 () = session.ending() => return false,
             }
         };
@@ -336,8 +371,8 @@ impl Reader {
                 return false;
             }
         };
-        let interval = self.gateway.limits.heartbeat_interval;
-        let session_id = self.gateway.session_id(self.number);
+        let interval = self.streams.limits.heartbeat_interval;
+        let session_id = self.streams.sessions.session_id(self.number);
         tracing::debug!(
             session = session_id,
             user = identity.user.as_str(),
@@ -350,11 +385,12 @@ impl Reader {
         self.timer
             .as_mut()
             .reset(self.heard_at + interval * HEARTBEATS_MISSED_MAX);
-        let features = self.gateway.features();
+        let version = self.streams.cluster.meta().cluster_version;
+        let features = self.streams.features.names(version);
         self.session.go_live(head, |inbox_head| {
             ServerFrame::Welcome(v1::Welcome {
                 session_id,
-                server_time_ms: now_ms(),
+                server_time_ms: now().0,
                 heartbeat_interval_ms: u32::try_from(interval.as_millis()).unwrap_or(u32::MAX),
                 limits: Some(limits::announced()),
                 inbox_cursor: cursor,
@@ -384,13 +420,8 @@ impl Reader {
                         Box::pin(self.watch(identity, request_id, watch)).await;
                         continue;
                     }
-                    if let Some(Frame::Send(mut send)) = frame.frame {
-                        let caller = self.session.caller();
-                        let reviewed = match self.gateway.needs_review(caller, &send.content) {
-                            true => Box::pin(self.review(identity, &mut send)).await,
-                            false => self.acquire_share(identity),
-                        };
-                        self.send(identity, request_id, send, reviewed);
+                    if let Some(Frame::Send(send)) = frame.frame {
+                        self.send(identity, request_id, send).await;
                     } else if let Err(failure) =
                         self.handle_frame(identity, &mut acknowledged, frame)
                     {
@@ -406,29 +437,9 @@ impl Reader {
             tokio::task::coop::consume_budget().await;
         }
         // In another generation the cursor would skip entries that the device has not seen.
-        if *identity.history_generation == *self.gateway.history_generation() {
+        if *identity.history_generation == *self.streams.history_generation() {
             self.store_cursor(identity, &mut acknowledged, Instant::now());
         }
-    }
-
-    /// Charges the rate limit, stores the files that the message names, and asks the review
-    /// webhook. Later frames of this stream wait, so that messages stay in order.
-    async fn review(
-        &mut self,
-        identity: &Identity,
-        send: &mut frames::Send,
-    ) -> Result<(), Failure> {
-        self.acquire_share(identity)?;
-        content::check(&send.content)?;
-        let submitted = MessageUnderReview {
-            conversation_id: &send.conversation_id,
-            client_message_id: &send.client_message_id,
-            edited_seq: 0,
-            content: send.content.clone(),
-        };
-        let (gateway, caller) = (&self.gateway, self.session.caller());
-        send.content = gateway.reviewed(caller, &identity.user, submitted).await?;
-        Ok(())
     }
 
     fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake> {
@@ -470,7 +481,7 @@ impl Reader {
             Some(Frame::Heartbeat(heartbeat)) => {
                 let ack = v1::HeartbeatAck {
                     nonce: heartbeat.nonce,
-                    server_time_ms: now_ms(),
+                    server_time_ms: now().0,
                     inbox_head: self.session.delivered_through(),
                 };
                 self.session.answer(ServerFrame::HeartbeatAck(ack));
@@ -480,7 +491,8 @@ impl Reader {
                     .ephemeral_events
                     .acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
                 {
-                    self.gateway
+                    self.streams
+                        .live
                         .ephemeral_events
                         .on_client_event(&identity.user, event);
                 }
@@ -501,73 +513,20 @@ impl Reader {
         Ok(())
     }
 
-    /// Charges one message to the rate limits of the user and the device.
-    fn acquire_share(&self, identity: &Identity) -> Result<(), Failure> {
-        let (caller, user) = (self.session.caller(), identity.user.as_bytes());
-        let (rate_limiter, device) = (&self.gateway.rate_limiter, Some(&*identity.share_key));
-        rate_limiter.acquire_send(caller, user, device, self.heard_at)
-    }
-
-    /// Sends a message if `allowed`; otherwise answers with the error.
-    fn send(
-        &mut self,
-        identity: &Identity,
-        request_id: u64,
-        send: frames::Send,
-        allowed: Result<(), Failure>,
-    ) {
-        let admitted = allowed.and_then(|()| match self.session.begin_send() {
-            true => Ok(()),
-            false => {
-                let max = u64::from(SENDS_IN_FLIGHT_MAX);
-                Err(Failure::rate_limited("sends_in_flight_max", max, max + 1))
-            }
-        });
-        if let Err(failure) = admitted {
-            let error = failure.into_request_error(request_id);
-            self.gateway.metrics.send_error(&error, None);
-            self.session.answer(ServerFrame::Error(error));
-            return;
-        }
-        match prepare_send(&self.gateway, self.session.caller(), identity, send) {
-            Ok((conversation, command)) => {
-                let deadline = self.heard_at + self.gateway.limits.op_timeout;
-                let sink = self.gateway.sink(&self.session, &conversation);
-                let context = RequestContext {
-                    request: request_id,
-                    at: self.heard_at,
-                };
-                let send = PendingSend {
-                    slot: conversation.slot(),
-                    command,
-                    deadline,
-                    sink,
-                    context,
-                };
-                let (gateway, caller) = (&self.gateway, self.session.caller());
-                if !conversation.is_direct() || initial_can_message(caller).is_some() {
-                    return send.submit(&gateway.router);
-                }
-                let direct_sends = self.direct_sends.get_or_insert_with(|| {
-                    DirectSends::new(gateway.router.clone(), gateway.first_message_rules(caller))
-                });
-                direct_sends.submit(&conversation, send);
-            }
-            Err(failure) => self.session.finish_send(request_id, Err(failure)),
-        }
-    }
-
     /// Joins the broadcasts to all users and to the user's tags. If the tags cannot be read now, a
     /// later heartbeat tries again.
     async fn join_broadcasts(&mut self, identity: &Identity) {
-        let tags = self.gateway.tags(&identity.user).await;
+        let tags = self.streams.accounts.tags(&identity.user).await;
         self.has_broadcasts = tags.is_some();
         let tags = tags.unwrap_or_default();
         let tagged = tags.iter().map(Some);
         for tag in [None].into_iter().chain(tagged) {
             let id = ConversationId::broadcast(tag);
             if self.session.enter_room(&id) {
-                self.gateway.subscriptions.enter_room(&identity.user, id);
+                self.streams
+                    .live
+                    .subscriptions
+                    .enter_room(&identity.user, id);
             }
         }
     }
@@ -576,11 +535,11 @@ impl Reader {
         let now = Instant::now();
         if self.reported_at + DEVICE_REPORT_INTERVAL <= now {
             self.reported_at = now;
-            let node = self.gateway.node;
+            let node = self.streams.node;
             self.report_device(identity, DeviceEvent::StillConnected { node });
         }
         let idle_deadline =
-            self.heard_at + self.gateway.limits.heartbeat_interval * HEARTBEATS_MISSED_MAX;
+            self.heard_at + self.streams.limits.heartbeat_interval * HEARTBEATS_MISSED_MAX;
         if idle_deadline <= now {
             self.session.time_out();
             return;
@@ -601,7 +560,7 @@ impl Reader {
 
 /// Subscribes to the inbox. Returns the cursor to use and the inbox's end.
 async fn prepare(
-    gateway: &Gateway,
+    streams: &Streams,
     caller: &Caller,
     identity: &Identity,
     deadline: Instant,
@@ -609,11 +568,16 @@ async fn prepare(
     let cursor = async {
         match identity.inbox_cursor {
             Some(cursor) => Ok(cursor),
-            None => stored_cursor(gateway, identity, deadline).await,
+            None => stored_cursor(streams, identity, deadline).await,
         }
     };
-    let head = gateway.subscriptions.inbox_head(&identity.user, deadline);
-    let account = gateway.check_account(caller, &identity.user, deadline);
+    let head = streams
+        .live
+        .subscriptions
+        .inbox_head(&identity.user, deadline);
+    let account = streams
+        .accounts
+        .check_account(caller, &identity.user, deadline);
     let (cursor, head, ()) = futures_util::try_join!(cursor, head, account)?;
     if cursor > head {
         return Err(Failure::cursor_beyond_head(cursor, head));
@@ -622,7 +586,7 @@ async fn prepare(
 }
 
 async fn stored_cursor(
-    gateway: &Gateway,
+    streams: &Streams,
     identity: &Identity,
     deadline: Instant,
 ) -> Result<u64, Failure> {
@@ -630,33 +594,8 @@ async fn stored_cursor(
         user_id: identity.user.as_str().to_owned(),
         device_id: identity.device.as_str().to_owned(),
     };
-    let answer = gateway.query(identity.user.slot(), query, deadline);
+    let answer = streams.shards.query(identity.user.slot(), query, deadline);
     Ok(answer.await?.inbox_seq)
-}
-
-fn prepare_send(
-    gateway: &Gateway,
-    caller: &Caller,
-    identity: &Identity,
-    send: frames::Send,
-) -> Result<(ConversationId, Bytes), Failure> {
-    content::check(&send.content)?;
-    let expiry = limits::expiry(send.expiry)?;
-    let first_attempt = limits::first_attempt(send.first_attempt_ms, now_ms());
-    let conversation = ConversationId::parse(send.conversation_id)?;
-    gateway.admit_message(caller, &conversation)?;
-    let client_message_id = ClientMessageId::parse(send.client_message_id)?;
-    let message = SendMessageRef {
-        conversation: &conversation,
-        sender: &identity.user,
-        client_message_id: &client_message_id,
-        content: &send.content,
-        can_message: initial_can_message(caller),
-        expiry,
-        first_attempt,
-    };
-    let command = message.encoded();
-    Ok((conversation, command))
 }
 
 /// The error for bytes that are not a valid frame.

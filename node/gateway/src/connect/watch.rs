@@ -50,16 +50,17 @@ impl Reader {
         self.set_watched(user, ids);
         for room in rooms {
             if self.session.enter_room(&room) {
-                self.gateway.subscriptions.enter_room(user, room);
+                self.streams.live.subscriptions.enter_room(user, room);
             }
         }
-        self.gateway
+        self.streams
+            .live
             .watch_presence(&self.session, &mut self.presence, user, checked.users);
     }
 
     /// Replaces the watched conversations, and leaves the rooms among the old ones.
     pub(super) fn set_watched(&mut self, user: &UserId, ids: Vec<ConversationId>) {
-        let subscriptions = &self.gateway.subscriptions;
+        let subscriptions = &self.streams.live.subscriptions;
         for id in self.watched.iter().filter(|id| !ids.contains(id)) {
             subscriptions.unwatch(id, user, self.number);
             // A stream is always in its broadcasts.
@@ -78,9 +79,9 @@ impl Reader {
         identity: &Identity,
         watch: v1::Watch,
     ) -> Result<CheckedWatch, Failure> {
-        let (gateway, user) = (&self.gateway, &identity.user);
+        let (streams, user) = (&self.streams, &identity.user);
         let device = Some(&*identity.share_key);
-        gateway.rate_limiter.acquire_call(
+        streams.admission.rate_limiter.acquire_call(
             self.session.caller(),
             user.as_bytes(),
             device,
@@ -111,9 +112,9 @@ impl Reader {
                 ids.push(id);
             }
         }
-        let deadline = self.heard_at + gateway.limits.op_timeout;
+        let deadline = self.heard_at + streams.limits.op_timeout;
         let found = try_join_all(ids.iter().map(|id| async move {
-            match gateway.conversation(user, id, deadline).await {
+            match streams.shards.conversation(user, id, deadline).await {
                 Err(failure) if failure.reason == Reason::ConversationNotFound => {
                     Ok(unwritten(id, user))
                 }

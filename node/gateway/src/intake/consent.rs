@@ -8,18 +8,13 @@ use carillon_base::convert::who;
 use carillon_base::error::Failure;
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::{CountInvitations, SpendContactBudget};
-use carillon_core::consent::{Admission, Consent, Who};
+use carillon_core::consent::{Admission, Consent};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal;
 use carillon_routing::first_message::FirstMessageRules;
 use tokio::time::Instant;
 
-use crate::Gateway;
-
-/// The value of `can_message` with which a caller's message is first submitted.
-pub(crate) fn initial_can_message(caller: &Caller) -> Option<Who> {
-    (!ConsentRules::apply_to(caller)).then_some(Who::Everyone)
-}
+use crate::intake::{Actor, Intake};
 
 /// The ids of users, for a query or a response.
 pub(crate) fn user_ids(users: &[UserId]) -> Vec<String> {
@@ -33,12 +28,12 @@ fn parsed(ids: Vec<String>) -> Result<Vec<UserId>, Failure> {
         .collect::<Result<_, _>>()?)
 }
 
-impl Gateway {
+impl Intake {
     /// The rules for the first messages of a caller.
     pub(crate) fn first_message_rules(&self, caller: &Caller) -> FirstMessageRules {
         FirstMessageRules {
-            default_can_message: self.limits.consent.can_message,
-            new_contacts_per_day: self.limits.consent.budget(caller),
+            default_can_message: self.admission.limits.consent.can_message,
+            new_contacts_per_day: self.admission.limits.consent.budget(caller),
         }
     }
 
@@ -48,11 +43,11 @@ impl Gateway {
     /// QUOTA_REACHED when the budget is too small. Nothing is spent then.
     pub(crate) async fn spend_budget(
         &self,
-        (caller, user): (&Caller, &UserId),
+        Actor { caller, user }: Actor<'_>,
         others: &[UserId],
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let budget = self.limits.consent.budget(caller);
+        let budget = self.admission.limits.consent.budget(caller);
         let Some(new_contacts_per_day) = budget.filter(|_| !others.is_empty()) else {
             return Ok(());
         };
@@ -61,60 +56,68 @@ impl Gateway {
             others: others.to_vec(),
             new_contacts_per_day,
         };
-        self.execute(&command, deadline).await
+        self.shards.execute(&command, deadline).await
     }
 
     /// Asks users whether `actor` may add them to a group, and spends the actor's budget. Returns
     /// `None` if the caller needs no consent.
     pub(crate) async fn ask_for_consent(
         &self,
-        (caller, actor): (&Caller, &UserId),
+        actor: Actor<'_>,
         (group, is_new): (&ConversationId, bool),
         users: &[UserId],
         deadline: Instant,
     ) -> Result<Option<Consent>, Failure> {
+        let Actor { caller, user } = actor;
         if !ConsentRules::apply_to(caller) {
             return Ok(None);
         }
         let ask = |slot, users: Vec<UserId>| {
             let query = internal::ConsentQuery {
-                actor_id: actor.as_str().to_owned(),
+                actor_id: user.as_str().to_owned(),
                 user_ids: user_ids(&users),
-                default_can_add: who(self.limits.consent.can_add).into(),
+                default_can_add: who(self.admission.limits.consent.can_add).into(),
             };
-            self.query(slot, query, deadline)
+            self.shards.query(slot, query, deadline)
         };
         // Members and users who asked to join cost nothing, and neither does a forbidden call.
-        let has_budget = self.limits.consent.budget(caller).is_some();
-        let candidates = match has_budget && !is_new {
-            false => users.to_vec(),
-            true => {
-                let query = internal::CandidatesQuery {
-                    actor_id: actor.as_str().to_owned(),
-                    conversation_id: group.as_str().to_owned(),
-                    user_ids: user_ids(users),
-                };
-                parsed(self.query(group.slot(), query, deadline).await?.user_ids)?
-            }
+        let has_budget = self.admission.limits.consent.budget(caller).is_some();
+        let candidates = if has_budget && !is_new {
+            let query = internal::CandidatesQuery {
+                actor_id: user.as_str().to_owned(),
+                conversation_id: group.as_str().to_owned(),
+                user_ids: user_ids(users),
+            };
+            parsed(
+                self.shards
+                    .query(group.slot(), query, deadline)
+                    .await?
+                    .user_ids,
+            )?
+        } else {
+            users.to_vec()
         };
-        self.spend_budget((caller, actor), &candidates, deadline)
-            .await?;
+        self.spend_budget(actor, &candidates, deadline).await?;
         // All users are asked: a member may leave before the group's shard gets the command.
         let mut consent = Consent::default();
-        for (_, answer) in self.ask_shards(users, UserId::slot, deadline, ask).await? {
+        for (_, answer) in self
+            .shards
+            .ask_shards(users, UserId::slot, deadline, ask)
+            .await?
+        {
             consent.invite.extend(parsed(answer.invite_ids)?);
             consent.withhold.extend(parsed(answer.withhold_ids)?);
         }
         let mut invitees = candidates;
-        invitees.retain(|user| consent.admission(user) != Admission::Add);
+        invitees.retain(|invitee| consent.admission(invitee) != Admission::Add);
         // The budget counts each person once, so it does not limit invitations to ever new groups.
         if has_budget && !invitees.is_empty() {
             let command = CountInvitations {
-                user: actor.clone(),
+                user: user.clone(),
                 group: group.clone(),
                 invitees,
             };
-            self.execute(&command, deadline).await?;
+            self.shards.execute(&command, deadline).await?;
         }
         Ok(Some(consent))
     }

@@ -10,14 +10,13 @@ use carillon_core::text::Text;
 use carillon_proto::v1;
 use prost::Message as _;
 
-use crate::Gateway;
-use crate::intake::content;
+use crate::intake::{Intake, content};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::MEDIA_MAX;
 use carillon_base::uploads::{MediaId, SCHEME, sizes};
 use carillon_services::media::{Media, ReferencedFile};
 
-impl Gateway {
+impl Intake {
     /// The store of uploaded files.
     pub(crate) fn media(&self) -> Result<&Media, Failure> {
         self.media.as_deref().ok_or_else(|| {
@@ -26,9 +25,8 @@ impl Gateway {
         })
     }
 
-    /// Whether an encoded content may name uploads that must be stored. The content need not be
-    /// checked yet.
-    pub(crate) fn names_media(&self, encoded: &[u8]) -> bool {
+    /// Whether a checked content may name uploads that must be stored.
+    pub(super) fn names_media(&self, encoded: &[u8]) -> bool {
         // Nearly all messages contain only a text.
         self.media.is_some()
             && !content::is_plain(encoded)
@@ -38,7 +36,7 @@ impl Gateway {
     }
 
     /// Stores the files that a checked content names.
-    pub(crate) async fn store_media(&self, encoded: &Bytes) -> Result<(), Failure> {
+    pub(super) async fn store_media(&self, encoded: &Bytes) -> Result<(), Failure> {
         let Some(media) = self.media.as_ref().filter(|_| self.names_media(encoded)) else {
             return Ok(());
         };

@@ -1,10 +1,152 @@
-//! Checks what clients send, before it becomes a command.
+//! The one way in for content. The stream, `SendMessage`, `ScheduleMessage`, `EditMessage` and the
+//! import each make a [`Draft`], and only an [`Accepted`] draft can become a command.
+//!
+//! All of them take these steps in this order. The first failure rejects the content.
+//!
+//! | in | step | applies to |
+//! |---|---|---|
+//! | [`Draft`] | 1. the ids, the expiry and the time to send | all |
+//! | [`Intake::check`] | 2. the size and the form of the [`content`] | all |
+//! | | 3. the conversation: its rate limit, and no user writes to a broadcast | sent and scheduled messages |
+//! | [`Intake::review`] | 4. the price of indexing a long text | all but imports |
+//! | | 5. the files are stored ([`media`]) | all |
+//! | | 6. the review webhook | all but imports and the backend's own messages |
+//!
+//! So a content that the first three steps reject costs no request to another system. The files
+//! come before the webhook, so that they cannot change after it. A content that the webhook
+//! replaces takes steps 2 and 5 again. Add a rule for all content to `check` if it needs no I/O,
+//! and else to `review`.
+//!
+//! The sender's own rate limits come before all steps: see [`crate::admission`].
+//!
+//! Other checks of requests:
+//! - [`request_size`]: counts the fields of a request before it is decoded.
+//! - [`direct`]: replaces conversation ids of the form `@bob`.
+//! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
+//!   [`direct_sends`]: keeps the sends of a stream in order while a first message is checked.
+//! - [`emoji`]: the form of emoji in reactions.
+//!
+//! Owner of no state.
 
 pub(crate) mod consent;
 pub(crate) mod content;
 pub(crate) mod direct;
 pub(crate) mod direct_sends;
+mod draft;
 pub(crate) mod emoji;
-pub(crate) mod media;
+mod media;
 pub(crate) mod request_size;
-pub(crate) mod reviews;
+mod reviews;
+
+use std::sync::Arc;
+
+use carillon_auth::caller::Caller;
+use carillon_base::error::Failure;
+use carillon_core::{CommandError, UserId};
+use carillon_services::media::Media;
+use carillon_webhooks::review::Review;
+
+use crate::admission::Admission;
+use crate::admission::work::INDEXED_BYTES_FREE;
+pub(crate) use crate::intake::draft::{Draft, NewMessage, Purpose};
+use crate::shards::Shards;
+
+/// A caller, and the user for whom it acts.
+#[derive(Clone, Copy)]
+pub(crate) struct Actor<'a> {
+    pub caller: &'a Caller,
+    pub user: &'a UserId,
+}
+
+/// A draft that has passed [`Intake::check`].
+pub(crate) enum Checked<'a, P> {
+    /// No later step applies, as for nearly all plain texts.
+    Accepted(Accepted<'a, P>),
+    /// It must pass [`Intake::review`].
+    Unreviewed(Unreviewed<'a, P>),
+}
+
+/// A checked draft that has a price or files, or that the webhook must see.
+pub(crate) struct Unreviewed<'a, P>(Draft<'a, P>);
+
+/// A draft that has passed all steps. Its methods make the commands.
+pub(crate) struct Accepted<'a, P>(Draft<'a, P>);
+
+/// Checks and reviews what clients send, before it becomes a command.
+pub struct Intake {
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) shards: Shards,
+    pub(crate) webhook: Option<Review>,
+    pub(crate) media: Option<Arc<Media>>,
+    /// Whether texts are indexed for the search.
+    pub(crate) has_search: bool,
+}
+
+impl Intake {
+    /// Takes the steps that need no I/O. Does not copy the content.
+    ///
+    /// # Errors
+    /// INVALID_ARGUMENT for the content; PERMISSION_DENIED if a user sends to a broadcast;
+    /// RESOURCE_EXHAUSTED when the conversation has reached its rate limit.
+    pub(crate) fn check<'a, P: Purpose>(
+        &self,
+        draft: Draft<'a, P>,
+    ) -> Result<Checked<'a, P>, Failure> {
+        content::check(&draft.content)?;
+        if P::HAS_CONVERSATION_LIMIT {
+            let caller = draft.actor.caller;
+            if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
+                return Err(CommandError::InsufficientRole.into());
+            }
+            let rate_limiter = &self.admission.rate_limiter;
+            rate_limiter.check_conversation(caller, &draft.conversation)?;
+        }
+        if self.may_have_price(&draft)
+            || self.names_media(&draft.content)
+            || self.webhook_for(&draft).is_some()
+        {
+            Ok(Checked::Unreviewed(Unreviewed(draft)))
+        } else {
+            Ok(Checked::Accepted(Accepted(draft)))
+        }
+    }
+
+    /// Takes the remaining steps, if any. The webhook may replace the content.
+    ///
+    /// # Errors
+    /// RESOURCE_EXHAUSTED when the sender cannot pay the price; the errors of the store of files;
+    /// REJECTED_BY_REVIEW and REVIEW_UNAVAILABLE.
+    pub(crate) async fn review<'a, P: Purpose>(
+        &self,
+        checked: Checked<'a, P>,
+    ) -> Result<Accepted<'a, P>, Failure> {
+        let mut draft = match checked {
+            Checked::Accepted(accepted) => return Ok(accepted),
+            Checked::Unreviewed(Unreviewed(draft)) => draft,
+        };
+        if self.may_have_price(&draft) {
+            let Actor { caller, user } = draft.actor;
+            self.admission.pay_indexing(caller, user, &draft.content)?;
+        }
+        self.store_media(&draft.content).await?;
+        if let Some(webhook) = self.webhook_for(&draft)
+            && let Some(replacement) = reviews::ask(webhook, &draft).await?
+        {
+            content::check(&replacement)?;
+            self.store_media(&replacement).await?;
+            draft.content = replacement;
+        }
+        Ok(Accepted(draft))
+    }
+
+    /// Whether the content is so long that indexing its text may have a price.
+    fn may_have_price<P: Purpose>(&self, draft: &Draft<'_, P>) -> bool {
+        !P::IS_HISTORY && self.has_search && draft.content.len() > INDEXED_BYTES_FREE
+    }
+
+    /// The webhook that must review the draft, if any.
+    fn webhook_for<P: Purpose>(&self, draft: &Draft<'_, P>) -> Option<&Review> {
+        let is_exempt = P::IS_HISTORY || matches!(draft.actor.caller, Caller::Backend(_));
+        self.webhook.as_ref().filter(|_| !is_exempt)
+    }
+}

@@ -1,9 +1,238 @@
-//! Passes what happens in the cluster to the streams of this node.
+//! Passes what happens in the cluster to the streams and waiting calls of this node.
+//!
+//! - [`subscriptions`]: subscribes this node to what its streams need, at the shard leaders.
+//! - [`registry`]: the streams and waiting calls for each inbox.
+//! - [`timelines`]: the large groups and rooms of this node's users. Their messages are in no
+//!   inbox.
+//! - [`watchers`]: the streams that watch conversations, and the changes that they get.
+//! - [`presence`]: which users are online, and the streams that watch them.
+//! - [`ephemeral`]: ephemeral events, such as typing.
+//! - [`push_rounds`]: decides when streams send what was pushed to them.
+//!
+//! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 
 pub(crate) mod ephemeral;
 pub(crate) mod presence;
-pub(crate) mod push_rounds;
+mod push_rounds;
 pub(crate) mod registry;
-pub(crate) mod subscriptions;
-pub(crate) mod timelines;
-pub(crate) mod watchers;
+mod subscriptions;
+mod timelines;
+mod watchers;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use carillon_base::clock::now;
+use carillon_base::convert::Envelope;
+use carillon_base::error::Failure;
+use carillon_base::trace::Tracer;
+use carillon_core::{NodeId, ShardId, UserId};
+use carillon_proto::v1;
+use carillon_raft::FrameKind;
+use carillon_routing::cluster::Cluster;
+use carillon_routing::pushes::{EntryKind, Push, Targets};
+use carillon_routing::sessions::Sessions;
+use prost::Message as _;
+use tokio::time::Instant;
+
+use crate::accounts::cache::AccountCache;
+use crate::admission::limits::Limits;
+use crate::live::ephemeral::EphemeralEvents;
+use crate::live::presence::Watches;
+use crate::live::push_rounds::PushRounds;
+use crate::live::registry::{Listener, PushResult, Registry};
+use crate::live::subscriptions::Subscriptions;
+use crate::live::watchers::Watchers;
+use crate::metrics::GatewayMetrics;
+use crate::session::Session;
+use crate::session::frames::Entry;
+use crate::shards::Shards;
+
+/// Receives the pushes of shard leaders, and passes them to the streams that need them.
+pub(crate) struct Live {
+    limits: Arc<Limits>,
+    shards: Shards,
+    accounts: Arc<AccountCache>,
+    metrics: Arc<GatewayMetrics>,
+    tracer: Option<Arc<Tracer>>,
+    watches: Arc<Watches>,
+    pub registry: Arc<Registry>,
+    pub subscriptions: Arc<Subscriptions>,
+    pub push_rounds: Arc<PushRounds>,
+    pub ephemeral_events: EphemeralEvents,
+}
+
+impl Live {
+    pub fn new(
+        node: NodeId,
+        cluster: Arc<Cluster>,
+        shards: Shards,
+        limits: Arc<Limits>,
+        accounts: Arc<AccountCache>,
+        metrics: Arc<GatewayMetrics>,
+        tracer: Option<Arc<Tracer>>,
+    ) -> Self {
+        let registry = Arc::new(Registry::new());
+        let push_rounds = Arc::<PushRounds>::default();
+        let watches = Arc::<Watches>::default();
+        let watchers = Watchers::new(shards.router.clone(), push_rounds.clone());
+        let subscriptions = Subscriptions::new(
+            node,
+            shards.router.clone(),
+            registry.clone(),
+            accounts.clone(),
+            watches.clone(),
+            watchers.clone(),
+            push_rounds.clone(),
+        );
+        Self {
+            limits,
+            shards,
+            accounts,
+            metrics,
+            tracer,
+            watches,
+            registry,
+            subscriptions,
+            push_rounds,
+            ephemeral_events: EphemeralEvents::new(cluster, watchers),
+        }
+    }
+
+    /// Adds a listener. Returns the stream of the same device that it replaces.
+    ///
+    /// # Errors
+    /// RESOURCE_EXHAUSTED when the user has too many streams and waiting calls on this node.
+    pub fn listen(
+        &self,
+        user: &UserId,
+        listener: Listener,
+    ) -> Result<Option<Arc<Session>>, Failure> {
+        let listeners_max = self.limits.streams_per_user_max;
+        self.registry.add(user, listener, listeners_max)
+    }
+
+    /// Removes a listener. If it was the user's last one, the shard leader is told.
+    pub fn unlisten(&self, user: &UserId, listener: &Listener) {
+        if self.registry.remove(user, listener) {
+            self.subscriptions.listeners_changed(user.clone());
+        }
+    }
+
+    /// Passes an inbox entry to the streams of its users. A gap in the order of an inbox becomes a
+    /// Resync.
+    fn push_entry(&self, kind: EntryKind, subject: &Bytes, targets: Targets<'_>) {
+        let began = self.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
+        let (kind, enlarges) = match kind {
+            EntryKind::Enlarging => (EntryKind::Message, true),
+            kind => (kind, false),
+        };
+        let (envelope, subject) = match kind {
+            EntryKind::Message => match Envelope::open(subject) {
+                Some(opened) => opened,
+                None => return,
+            },
+            _ => (Envelope::default(), &subject[..]),
+        };
+        let (mut users, mut queued) = (0, 0);
+        let mut wakers = Vec::with_capacity(targets.size_hint().0);
+        for target in targets {
+            let entry = Entry {
+                inbox_seq: target.inbox_seq,
+                unread: target.unread,
+                mentions: target.mentions,
+                kind,
+                subject,
+            };
+            let result = self.registry.push(target.user, &entry, &mut wakers);
+            let is_here = result != PushResult::NoListener;
+            users += usize::from(is_here);
+            queued += u64::from(result == PushResult::Queued);
+            // `Sync` reports the messages that it returns.
+            if result == PushResult::Queued
+                && envelope.is_watched
+                && let Ok(user) = UserId::parse(Bytes::copy_from_slice(target.user))
+                && let Ok(message) = v1::Message::decode(subject)
+            {
+                self.ephemeral_events.report_delivery(&user, &message);
+            }
+            if is_here && !enlarges {
+                continue;
+            }
+            if let Ok(user) = UserId::parse(Bytes::copy_from_slice(target.user)) {
+                if is_here {
+                    self.subscriptions.large_groups_changed(user);
+                } else {
+                    // The leader does not know that the user has no stream here.
+                    self.subscriptions.listeners_changed(user);
+                }
+            }
+        }
+        self.push_rounds.add(wakers);
+        if queued > 0 && envelope != Envelope::default() {
+            // The id has the time of the log entry, also for an imported message. The estimates of
+            // the cluster time differ a little between nodes, so the age can be negative.
+            let age_ms = u64::try_from(now().0 - envelope.message_id.at().0).unwrap_or(0);
+            let age = Duration::from_millis(age_ms);
+            self.metrics.delivery_duration.observe(age, queued);
+        }
+        if let Some((tracer, began)) = began
+            && envelope != Envelope::default()
+        {
+            tracer.pushed(envelope.message_id, began.into_std(), users);
+        }
+    }
+}
+
+impl Sessions for Live {
+    fn on_push(&self, push: Push<'_>) {
+        match push {
+            Push::Inbox {
+                kind: EntryKind::DeviceEnded,
+                subject,
+                targets,
+            } => targets.for_each(|target| {
+                // The user may be banned: the next call must return the reason.
+                if let Ok(user) = UserId::parse(Bytes::copy_from_slice(target.user)) {
+                    self.accounts.invalidate(&user);
+                }
+                self.registry.end_device(target.user, subject);
+            }),
+            Push::Inbox {
+                kind: EntryKind::UserDisconnected,
+                subject,
+                targets,
+            } => {
+                if let Ok(account) = v1::User::decode(subject.clone()) {
+                    let ids = targets.map(|target| Bytes::copy_from_slice(target.user));
+                    ids.flat_map(UserId::parse)
+                        .for_each(|user| self.accounts.disconnect(&user, &account));
+                }
+            }
+            Push::Inbox {
+                kind,
+                subject,
+                targets,
+            } => self.push_entry(kind, subject, targets),
+            Push::Timeline(update) => self.subscriptions.on_timeline_update(update),
+            Push::Revision(update) => self.subscriptions.on_revision(update),
+            Push::Presence(user) => {
+                if let Ok(user) = UserId::parse(Bytes::copy_from_slice(user)) {
+                    self.subscriptions.on_presence(user);
+                }
+            }
+        }
+    }
+
+    /// Subscribes this node at the new leader. Streams that missed entries meanwhile get a Resync
+    /// or a `TimelineHead`.
+    fn on_leader_changed(&self, shard: ShardId) {
+        self.subscriptions.leader_changed(shard);
+        self.refresh_watches(shard);
+    }
+
+    fn on_ephemeral_frame(&self, kind: FrameKind, shard: ShardId, body: Bytes) {
+        self.ephemeral_events.on_frame(kind, shard, body);
+    }
+}

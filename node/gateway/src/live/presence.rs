@@ -26,9 +26,10 @@ use rand::Rng as _;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::live::Live;
 use crate::scatter_gather::in_order;
 use crate::session::Session;
-use crate::{Gateway, now_ms};
+use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits::PRESENCE_USERS_MAX;
 
@@ -181,7 +182,7 @@ fn is_same(reported: Option<&v1::Presence>, now: &v1::Presence) -> bool {
     })
 }
 
-impl Gateway {
+impl Live {
     /// Sets the users that the stream of `reader` watches. Replaces the previous ones.
     pub(crate) fn watch_presence(
         self: &Arc<Self>,
@@ -290,15 +291,13 @@ impl Gateway {
 
     /// Marks the watched users of a shard that has a new leader, once it knows which users are
     /// offline. They are also marked when this node has subscribed there.
-    pub(crate) fn refresh_watches(&self, shard: ShardId) {
-        let Some(gateway) = self.myself.upgrade() else {
-            return;
-        };
+    pub(super) fn refresh_watches(&self, shard: ShardId) {
+        let (router, watches) = (self.shards.router.clone(), self.watches.clone());
         tokio::spawn(async move {
             tokio::time::sleep(LEADER_SETTLE_TIME).await;
-            let is_there = |slot| gateway.router.shard_of(slot) == shard;
-            for user in gateway.watches.users_of(is_there) {
-                gateway.watches.enqueue(&user);
+            let is_there = |slot| router.shard_of(slot) == shard;
+            for user in watches.users_of(is_there) {
+                watches.enqueue(&user);
             }
         });
     }
@@ -314,12 +313,12 @@ impl Gateway {
             let query = internal::DevicesQuery {
                 user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
                 reader_id: reader.as_str().to_owned(),
-                now_ms: now_ms(),
+                now_ms: now().0,
             };
-            let answer = self.query(slot, query, deadline).await;
+            let answer = self.shards.query(slot, query, deadline).await;
             answer.map(|answer| answer.users)
         };
-        let answers = self.ask_shards(users, UserId::slot, deadline, ask);
+        let answers = self.shards.ask_shards(users, UserId::slot, deadline, ask);
         let all = in_order(users.len(), answers.await?);
         all.ok_or_else(|| Failure::internal("the answer to a device query lacks some users"))
     }

@@ -22,12 +22,12 @@ const PUSH_INTERVAL: Duration = Duration::from_millis(5);
 /// Decides when streams send pushed messages: at once after a pause, together once an interval
 /// under load.
 #[derive(Debug, Default)]
-pub(crate) struct Pushes {
+pub(crate) struct PushRounds {
     waiting: Mutex<Vec<Waker>>,
     wake: Notify,
 }
 
-impl Pushes {
+impl PushRounds {
     /// Adds response bodies to the next round.
     pub fn add(&self, wakers: Vec<Waker>) {
         if wakers.is_empty() {
@@ -74,14 +74,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn first_push_is_sent_at_once_and_later_ones_together() {
-        let (pushes, count) = (Arc::new(Pushes::default()), Arc::new(Count::default()));
+        let (rounds, count) = (Arc::new(PushRounds::default()), Arc::new(Count::default()));
         let woken = || count.0.load(Ordering::Relaxed);
-        tokio::spawn(pushes.clone().run());
-        pushes.add(vec![waker(count.clone())]);
+        tokio::spawn(rounds.clone().run());
+        rounds.add(vec![waker(count.clone())]);
         tokio::time::sleep(Duration::from_millis(1)).await;
         assert_eq!(woken(), 1);
-        pushes.add(vec![waker(count.clone())]);
-        pushes.add(vec![waker(count.clone()), waker(count.clone())]);
+        rounds.add(vec![waker(count.clone())]);
+        rounds.add(vec![waker(count.clone()), waker(count.clone())]);
         tokio::time::sleep(Duration::from_millis(1)).await;
         assert_eq!(woken(), 1);
         tokio::time::sleep(PUSH_INTERVAL).await;

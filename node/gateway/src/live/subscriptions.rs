@@ -26,9 +26,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use crate::accounts::Accounts;
+use crate::accounts::cache::AccountCache;
 use crate::live::presence::Watches;
-use crate::live::push_rounds::Pushes;
+use crate::live::push_rounds::PushRounds;
 use crate::live::registry::Registry;
 use crate::live::timelines::{TimelineRequest, Timelines};
 use crate::live::watchers::{Watchers, WatchersRequest};
@@ -121,7 +121,7 @@ pub(crate) struct Subscriptions {
     node: NodeId,
     router: Arc<Router>,
     registry: Arc<Registry>,
-    accounts: Arc<Accounts>,
+    accounts: Arc<AccountCache>,
     watches: Arc<Watches>,
     timelines: Timelines,
     watchers: Arc<Watchers>,
@@ -174,14 +174,16 @@ impl Subscriptions {
     pub fn new(
         node: NodeId,
         router: Arc<Router>,
-        (registry, accounts): (Arc<Registry>, Arc<Accounts>),
-        (watches, watchers): (Arc<Watches>, Arc<Watchers>),
-        pushes: Arc<Pushes>,
+        registry: Arc<Registry>,
+        accounts: Arc<AccountCache>,
+        watches: Arc<Watches>,
+        watchers: Arc<Watchers>,
+        push_rounds: Arc<PushRounds>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|myself| Self {
             node,
             router,
-            timelines: Timelines::new(registry.clone(), pushes),
+            timelines: Timelines::new(registry.clone(), push_rounds),
             registry,
             accounts,
             watches,

@@ -23,7 +23,7 @@ use carillon_core::{ConversationId, Seq, Slot, UserId};
 use carillon_proto::internal::TopicState;
 use parking_lot::Mutex;
 
-use crate::live::push_rounds::Pushes;
+use crate::live::push_rounds::PushRounds;
 use crate::live::registry::Registry;
 use crate::session::frames::put_timeline_message;
 use carillon_routing::pushes::{RemainingMembers, TimelineUpdate};
@@ -202,15 +202,15 @@ pub(crate) struct StaleSubscriptions {
 /// The large groups and rooms that streams on this node receive.
 pub(crate) struct Timelines {
     registry: Arc<Registry>,
-    pushes: Arc<Pushes>,
+    push_rounds: Arc<PushRounds>,
     state: Mutex<State>,
 }
 
 impl Timelines {
-    pub fn new(registry: Arc<Registry>, pushes: Arc<Pushes>) -> Self {
+    pub fn new(registry: Arc<Registry>, push_rounds: Arc<PushRounds>) -> Self {
         Self {
             registry,
-            pushes,
+            push_rounds,
             state: Mutex::default(),
         }
     }
@@ -263,7 +263,7 @@ impl Timelines {
                 self.registry
                     .leave_room(user, &update.group, &frame, &mut wakers);
             }
-            self.pushes.add(wakers);
+            self.push_rounds.add(wakers);
         }
         let (accepted, ends) = match update.remaining {
             // Members get the entry through their inboxes.
@@ -314,7 +314,7 @@ impl Timelines {
             }
         }
         drop(state);
-        self.pushes.add(wakers);
+        self.push_rounds.add(wakers);
         stale
     }
 

@@ -27,7 +27,7 @@ use carillon_routing::router::Router;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::live::push_rounds::Pushes;
+use crate::live::push_rounds::PushRounds;
 use crate::session::Session;
 use crate::session::frames::put_frame;
 
@@ -106,15 +106,15 @@ pub(crate) struct WatchersRequest {
 /// The streams of this node that watch conversations.
 pub(crate) struct Watchers {
     router: Arc<Router>,
-    pushes: Arc<Pushes>,
+    push_rounds: Arc<PushRounds>,
     state: Mutex<State>,
 }
 
 impl Watchers {
-    pub fn new(router: Arc<Router>, pushes: Arc<Pushes>) -> Arc<Self> {
+    pub fn new(router: Arc<Router>, push_rounds: Arc<PushRounds>) -> Arc<Self> {
         Arc::new(Self {
             router,
-            pushes,
+            push_rounds,
             state: Mutex::default(),
         })
     }
@@ -232,7 +232,7 @@ impl Watchers {
                 session.try_push_encoded(frame, &mut wakers);
             }
         }
-        self.pushes.add(wakers);
+        self.push_rounds.add(wakers);
     }
 
     fn advance(
@@ -388,7 +388,7 @@ impl Watchers {
                 watcher.note_reaction_after(after);
             }
         }
-        self.pushes.add(wakers);
+        self.push_rounds.add(wakers);
     }
 }
 

@@ -1,8 +1,8 @@
 //! The wire format of `Connect` frames: decodes client frames and encodes server frames.
 //!
 //! Client frames are decoded into mirrors of the generated types, in which ids and content are
-//! slices of the receive buffer. The character set of ids implies UTF-8, and [`crate::intake::content`]
-//! checks the content. Server frames are written with their gRPC prefix into the session's buffer.
+//! slices of the receive buffer. The character set of ids implies UTF-8, and the intake checks the
+//! content. Server frames are written with their gRPC prefix into the session's buffer.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;

@@ -1,17 +1,22 @@
 //! One `Connect` stream: the state that its reader task, its response body and the tasks that push
 //! and answer share.
 //!
+//! - [`queue`]: the stream's state machine, without I/O. [`rooms`] is a part of it.
+//! - [`frames`]: the wire format. [`frame_decoder`]: decodes the frames of a client.
+//! - [`SessionTable`]: all sessions of this node, and draining. [`permits`]: limits their number.
+//!
 //! Owner of the state: the mutex around the queue. It is held while one frame is encoded; wakers
 //! are called after it is released.
 
 pub(crate) mod frame_decoder;
 pub(crate) mod frames;
+pub(crate) mod permits;
 pub(crate) mod queue;
-pub(crate) mod rooms;
+mod rooms;
+mod table;
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -24,74 +29,20 @@ use carillon_proto::v1::{Disconnect, SendAck, disconnect};
 use futures_util::task::AtomicWaker;
 use http_body::Frame as BodyFrame;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::admission::budget::{Charge, Permit};
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
 use crate::session::frames::Entry;
+use crate::session::permits::SessionPermit;
 use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
+pub use crate::session::table::SessionTable;
 use carillon_base::error::Failure;
 use carillon_base::trace::Tracer;
 use carillon_routing::operation::{
     CommandResult, CommandSink, OperationError, RequestContext, typed_reply,
 };
-
-/// Counts the permits in use, up to `sessions_max`, and notifies when none is left.
-#[derive(Debug, Default)]
-pub(super) struct SessionPermits {
-    in_use: AtomicUsize,
-    emptied: Notify,
-}
-
-/// A permit for a stream or a waiting call; dropping it returns it.
-#[derive(Debug)]
-pub(super) struct SessionPermit(Arc<SessionPermits>);
-
-impl SessionPermits {
-    /// Acquires a permit.
-    ///
-    /// # Errors
-    /// RESOURCE_EXHAUSTED when `max` permits are in use.
-    pub fn acquire(self: &Arc<Self>, max: usize) -> Result<SessionPermit, Failure> {
-        let in_use = self.in_use.fetch_add(1, Ordering::AcqRel);
-        // From here on, dropping the permit returns it.
-        let permit = SessionPermit(self.clone());
-        if in_use >= max {
-            return Err(Failure::rate_limited(
-                "sessions_max",
-                max as u64,
-                in_use as u64 + 1,
-            ));
-        }
-        Ok(permit)
-    }
-
-    /// The number of permits in use.
-    pub fn in_use(&self) -> usize {
-        self.in_use.load(Ordering::Acquire)
-    }
-
-    /// Waits until no permit is in use.
-    pub async fn empty(&self) {
-        loop {
-            let emptied = self.emptied.notified();
-            if self.in_use() == 0 {
-                return;
-            }
-            emptied.await;
-        }
-    }
-}
-
-impl Drop for SessionPermit {
-    fn drop(&mut self) {
-        if self.0.in_use.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.emptied.notify_waiters();
-        }
-    }
-}
 
 struct Inner {
     queue: SessionQueue,
@@ -102,7 +53,7 @@ struct Inner {
 }
 
 /// One `Connect` stream: the state that its reader task and its response body share.
-pub(super) struct Session {
+pub(crate) struct Session {
     inner: Mutex<Inner>,
     /// Wakes the reader task, which waits for space in the queue or for the stream's end.
     reader: AtomicWaker,
@@ -496,7 +447,7 @@ impl CommandSink for Session {
 }
 
 /// Traces the reply to a send that was submitted to a shard.
-pub(super) fn trace_send(
+pub(crate) fn trace_send(
     tracer: &Tracer,
     asked_at: Instant,
     result: &Result<MessageSent, Failure>,
@@ -509,7 +460,7 @@ pub(super) fn trace_send(
 }
 
 /// Converts both kinds of errors of a send into the error for the client.
-pub(super) fn sent(
+pub(crate) fn sent(
     result: Result<CommandResult<SendMessage>, OperationError>,
 ) -> Result<MessageSent, Failure> {
     Ok(result??)
@@ -543,7 +494,7 @@ fn disconnect_frame(
 
 /// The response body of a stream: sends all queued frames whenever the connection can take more,
 /// then the trailers.
-pub(super) struct SessionBody(pub(super) Arc<Session>);
+pub(crate) struct SessionBody(pub(crate) Arc<Session>);
 
 impl http_body::Body for SessionBody {
     type Data = Bytes;

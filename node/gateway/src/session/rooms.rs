@@ -1,4 +1,4 @@
-//! The rooms of one stream, and the room messages that wait to be sent. Part of [`crate::session::queue`],
+//! The rooms of one stream, and the room messages that wait to be sent. Part of [`super::queue`],
 //! without I/O. Broadcasts are rooms that a stream joins automatically.
 //!
 //! Rooms are live: late messages are useless to a slow stream. So new messages replace the oldest

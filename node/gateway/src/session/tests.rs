@@ -1,6 +1,9 @@
 //! Tests when a session wakes the reader of its stream.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::*;
+use crate::session::permits::SessionPermits;
 use futures_util::task::{ArcWake, waker};
 
 #[derive(Default)]

@@ -3,16 +3,13 @@
 //! With the failpoint `gateway.list_edits`, tests make single client calls fail without affecting
 //! other work.
 
-use bytes::Bytes;
 use carillon_core::command::ChangeMessage;
-use carillon_core::reply::MessageChanged;
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::intake::content;
-use crate::intake::reviews::MessageUnderReview;
-use crate::unary::{Call, encoded_content};
+use crate::intake::Draft;
+use crate::unary::Call;
 use carillon_base::error::Failure;
 
 impl Call {
@@ -20,18 +17,9 @@ impl Call {
         self,
         request: v1::EditMessageRequest,
     ) -> Result<v1::EditMessageResponse, Failure> {
-        let id = ConversationId::parse(request.conversation_id)?;
-        let content = encoded_content(request.content);
-        content::check(&content)?;
-        let submitted = MessageUnderReview {
-            conversation_id: id.as_bytes(),
-            client_message_id: b"",
-            edited_seq: request.seq,
-            content,
-        };
-        let content = self.reviewed(submitted).await?;
-        let changed = self.change_message(id, Seq(request.seq), Some(content));
-        let changed = changed.await?;
+        let accepted = self.accept(Draft::edit(self.actor(), request)?).await?;
+        let command = accepted.command(self.change_window_ms());
+        let changed = self.execute(&command).await?;
         Ok(v1::EditMessageResponse {
             revision: changed.revision.0,
         })
@@ -41,29 +29,23 @@ impl Call {
         self,
         request: v1::DeleteMessageRequest,
     ) -> Result<v1::DeleteMessageResponse, Failure> {
-        let id = ConversationId::parse(request.conversation_id)?;
-        let changed = self.change_message(id, Seq(request.seq), None).await?;
+        let command = ChangeMessage {
+            conversation: ConversationId::parse(request.conversation_id)?,
+            actor: self.user.clone(),
+            seq: Seq(request.seq),
+            content: None,
+            window_ms: self.change_window_ms(),
+        };
+        let changed = self.execute(&command).await?;
         Ok(v1::DeleteMessageResponse {
             revision: changed.revision.0,
         })
     }
 
-    /// Edits a message, or deletes it if `content` is `None`.
-    async fn change_message(
-        &self,
-        conversation: ConversationId,
-        seq: Seq,
-        content: Option<Bytes>,
-    ) -> Result<MessageChanged, Failure> {
+    /// How long after sending a message its sender may edit or delete it.
+    fn change_window_ms(&self) -> u64 {
         let window = self.gateway.limits.message_change_window;
-        let command = ChangeMessage {
-            conversation,
-            actor: self.user.clone(),
-            seq,
-            content,
-            window_ms: u64::try_from(window.as_millis()).unwrap_or(u64::MAX),
-        };
-        self.execute(&command).await
+        u64::try_from(window.as_millis()).unwrap_or(u64::MAX)
     }
 
     pub(super) async fn list_edits(

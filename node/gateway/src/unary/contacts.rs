@@ -37,7 +37,8 @@ impl Call {
         if matches!(change, RelationChange::Request(_)) {
             let others = std::slice::from_ref(other);
             self.gateway
-                .spend_budget(self.acting(), others, self.deadline)
+                .intake
+                .spend_budget(self.actor(), others, self.deadline)
                 .await?;
         }
         let conversation = ConversationId::direct(&self.user, other);

@@ -7,10 +7,8 @@ use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, Sett
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
 use carillon_proto::internal::{self};
 use carillon_proto::v1;
-use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::Gateway;
 use crate::intake::consent::user_ids;
 use crate::unary::groups::settings;
 use crate::unary::{Call, members};
@@ -58,10 +56,11 @@ impl Call {
         let settings = Box::new(first_settings(kind, request.update.unwrap_or_default())?);
         let members = members::first_members(&self.user, request.member_ids)?;
         let picture = settings.avatar_url.as_ref();
-        self.gateway.store_picture(picture).await?;
+        self.gateway.intake.store_picture(picture).await?;
         let consent = self
             .gateway
-            .ask_for_consent(self.acting(), (&id, true), &members, self.deadline)
+            .intake
+            .ask_for_consent(self.actor(), (&id, true), &members, self.deadline)
             .await?;
         let command = CreateGroup {
             conversation: id,
@@ -121,25 +120,9 @@ impl Call {
         id: &ConversationId,
     ) -> Result<v1::Conversation, Failure> {
         self.gateway
+            .shards
             .conversation(&self.user, id, self.deadline)
             .await
-    }
-}
-
-impl Gateway {
-    /// Reads a conversation that the user may see.
-    pub(crate) async fn conversation(
-        &self,
-        user: &UserId,
-        id: &ConversationId,
-        deadline: Instant,
-    ) -> Result<v1::Conversation, Failure> {
-        let query = internal::ConversationQuery {
-            user_id: user.as_str().to_owned(),
-            conversation_id: id.as_str().to_owned(),
-            with_invitations: false,
-        };
-        self.query(id.slot(), query, deadline).await
     }
 }
 

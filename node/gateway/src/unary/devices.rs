@@ -15,7 +15,9 @@ impl Call {
         _request: v1::ListDevicesRequest,
     ) -> Result<v1::ListDevicesResponse, Failure> {
         let (user, gateway) = (&self.user, &self.gateway);
-        let own = gateway.devices(user, std::slice::from_ref(user), self.deadline);
+        let own = gateway
+            .live
+            .devices(user, std::slice::from_ref(user), self.deadline);
         let own = own.await?;
         let devices = own.into_iter().flat_map(|one| one.devices);
         Ok(v1::ListDevicesResponse {
@@ -50,7 +52,7 @@ impl Call {
         let users: Vec<UserId> = users
             .map(|id| UserId::copied(id))
             .collect::<Result<_, _>>()?;
-        let known = self.gateway.devices(&self.user, &users, self.deadline);
+        let known = self.gateway.live.devices(&self.user, &users, self.deadline);
         let presences = known.await?.into_iter().map(presence);
         Ok(v1::GetPresenceResponse {
             presences: presences.collect(),

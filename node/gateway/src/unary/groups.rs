@@ -27,7 +27,7 @@ impl Call {
         let id = ConversationId::parse(request.conversation_id)?;
         let change = settings(request.update.unwrap_or_default())?;
         let picture = change.avatar_url.as_ref();
-        self.gateway.store_picture(picture).await?;
+        self.gateway.intake.store_picture(picture).await?;
         let conversation = self.change_group(id, GroupChange::Settings(change)).await?;
         Ok(v1::UpdateConversationResponse {
             conversation: Some(conversation),

@@ -13,7 +13,7 @@ impl Call {
         self,
         request: v1::CreateUploadRequest,
     ) -> Result<v1::CreateUploadResponse, Failure> {
-        let media = self.gateway.media()?;
+        let media = self.gateway.intake.media()?;
         let upload = media.create(&request.mime_type, request.size_bytes).await?;
         if let Some(budget) = media.config().budget(&self.caller) {
             let spend = SpendUploadBudget {
@@ -51,7 +51,7 @@ impl Call {
         };
         let ids = request.urls.iter().map(parse);
         let ids = ids.collect::<Result<Vec<_>, _>>()?;
-        let (urls, expires_at_ms) = self.gateway.media()?.urls(&ids).await?;
+        let (urls, expires_at_ms) = self.gateway.intake.media()?.urls(&ids).await?;
         Ok(v1::GetMediaUrlsResponse {
             urls: urls.into_iter().map(String::from).collect(),
             expires_at_ms,

@@ -24,8 +24,9 @@ impl Call {
         admit_members(members.len())?;
         let consent = self
             .gateway
+            .intake
             .ask_for_consent(
-                self.acting(),
+                self.actor(),
                 (&conversation, false),
                 &members,
                 self.deadline,

@@ -1,21 +1,16 @@
 //! `SendMessage` and `ListMessages`.
 
-use carillon_core::command::SendMessageRef;
-use carillon_core::{ClientMessageId, ConversationId};
+use carillon_core::ConversationId;
 use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
 use tokio::time::Instant;
 
 use super::page_token::MessageOrder;
-use crate::intake::consent::initial_can_message;
-use crate::intake::content;
-use crate::intake::reviews::MessageUnderReview;
-use crate::now_ms;
+use crate::intake::Draft;
 use crate::session::{sent, trace_send};
-use crate::unary::{Call, encoded_content, page_entries};
+use crate::unary::{Call, page_entries};
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits;
 use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
 
 impl Call {
@@ -24,30 +19,10 @@ impl Call {
         request: v1::SendMessageRequest,
     ) -> Result<v1::SendMessageResponse, Failure> {
         let asked_at = Instant::now();
-        let conversation = ConversationId::parse(request.conversation_id)?;
-        let client_message_id = ClientMessageId::parse(request.client_message_id)?;
-        let content = encoded_content(request.content);
-        content::check(&content)?;
-        let expiry = limits::expiry(request.expiry)?;
-        let first_attempt = limits::first_attempt(request.first_attempt_ms, now_ms());
-        self.gateway.admit_message(&self.caller, &conversation)?;
-        let submitted = MessageUnderReview {
-            conversation_id: conversation.as_bytes(),
-            client_message_id: client_message_id.as_bytes(),
-            edited_seq: 0,
-            content,
-        };
-        let content = self.reviewed(submitted).await?;
-        let message = SendMessageRef {
-            conversation: &conversation,
-            sender: &self.user,
-            client_message_id: &client_message_id,
-            content: &content,
-            can_message: initial_can_message(&self.caller),
-            expiry,
-            first_attempt,
-        };
-        let rules = self.gateway.first_message_rules(&self.caller);
+        let accepted = self.accept(Draft::send(self.actor(), request)?).await?;
+        let message = accepted.command();
+        let conversation = message.conversation;
+        let rules = self.gateway.intake.first_message_rules(&self.caller);
         let result = self
             .gateway
             .router
@@ -59,7 +34,8 @@ impl Call {
         let sent = sent?;
         self.gateway.metrics.send_acknowledged(sent.duplicate);
         if !sent.duplicate {
-            self.gateway.message_stored(&self.caller, &conversation);
+            let rate_limiter = &self.gateway.admission.rate_limiter;
+            rate_limiter.charge_conversation(&self.caller, conversation);
         }
         Ok(v1::SendMessageResponse {
             seq: sent.seq.0,

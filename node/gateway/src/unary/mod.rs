@@ -37,21 +37,18 @@ use carillon_core::{Slot, UserId};
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1::chat_server::Chat;
 use carillon_proto::{USER_METADATA_KEY, v1};
-use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::Gateway;
 use crate::accounts::active_users::Activity;
-use crate::admission::work;
-use crate::intake::direct;
-use crate::intake::reviews::MessageUnderReview;
+use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
 use crate::resolve::Reader;
 pub(super) use crate::unary::page_token::{DeadLettersPageToken, invalid as invalid_page_token};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, PAGE_ENTRIES_MAX, announced};
-use carillon_routing::query::{TypedQuery, typed_answer};
+use carillon_routing::query::TypedQuery;
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -120,7 +117,7 @@ impl Call {
     /// Registers the call, so that a ban ends it. Calls of the application backend continue: it may
     /// still act for a banned user.
     fn begin_activity(&self) -> Option<Activity> {
-        let active_users = &self.gateway.accounts.active_users;
+        let active_users = &self.gateway.accounts.cache.active_users;
         let is_of_user = !matches!(self.caller, Caller::Backend(_));
         is_of_user.then(|| active_users.begin(&self.user))
     }
@@ -129,15 +126,18 @@ impl Call {
     async fn check_account(&self) -> Result<(), Failure> {
         let gateway = &self.gateway;
         gateway
+            .accounts
             .check_account(&self.caller, &self.user, self.deadline)
             .await
     }
 
-    /// Returns the content to accept after the review.
-    async fn reviewed(&self, submitted: MessageUnderReview<'_>) -> Result<Bytes, Failure> {
-        self.gateway
-            .reviewed(&self.caller, &self.user, submitted)
-            .await
+    /// Passes a draft through all steps of the intake.
+    async fn accept<'a, P: Purpose>(
+        &self,
+        draft: Draft<'a, P>,
+    ) -> Result<Accepted<'a, P>, Failure> {
+        let intake = &self.gateway.intake;
+        intake.review(intake.check(draft)?).await
     }
 
     /// Executes a command. A rejection becomes an error.
@@ -160,35 +160,15 @@ impl Call {
     }
 
     /// The caller, and the user for whom it acts.
-    fn acting(&self) -> (&Caller, &UserId) {
-        (&self.caller, &self.user)
+    fn actor(&self) -> Actor<'_> {
+        Actor {
+            caller: &self.caller,
+            user: &self.user,
+        }
     }
 
     fn user_id(&self) -> String {
         self.user.as_str().to_owned()
-    }
-}
-
-impl Gateway {
-    /// Executes a command. A rejection becomes an error.
-    pub async fn execute<C: RoutedCommand>(
-        &self,
-        command: &C,
-        deadline: Instant,
-    ) -> Result<C::Reply, Failure> {
-        Ok(self.router.command(command, deadline).await??)
-    }
-
-    /// Queries the shard that owns `slot`. A rejection becomes an error.
-    pub async fn query<Q: TypedQuery>(
-        &self,
-        slot: Slot,
-        query: Q,
-        deadline: Instant,
-    ) -> Result<Q::Answer, Failure> {
-        let answer = self.router.query_untyped(slot, query, deadline).await?;
-        work::add_query(&answer);
-        Ok(typed_answer::<Q>(answer)??)
     }
 }
 
@@ -225,12 +205,6 @@ pub(super) fn page_entries(requested: u32, default: u32) -> u32 {
         0 => default,
         requested => requested.min(PAGE_ENTRIES_MAX),
     }
-}
-
-pub(super) fn encoded_content(content: Option<v1::Content>) -> Bytes {
-    content
-        .map(|content| content.encode_to_vec().into())
-        .unwrap_or_default()
 }
 
 /// Does a part of a call, unless a ban ends the call.

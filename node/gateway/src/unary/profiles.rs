@@ -75,7 +75,7 @@ impl Call {
     ) -> Result<v1::UpdateProfileResponse, Failure> {
         let change = profile_change(request.update.unwrap_or_default())?;
         let picture = change.avatar_url.as_ref();
-        self.gateway.store_picture(picture).await?;
+        self.gateway.intake.store_picture(picture).await?;
         let command = ChangeProfile {
             user: self.user.clone(),
             change: Box::new(change),
@@ -93,6 +93,7 @@ impl Call {
         let users = parse_users(request.user_ids)?;
         let known = self
             .gateway
+            .accounts
             .users_for(Some(&self.user), &users, self.deadline)
             .await?;
         let profiles = known.into_iter().map(shown);

@@ -44,6 +44,7 @@ impl Call {
             let ids: Vec<UserId> = others.iter().map(|(user, _)| user.clone()).collect();
             let users = self
                 .gateway
+                .accounts
                 .users_for(Some(&self.user), &ids, self.deadline)
                 .await?;
             for ((id, conversation_id), user) in others.iter().zip(users) {

@@ -48,7 +48,7 @@ impl Call {
         if let Some(blocked) = blocked.filter(|_| stored.is_ok() && !receipt.is_private) {
             // The caller's own position may be further, after a private read.
             let kind = ephemeral_event::Kind::ReadSeq(seq.0);
-            self.gateway.ephemeral_events.send_except(
+            self.gateway.live.ephemeral_events.send_except(
                 &self.user,
                 &conversation,
                 Some(kind),

@@ -18,7 +18,7 @@ use crate::live::ephemeral::is_direct_message_to;
 use crate::live::registry::{InboxWaiter, Listener};
 use crate::metrics::SYNC_METHOD;
 use crate::resolve::ResolvedMessages;
-use crate::session::SessionPermit;
+use crate::session::permits::SessionPermit;
 use crate::unary::{Call, page_entries};
 use carillon_base::error::Failure;
 use carillon_base::limits::{SYNC_ENTRIES_DEFAULT, SYNC_WAIT_MS_MAX};
@@ -45,7 +45,9 @@ impl InboxSubscription {
             ..
         } = call;
         let waiter = Arc::new(InboxWaiter::default());
-        gateway.listen(user, Listener::InboxWaiter(waiter.clone()))?;
+        gateway
+            .live
+            .listen(user, Listener::InboxWaiter(waiter.clone()))?;
         Ok(Self {
             gateway: gateway.clone(),
             user: user.clone(),
@@ -59,6 +61,7 @@ impl InboxSubscription {
     async fn start(&self, deadline: Instant) -> Result<(), Failure> {
         let head = self
             .gateway
+            .live
             .subscriptions
             .inbox_head(&self.user, deadline)
             .await?;
@@ -75,9 +78,9 @@ impl InboxSubscription {
         // All branches are cancel-safe.
         tokio::select! {
             () = self.waiter.beyond(cursor) => Ok(()),
-            () = self.gateway.wait_for_history_change(generation) => Ok(()),
-            () = self.gateway.wait_for_disconnect_turn() => Err(Failure::draining()),
-            failure = self.gateway.wait_until_revoked(&self.caller) => Err(failure),
+            () = history::wait_for_change(&self.gateway.cluster, generation) => Ok(()),
+            () = self.gateway.sessions.wait_for_disconnect_turn() => Err(Failure::draining()),
+            failure = self.gateway.admission.wait_until_revoked(&self.caller) => Err(failure),
         }
     }
 }
@@ -85,6 +88,7 @@ impl InboxSubscription {
 impl Drop for InboxSubscription {
     fn drop(&mut self) {
         self.gateway
+            .live
             .unlisten(&self.user, &Listener::InboxWaiter(self.waiter.clone()));
     }
 }
@@ -110,7 +114,7 @@ impl Call {
             return Ok(page);
         }
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
-        let subscription = InboxSubscription::new(&self, self.gateway.admit()?)?;
+        let subscription = InboxSubscription::new(&self, self.gateway.sessions.admit()?)?;
         crate::admission::work::end_turn();
         subscription.start(self.deadline).await?;
         let generation = page.history_generation.clone();
@@ -125,7 +129,7 @@ impl Call {
             self.deadline = Instant::now() + self.gateway.limits.op_timeout;
         }
         // The caller's credentials may have become invalid during the wait.
-        self.gateway.security.revalidate(&self.caller)?;
+        self.gateway.admission.security.revalidate(&self.caller)?;
         self.inbox_page(&request, limit).await
     }
 
@@ -216,6 +220,7 @@ impl Call {
                 && reported.insert(&message.conversation_id)
             {
                 self.gateway
+                    .live
                     .ephemeral_events
                     .report_delivery(&self.user, message);
             }

@@ -83,7 +83,7 @@ async fn answered(
     connection: ConnectionInfo,
     request: Request,
 ) -> Result<Bytes, Status> {
-    let caller = guard::caller(&web.security, &request);
+    let caller = guard::caller(&web.admission.security, &request);
     let (parts, body) = request.into_parts();
     let path = parts.uri.path();
     let call = web.contract.call(path).ok_or_else(|| {
@@ -99,8 +99,8 @@ async fn answered(
     // The body is read only for authenticated callers. The guard limits its size and time.
     let caller = caller?;
     let body = read_body(body).await.map_err(unreadable)?;
-    let (gateway, kind) = (web.chat.gateway(), call.request_type.clone());
-    let meter = gateway.meter(&caller, &parts.headers);
+    let (admission, kind) = (&web.admission, call.request_type.clone());
+    let meter = admission.meter(&caller, &parts.headers);
     let is_chat = path.split('/').nth(1) == Some(chat_server::SERVICE_NAME);
     // A service reads a body after it has admitted the call. So a rejected call parses no JSON.
     let message = stream::once(async move {
@@ -125,7 +125,7 @@ async fn answered(
     let message = message_of(web.call(request).await).await?;
     let response: Bytes = match encoding {
         Encoding::Json => {
-            if let Some(meter) = gateway.meter(&caller, &parts.headers) {
+            if let Some(meter) = admission.meter(&caller, &parts.headers) {
                 meter.add(work::price(JSON_KIB_PRICE, message.len() >> 10));
             }
             to_json(&call.answers, &message)?.into()

@@ -7,18 +7,18 @@ use axum::routing::any;
 use http::StatusCode;
 use tokio::sync::watch;
 
-use crate::Gateway;
+use crate::session::SessionTable;
 
 /// Routes that answer 200 while the node accepts new clients, and else 503. `/` is among them
 /// unless the demo page is there, because most load balancers check it by default.
 pub(super) fn routes(
-    gateway: Arc<Gateway>,
+    sessions: Arc<SessionTable>,
     ready: watch::Receiver<bool>,
     has_page: bool,
 ) -> Router {
     // The answer has no reason, because the caller needs no credential.
     let check = any(
-        async move || match *ready.borrow() && !gateway.is_draining() {
+        async move || match *ready.borrow() && !sessions.is_draining() {
             true => (StatusCode::OK, "ready\n"),
             false => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
         },

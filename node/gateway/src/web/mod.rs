@@ -27,12 +27,14 @@ use tonic::body::Body;
 use tower_http::cors::{AllowOrigin, CorsLayer};
 use tower_service::Service as _;
 
+use crate::admission::Admission;
 use crate::admission::guard::{Guard, PortKind, serve_http1};
+use crate::backend::BackendService;
+use crate::service::ChatService;
+use crate::session::SessionTable;
 use crate::web::contract::Contract;
 pub use crate::web::origins::Origins;
-use crate::{BackendService, ChatService};
 use carillon_base::listen::GuardedListener;
-use carillon_base::security::Security;
 
 /// The demo chat page, built from `clients/examples/web-chat`.
 const CHAT: &str = include_str!("generated/index.html");
@@ -60,7 +62,7 @@ struct Web {
     backend: BackendService,
     contract: Arc<Contract>,
     origins: Arc<Origins>,
-    security: Arc<Security>,
+    admission: Arc<Admission>,
 }
 
 impl Web {
@@ -78,22 +80,35 @@ impl Web {
     }
 }
 
+/// The parts of the gateway that this port uses.
+pub struct Services {
+    pub(crate) chat: ChatService,
+    pub(crate) backend: BackendService,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) sessions: Arc<SessionTable>,
+}
+
 /// Serves connections until the process ends.
 pub async fn serve(
     listener: GuardedListener,
-    (chat, backend): (ChatService, BackendService),
-    (origins, security): (Origins, Arc<Security>),
+    services: Services,
+    origins: Origins,
     ready: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
-    let gateway = chat.gateway().clone();
+    let Services {
+        chat,
+        backend,
+        admission,
+        sessions,
+    } = services;
     let origins_are_local = origins.local();
-    let health = health::routes(gateway.clone(), ready, origins_are_local);
+    let health = health::routes(sessions, ready, origins_are_local);
     let web = Web {
         chat,
         backend,
         contract: Arc::new(Contract::load()),
         origins: Arc::new(origins),
-        security,
+        admission: admission.clone(),
     };
     let origins = web.origins.clone();
     let allowed = AllowOrigin::predicate(move |origin, _| origins.has(origin));
@@ -119,7 +134,7 @@ pub async fn serve(
         .with_state(web)
         .merge(page)
         .merge(health);
-    serve_http1(listener, Guard::new(gateway, PortKind::Web, app)).await;
+    serve_http1(listener, Guard::new(admission, PortKind::Web, app)).await;
     Ok(())
 }
 

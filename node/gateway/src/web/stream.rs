@@ -130,10 +130,9 @@ pub(super) async fn connect(
         let Ok(upgraded) = upgraded.await else {
             return;
         };
-        let gateway = web.chat.gateway();
-        let caller = guard::caller(&web.security, &call);
-        let pacer = || gateway.pacer(caller.as_ref().ok()?);
-        let mut chat = Guard::new(gateway.clone(), PortKind::WebSocket, web.chat.clone());
+        let caller = guard::caller(&web.admission.security, &call);
+        let pacer = || web.admission.pacer(caller.as_ref().ok()?);
+        let mut chat = Guard::new(web.admission.clone(), PortKind::WebSocket, web.chat.clone());
         let Ok(answer) = chat.call(call).await;
         let bytes_max = match answer.headers().contains_key(Status::GRPC_STATUS) {
             true => REJECTED_MESSAGE_BYTES_MAX,

@@ -16,13 +16,13 @@ impl Node {
     pub(super) async fn drain_clients(self: Arc<Self>) {
         let me = self.config.node();
         let is_drained = |meta: &MetaState| meta.node_state(me).is_some_and(NodeState::is_draining);
-        let gateway = &self.gateway;
+        let sessions = self.gateway.sessions();
         let mut changes = self.cluster().watch_meta();
         loop {
             let drained = is_drained(&changes.borrow_and_update());
             let changed = changes.wait_for(|meta| is_drained(meta) != drained);
             if !drained {
-                gateway.open();
+                sessions.open();
                 if changed.await.is_err() {
                     return;
                 }
@@ -32,7 +32,7 @@ impl Node {
             tracing::info!(drain_time = ?spread, "draining: disconnecting clients");
             // After disconnecting the clients, wait until the node's state changes.
             let told = async {
-                gateway.disconnect_for_drain(spread).await;
+                sessions.disconnect_for_drain(spread).await;
                 std::future::pending::<()>().await;
             };
             tokio::select! {

@@ -59,7 +59,7 @@ pub(super) async fn serve(listener: TcpListener, node: Arc<Node>) {
         .merge(media.unwrap_or_default());
     serve_http1(
         listener,
-        Guard::new(node.gateway.clone(), PortKind::Probes, app),
+        Guard::new(node.gateway.admission(), PortKind::Probes, app),
     )
     .await;
 }

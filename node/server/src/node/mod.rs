@@ -269,7 +269,7 @@ async fn run_until(
         cluster: node.cluster().clone(),
         router: node.services.router.clone(),
         replicas: node.replicas().clone(),
-        sessions: node.gateway.clone(),
+        sessions: node.gateway.live(),
         links: node.links.clone(),
         groups: Arc::new(Groups {
             replicas: node.replicas().clone(),
@@ -453,7 +453,7 @@ impl Node {
                 cluster,
                 router,
                 replicas,
-                sessions: gateway.clone(),
+                sessions: gateway.live(),
                 fanout,
                 batcher,
                 lists: Arc::new(ConversationListCache::new(config.store.list_cache_bytes())),

@@ -169,9 +169,8 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Co
     .under(Some(gateway.overload()));
     let is_open = node.security.tls().is_none();
     let origins = Origins::new(&node.config.web.origins, is_open);
-    let services = (gateway.service(), gateway.backend_service());
-    let access = (origins, node.security.clone());
-    if let Err(error) = web::serve(listener, services, access, node.ready.subscribe()).await {
+    let services = gateway.web_services();
+    if let Err(error) = web::serve(listener, services, origins, node.ready.subscribe()).await {
         die(&format!("the server for browsers stopped: {error}"));
     }
 }
@@ -238,7 +237,7 @@ fn client_server() -> Server {
 
 fn guarded(node: &Node, routes: RoutesBuilder) -> Guard<Routes> {
     Guard::new(
-        node.gateway.clone(),
+        node.gateway.admission(),
         PortKind::Grpc,
         routes.routes().prepare(),
     )
@@ -290,7 +289,10 @@ async fn report_health(
     use tonic_health::ServingStatus;
     let mut ready = node.ready.subscribe();
     loop {
-        let (is_ready, is_draining) = (*ready.borrow_and_update(), node.gateway.is_draining());
+        let (is_ready, is_draining) = (
+            *ready.borrow_and_update(),
+            node.gateway.sessions().is_draining(),
+        );
         let serves = |service: &str| is_ready && (service == ADMIN || !is_draining);
         // The empty name stands for the whole port.
         let port = ("", services.iter().copied().all(serves));
@@ -305,7 +307,7 @@ async fn report_health(
         }
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { return },
-            () = node.gateway.wait_for_draining(!is_draining) => {}
+            () = node.gateway.sessions().wait_for_draining(!is_draining) => {}
         }
     }
 }

@@ -39,6 +39,7 @@ impl Node {
     async fn shut_down_in_order(self: &Arc<Self>) {
         let drained = self
             .gateway
+            .sessions()
             .drain(RECONNECT_SPREAD, self.config.shutdown_timeout / 2);
         tokio::join!(self.transfer_all_leaders(), drained);
         let outstanding = async {

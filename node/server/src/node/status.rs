@@ -258,7 +258,7 @@ impl Node {
                 .iter()
                 .filter(|replica| replica.shard() != META_SHARD && replica.is_leader())
                 .count() as u32,
-            sessions: self.gateway.sessions() as u32,
+            sessions: self.gateway.sessions().count() as u32,
             state_bytes: store.table_bytes + store.memtable_bytes,
             log_bytes: log.segments * self.config.log.segment_bytes,
             stopping: self.stopping.load(Ordering::Acquire),

@@ -26,7 +26,7 @@ use http::{HeaderMap, Request, Response};
 use tonic::body::Body;
 use tower_service::Service;
 
-use crate::Gateway;
+use crate::admission::Admission;
 use crate::admission::budget::{Class, Holder, Permit};
 use crate::admission::guard::backlog::BacklogBody;
 use crate::admission::guard::body::{BodyLimit, LimitedBody, PacedBody};
@@ -88,16 +88,16 @@ pub(crate) fn caller<B>(security: &Security, request: &Request<B>) -> Result<Cal
 /// The services of a port, behind the guard.
 #[derive(Clone)]
 pub struct Guard<S> {
-    gateway: Arc<Gateway>,
+    admission: Arc<Admission>,
     port: PortKind,
     inner: S,
 }
 
 impl<S> Guard<S> {
     /// Guards the services of a port.
-    pub fn new(gateway: Arc<Gateway>, port: PortKind, inner: S) -> Self {
+    pub fn new(admission: Arc<Admission>, port: PortKind, inner: S) -> Self {
         Self {
-            gateway,
+            admission,
             port,
             inner,
         }
@@ -114,7 +114,7 @@ fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
 
 /// Admits a request, and limits its body.
 fn admit(
-    gateway: &Arc<Gateway>,
+    admission: &Admission,
     port: PortKind,
     method: Option<&Method>,
     request: &mut Request<Body>,
@@ -134,8 +134,8 @@ fn admit(
     let info = request.extensions().get::<ConnectionInfo>();
     let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
     let needs_caller = !is_health && port != PortKind::Probes;
-    let mut caller = needs_caller.then(|| gateway.security.caller(request.headers(), info));
-    let budgets = &gateway.budgets;
+    let mut caller = needs_caller.then(|| admission.security.caller(request.headers(), info));
+    let budgets = &admission.budgets;
     let permit = match &caller {
         None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), is_health)?,
         Some(Ok(Caller::User(token))) => {
@@ -164,7 +164,7 @@ fn admit(
     let known = caller.as_ref().and_then(|caller| caller.as_ref().ok());
     let body = std::mem::take(request.body_mut());
     *request.body_mut() = match known {
-        Some(caller) if is_stream => match gateway.pacer(caller) {
+        Some(caller) if is_stream => match admission.pacer(caller) {
             Some(pacer) if is_http2 => {
                 let body = Body::new(BacklogBody::new(body, permit.clone()));
                 Body::new(PacedBody::new(body, pacer))
@@ -184,7 +184,7 @@ fn admit(
             let limit = BodyLimit {
                 bytes_max,
                 framing_bytes,
-                timeout: gateway.limits.request_timeout,
+                timeout: admission.limits.request_timeout,
             };
             Body::new(LimitedBody::new(body, limit, permit.clone()))
         }
@@ -198,11 +198,11 @@ fn admit(
 
 /// The pacer for the response to a user's request, if it needs one. Only server reflection does: a
 /// frame of a few bytes asks it for a whole file of the contract.
-fn response_pacer(gateway: &Gateway, request: &Request<Body>) -> Option<Pacer> {
+fn response_pacer(admission: &Admission, request: &Request<Body>) -> Option<Pacer> {
     if !request.uri().path().starts_with(REFLECTION) {
         return None;
     }
-    gateway.pacer(&caller(&gateway.security, request).ok()?)
+    admission.pacer(&caller(&admission.security, request).ok()?)
 }
 
 impl<S, B, R> Service<Request<B>> for Guard<S>
@@ -229,7 +229,7 @@ where
         let info = request.extensions().get::<ConnectionInfo>();
         let info = info.filter(|_| self.port == PortKind::Grpc);
         let connection = info.map(|info| info.connection().clone());
-        let permit = match admit(&self.gateway, self.port, method, &mut request) {
+        let permit = match admit(&self.admission, self.port, method, &mut request) {
             Ok(permit) => permit,
             Err(failure) => {
                 let mut response = failure.into_status().into_http();
@@ -237,7 +237,7 @@ where
                 return Box::pin(ready(Ok(response)));
             }
         };
-        let (port, pacer) = (self.port, response_pacer(&self.gateway, &request));
+        let (port, pacer) = (self.port, response_pacer(&self.admission, &request));
         let call = self.inner.call(request);
         Box::pin(async move {
             let paced = |body| match pacer {

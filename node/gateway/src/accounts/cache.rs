@@ -1,0 +1,198 @@
+//! What this node knows of accounts: their restrictions and their tags.
+//!
+//! Owner of the state: [`AccountCache`], with a lock that is held for one lookup.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::error::{Failure, Reason};
+use carillon_core::text::Text;
+use carillon_core::{CommandError, TimestampMs, UserId, UserTag};
+use carillon_proto::v1::{self, user::Restriction};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::accounts::active_users::ActiveUsers;
+
+/// How long a cached account is valid.
+pub const ACCOUNT_CACHE_TTL: Duration = Duration::from_secs(10);
+/// Maximum number of cached accounts.
+const CACHED_ACCOUNTS_MAX: usize = 65_536;
+
+/// The error for a banned or deleted user; `None` if there is no restriction.
+type AccountRestriction = Option<Failure>;
+
+/// A cache of account restrictions and tags, and the streams and calls that a ban ends.
+#[derive(Default)]
+pub(crate) struct AccountCache {
+    cached: Mutex<HashMap<UserId, CachedAccount>>,
+    /// The running streams and calls.
+    pub active_users: Arc<ActiveUsers>,
+}
+
+struct CachedAccount {
+    at: Instant,
+    /// When the account was changed, by the clock of its shard. It grows with each change.
+    changed_at_ms: i64,
+    restriction: AccountRestriction,
+    /// The user's tags, as set by the application backend; `None` if unknown.
+    tags: Option<Vec<UserTag>>,
+}
+
+impl AccountCache {
+    /// Returns the cached restriction, and whether it is still valid.
+    pub(super) fn get(&self, user: &UserId, now: Instant) -> Option<(AccountRestriction, bool)> {
+        let cached = self.cached.lock();
+        let cached = cached.get(user)?;
+        Some((
+            cached.restriction.clone(),
+            cached.at + ACCOUNT_CACHE_TTL > now,
+        ))
+    }
+
+    /// The cached tags of a user, if known.
+    pub(super) fn tags(&self, user: &UserId) -> Option<Vec<UserTag>> {
+        self.cached.lock().get(user)?.tags.clone()
+    }
+
+    /// Removes a user from the cache.
+    pub fn invalidate(&self, user: &UserId) {
+        self.cached.lock().remove(user);
+    }
+
+    /// Applies a changed account. If the user is banned or deleted, tells the user's streams and
+    /// calls to end, and returns the channel that closes when they have ended.
+    pub fn update(&self, user: &UserId, account: &v1::User) -> Option<mpsc::Receiver<Infallible>> {
+        let restriction = self.store(user, Some(account), Instant::now())?;
+        Some(self.active_users.end(user, &restriction))
+    }
+
+    /// Tells the streams and calls of a user to end, who was banned, deleted or signed out.
+    pub fn disconnect(&self, user: &UserId, account: &v1::User) {
+        self.update(user, account);
+        if account.restriction.is_none() {
+            let message = "the application backend has signed the user out";
+            let signed_out = Failure::new(Reason::CredentialInvalid, message);
+            self.active_users.end(user, &signed_out);
+        }
+    }
+
+    /// Stores an account as read from its shard; `None` if the shard did not answer. Ignores an
+    /// account that is older than the known one. Returns the last known restriction.
+    pub(super) fn store(
+        &self,
+        user: &UserId,
+        account: Option<&v1::User>,
+        now: Instant,
+    ) -> AccountRestriction {
+        let mut cached = self.cached.lock();
+        if cached.len() >= CACHED_ACCOUNTS_MAX {
+            cached.retain(|_, account| account.at + ACCOUNT_CACHE_TTL > now);
+            if cached.len() >= CACHED_ACCOUNTS_MAX {
+                // All accounts are queried again.
+                cached.clear();
+            }
+        }
+        let known = cached.entry(user.clone()).or_insert(CachedAccount {
+            at: now,
+            changed_at_ms: 0,
+            restriction: None,
+            tags: None,
+        });
+        known.at = now;
+        if let Some(account) = account {
+            let profile = account.profile.as_ref();
+            let changed_at_ms = profile.map_or(0, |profile| profile.changed_at_ms);
+            if changed_at_ms >= known.changed_at_ms {
+                known.changed_at_ms = changed_at_ms;
+                known.restriction = restriction_of(account);
+                known.tags = Some(tags_of(account));
+            }
+        }
+        known.restriction.clone()
+    }
+}
+
+pub(super) fn tags_of(user: &v1::User) -> Vec<UserTag> {
+    let tags = user.tags.iter();
+    tags.filter_map(|tag| UserTag::copied(tag).ok()).collect()
+}
+
+fn restriction_of(user: &v1::User) -> AccountRestriction {
+    let error = match user.restriction.as_ref()? {
+        Restriction::Ban(ban) => CommandError::Banned {
+            until: (ban.until_ms != 0).then_some(TimestampMs(ban.until_ms)),
+            reason: Text::parse(ban.reason.clone()).unwrap_or_default(),
+        },
+        Restriction::DeletedAtMs(_) => CommandError::UserDeleted,
+    };
+    Some(error.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cached_accounts_expire_and_are_limited() {
+        let accounts = AccountCache::default();
+        let start = Instant::now();
+        let user = |number: usize| UserId::parse(format!("user{number}")).expect("an id");
+        accounts.store(&user(0), None, start);
+        assert_eq!(accounts.get(&user(0), start), Some((None, true)));
+        let later = start + ACCOUNT_CACHE_TTL;
+        assert_eq!(accounts.get(&user(0), later), Some((None, false)));
+        for number in 1..=CACHED_ACCOUNTS_MAX {
+            accounts.store(&user(number), None, later);
+        }
+        assert_eq!(accounts.get(&user(0), later), None);
+        assert!(accounts.cached.lock().len() <= CACHED_ACCOUNTS_MAX);
+    }
+
+    fn account(changed_at_ms: i64, restriction: Option<Restriction>) -> v1::User {
+        v1::User {
+            profile: Some(v1::Profile {
+                changed_at_ms,
+                ..Default::default()
+            }),
+            restriction,
+            tags: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn ban_replaces_older_accounts_only() {
+        let accounts = AccountCache::default();
+        let (al, now) = (UserId::copied("al").expect("an id"), Instant::now());
+        let ban = v1::Ban {
+            until_ms: 0,
+            reason: "spam".to_owned(),
+        };
+        let banned = account(2, Some(Restriction::Ban(ban)));
+        assert_eq!(accounts.store(&al, Some(&account(1, None)), now), None);
+        assert!(accounts.update(&al, &banned).is_some());
+        // A query that began before the ban is answered after it, and another one fails.
+        for late in [Some(&account(1, None)), None] {
+            let restriction = accounts.store(&al, late, now);
+            assert_eq!(restriction.map(|why| why.reason), Some(Reason::Banned));
+        }
+        assert!(accounts.update(&al, &account(3, None)).is_none());
+        assert!(accounts.update(&al, &banned).is_none(), "a late ban");
+    }
+
+    #[tokio::test]
+    async fn sign_out_ends_calls_but_not_later_ones() {
+        let accounts = AccountCache::default();
+        let al = UserId::copied("al").expect("an id");
+        let work = || std::future::ready(Ok(()));
+        let mut call = accounts.active_users.begin(&al);
+        accounts.disconnect(&al, &account(1, None));
+        let failure = call.run(work()).await.expect_err("the call must end");
+        assert_eq!(failure.reason, Reason::CredentialInvalid);
+        let mut later = accounts.active_users.begin(&al);
+        assert_eq!(later.run(work()).await, Ok(()));
+    }
+}

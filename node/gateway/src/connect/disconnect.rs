@@ -1,0 +1,63 @@
+//! The tasks that end streams whose credentials or positions are no longer valid.
+
+use std::sync::Weak;
+
+use rand::Rng as _;
+
+use crate::admission::CREDENTIALS_CHECK_INTERVAL;
+use crate::connect::Streams;
+use crate::history;
+
+/// Maximum time over which the clients of a node reconnect, in milliseconds. Below it, one client
+/// reconnects in each millisecond.
+const RECONNECT_SPREAD_MS_MAX: usize = 30_000;
+
+impl Streams {
+    /// Closes streams whose credentials have become invalid, until the node stops. Either the token
+    /// expired, or its signing key or the API key was revoked.
+    pub async fn disconnect_revoked(&self) {
+        if self.admission.security.tls().is_none() {
+            return;
+        }
+        let mut changes = self.admission.security.watch_changes();
+        let mut ticks = tokio::time::interval(CREDENTIALS_CHECK_INTERVAL);
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => {}
+                changed = changes.changed() => {
+                    if changed.is_err() {
+                        return;
+                    }
+                }
+            }
+            for session in self.sessions.all().iter().filter_map(Weak::upgrade) {
+                if let Err(failure) = self.admission.security.revalidate(session.caller()) {
+                    session.disconnect_revoked(failure);
+                }
+                // There may be many sessions, and other tasks need this thread.
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+    }
+
+    /// Ends all streams after each change of the generation, until the node stops. This includes
+    /// the first generation, because an earlier `Welcome` had none.
+    ///
+    /// The streams end at once, since their positions are wrong. Only the reconnects are spread,
+    /// because each device then reads its data again.
+    pub async fn disconnect_on_history_change(&self) {
+        let mut known = String::new();
+        loop {
+            history::wait_for_change(&self.cluster, &known).await;
+            known = self.history_generation();
+            self.live.subscriptions.history_changed();
+            let sessions = self.sessions.all();
+            let spread_ms = sessions.len().min(RECONNECT_SPREAD_MS_MAX) as u32;
+            for session in sessions.iter().filter_map(Weak::upgrade) {
+                session.history_changed(rand::rng().random_range(0..=spread_ms));
+                // There may be many sessions, and other tasks need this thread.
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The frame `Send`: passes a message through the intake, and submits it to the router.
+
+use std::sync::Arc;
+
+use carillon_base::error::Failure;
+use carillon_base::limits::SENDS_IN_FLIGHT_MAX;
+use carillon_core::command::TypedCommand as _;
+use carillon_core::{ConversationId, Reply};
+use carillon_proto::v1::server_frame::Frame;
+use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
+
+use crate::admission::rate_limiter::RateLimiter;
+use crate::connect::{Identity, Reader};
+use crate::intake::direct_sends::{DirectSends, PendingSend};
+use crate::intake::{Actor, Checked, Draft, NewMessage};
+use crate::session::{Session, frames};
+
+impl Reader {
+    /// Submits a message, or answers with the error. During a review, later frames of this stream
+    /// wait, so that messages stay in order.
+    pub(super) async fn send(&mut self, identity: &Identity, request_id: u64, send: frames::Send) {
+        let (streams, caller) = (&self.streams, self.session.caller());
+        let actor = Actor {
+            caller,
+            user: &identity.user,
+        };
+        let accepted = match self.check_send(actor, identity, send) {
+            Ok(Checked::Accepted(accepted)) => Ok(accepted),
+            // Boxed: otherwise each idle stream would hold the memory of a review.
+            Ok(checked) => Box::pin(streams.intake.review(checked)).await,
+            Err(failure) => Err(failure),
+        };
+        let accepted = match accepted {
+            Ok(accepted) => accepted,
+            Err(failure) => return self.reject_send(request_id, failure),
+        };
+        if !self.session.begin_send() {
+            let max = u64::from(SENDS_IN_FLIGHT_MAX);
+            let failure = Failure::rate_limited("sends_in_flight_max", max, max + 1);
+            return self.reject_send(request_id, failure);
+        }
+        let message = accepted.command();
+        let send = PendingSend {
+            slot: message.conversation.slot(),
+            command: message.encoded(),
+            deadline: self.heard_at + streams.limits.op_timeout,
+            sink: self.sink(message.conversation),
+            context: RequestContext {
+                request: request_id,
+                at: self.heard_at,
+            },
+        };
+        let router = &streams.shards.router;
+        if !message.conversation.is_direct() || message.can_message.is_some() {
+            return send.submit(router);
+        }
+        let direct_sends = self.direct_sends.get_or_insert_with(|| {
+            DirectSends::new(router.clone(), streams.intake.first_message_rules(caller))
+        });
+        direct_sends.submit(message.conversation, send);
+    }
+
+    /// Charges a message to the rate limits of the user and the device, and checks it.
+    fn check_send<'a>(
+        &self,
+        actor: Actor<'a>,
+        identity: &Identity,
+        send: frames::Send,
+    ) -> Result<Checked<'a, NewMessage>, Failure> {
+        let (user, device) = (actor.user.as_bytes(), Some(&*identity.share_key));
+        let rate_limiter = &self.streams.admission.rate_limiter;
+        rate_limiter.acquire_send(actor.caller, user, device, self.heard_at)?;
+        self.streams.intake.check(Draft::from_frame(actor, send)?)
+    }
+
+    fn reject_send(&self, request_id: u64, failure: Failure) {
+        let error = failure.into_request_error(request_id);
+        self.streams.metrics.send_error(&error, None);
+        self.session.answer(Frame::Error(error));
+    }
+
+    /// Returns the sink for the reply to a send. It also charges the conversation's limit, if there
+    /// is one.
+    fn sink(&self, conversation: &ConversationId) -> Arc<dyn CommandSink> {
+        let rate_limiter = &self.streams.admission.rate_limiter;
+        if !rate_limiter.limits_conversation(self.session.caller(), conversation) {
+            return self.session.clone();
+        }
+        Arc::new(ChargingSink {
+            rate_limiter: rate_limiter.clone(),
+            session: self.session.clone(),
+            conversation: conversation.clone(),
+        })
+    }
+}
+
+/// A sink that charges a send to its conversation's limit once it is stored.
+struct ChargingSink {
+    rate_limiter: Arc<RateLimiter>,
+    session: Arc<Session>,
+    conversation: ConversationId,
+}
+
+impl CommandSink for ChargingSink {
+    fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
+        let is_new = |reply: &Reply| matches!(reply, Reply::Sent(sent) if !sent.duplicate);
+        if result.as_ref().is_ok_and(is_new) {
+            self.rate_limiter
+                .charge_conversation(self.session.caller(), &self.conversation);
+        }
+        self.session.complete(context, result);
+    }
+}

@@ -1,0 +1,265 @@
+//! The purposes of content: for each, how a request becomes a [`Draft`], and which command the
+//! [`Accepted`] draft becomes.
+
+use bytes::Bytes;
+use carillon_base::clock::now;
+use carillon_base::error::Failure;
+use carillon_base::limits;
+use carillon_config::consent::ConsentRules;
+use carillon_core::command::{ChangeMessage, ChangeSchedule, ImportMessage, SendMessageRef};
+use carillon_core::consent::Who;
+use carillon_core::timers::{Expiry, SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
+use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs};
+use carillon_proto::v1;
+use prost::Message as _;
+
+use crate::intake::{Accepted, Actor};
+use crate::session::frames;
+
+/// A content that is not checked yet, with the parsed fields of its request. Its constructors fail
+/// with INVALID_ARGUMENT when one of these fields is invalid.
+pub(crate) struct Draft<'a, P> {
+    pub(super) actor: Actor<'a>,
+    pub(super) conversation: ConversationId,
+    pub(super) purpose: P,
+    /// The encoded `Content`.
+    pub(super) content: Bytes,
+}
+
+/// What a request does with its content. It selects the steps that apply.
+pub(crate) trait Purpose {
+    /// Whether the conversation's rate limit and the rule for broadcasts apply.
+    const HAS_CONVERSATION_LIMIT: bool;
+    /// Whether another system has accepted the content already. Then it has no price, and the
+    /// webhook does not see it.
+    const IS_HISTORY: bool = false;
+
+    /// Names the message in the request to the webhook.
+    fn identify(&self, request: &mut v1::ReviewRequest);
+}
+
+/// A message to send now, from a stream or from `SendMessage`.
+pub(crate) struct NewMessage {
+    id: ClientMessageId,
+    expiry: Option<Expiry>,
+    first_attempt: Option<TimestampMs>,
+}
+
+impl Purpose for NewMessage {
+    const HAS_CONVERSATION_LIMIT: bool = true;
+
+    fn identify(&self, request: &mut v1::ReviewRequest) {
+        request.client_message_id = self.id.to_string();
+    }
+}
+
+impl<'a> Draft<'a, NewMessage> {
+    /// The draft of a stream's frame. Its ids and content stay slices of the receive buffer.
+    pub fn from_frame(actor: Actor<'a>, send: frames::Send) -> Result<Self, Failure> {
+        Ok(Self {
+            actor,
+            conversation: ConversationId::parse(send.conversation_id)?,
+            purpose: NewMessage {
+                id: ClientMessageId::parse(send.client_message_id)?,
+                expiry: limits::expiry(send.expiry)?,
+                first_attempt: limits::first_attempt(send.first_attempt_ms, now().0),
+            },
+            content: send.content,
+        })
+    }
+
+    pub fn send(actor: Actor<'a>, request: v1::SendMessageRequest) -> Result<Self, Failure> {
+        let send = frames::Send {
+            conversation_id: request.conversation_id.into(),
+            client_message_id: request.client_message_id.into(),
+            content: encoded(request.content),
+            expiry: request.expiry,
+            first_attempt_ms: request.first_attempt_ms,
+        };
+        Self::from_frame(actor, send)
+    }
+}
+
+impl Accepted<'_, NewMessage> {
+    pub fn command(&self) -> SendMessageRef<'_> {
+        let Self(draft) = self;
+        let needs_consent = ConsentRules::apply_to(draft.actor.caller);
+        SendMessageRef {
+            conversation: &draft.conversation,
+            sender: draft.actor.user,
+            client_message_id: &draft.purpose.id,
+            content: &draft.content,
+            // Without it, the shard rejects a first message until this node has checked it.
+            can_message: (!needs_consent).then_some(Who::Everyone),
+            expiry: draft.purpose.expiry,
+            first_attempt: draft.purpose.first_attempt,
+        }
+    }
+}
+
+/// A message to send later.
+pub(crate) struct Schedule {
+    id: ClientMessageId,
+    expiry: Option<Expiry>,
+    at: TimestampMs,
+}
+
+impl Purpose for Schedule {
+    const HAS_CONVERSATION_LIMIT: bool = true;
+
+    fn identify(&self, request: &mut v1::ReviewRequest) {
+        request.client_message_id = self.id.to_string();
+    }
+}
+
+impl<'a> Draft<'a, Schedule> {
+    pub fn schedule(
+        actor: Actor<'a>,
+        request: v1::ScheduleMessageRequest,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            actor,
+            conversation: ConversationId::parse(request.conversation_id)?,
+            purpose: Schedule {
+                id: ClientMessageId::parse(request.client_message_id)?,
+                expiry: limits::expiry(request.expiry)?,
+                at: send_time(request.send_at_ms)?,
+            },
+            content: encoded(request.content),
+        })
+    }
+}
+
+/// Checks the time of a scheduled message. A time in the past means now.
+fn send_time(send_at_ms: i64) -> Result<TimestampMs, Failure> {
+    let now_ms = now().0;
+    let ahead_ms = send_at_ms.saturating_sub(now_ms);
+    if ahead_ms > SCHEDULE_AHEAD_MS_MAX {
+        let (max, actual) = (SCHEDULE_AHEAD_MS_MAX as u64, ahead_ms as u64);
+        return Err(Failure::argument_limit(
+            "schedule_ahead_ms_max",
+            max,
+            actual,
+        ));
+    }
+    Ok(TimestampMs(send_at_ms.max(now_ms)))
+}
+
+impl Accepted<'_, Schedule> {
+    pub fn conversation(&self) -> &ConversationId {
+        &self.0.conversation
+    }
+
+    pub fn command(self) -> ChangeSchedule {
+        let Self(draft) = self;
+        let message = ScheduledMessage {
+            needs_consent: ConsentRules::apply_to(draft.actor.caller),
+            conversation: draft.conversation,
+            at: draft.purpose.at,
+            content: draft.content,
+            expiry: draft.purpose.expiry,
+        };
+        ChangeSchedule {
+            user: draft.actor.user.clone(),
+            id: draft.purpose.id,
+            change: ScheduleChange::Set(Box::new(message)),
+        }
+    }
+}
+
+/// The new content of a sent message.
+pub(crate) struct Edit {
+    seq: Seq,
+}
+
+impl Purpose for Edit {
+    const HAS_CONVERSATION_LIMIT: bool = false;
+
+    fn identify(&self, request: &mut v1::ReviewRequest) {
+        request.edited_seq = self.seq.0;
+    }
+}
+
+impl<'a> Draft<'a, Edit> {
+    pub fn edit(actor: Actor<'a>, request: v1::EditMessageRequest) -> Result<Self, Failure> {
+        Ok(Self {
+            actor,
+            conversation: ConversationId::parse(request.conversation_id)?,
+            purpose: Edit {
+                seq: Seq(request.seq),
+            },
+            content: encoded(request.content),
+        })
+    }
+}
+
+impl Accepted<'_, Edit> {
+    /// `window_ms` is how long after sending a message its sender may edit it.
+    pub fn command(self, window_ms: u64) -> ChangeMessage {
+        let Self(draft) = self;
+        ChangeMessage {
+            conversation: draft.conversation,
+            actor: draft.actor.user.clone(),
+            seq: draft.purpose.seq,
+            content: Some(draft.content),
+            window_ms,
+        }
+    }
+}
+
+/// A message from the history of another system.
+pub(crate) struct Import {
+    id: ClientMessageId,
+    seq: Seq,
+    sent_at: TimestampMs,
+}
+
+impl Purpose for Import {
+    const HAS_CONVERSATION_LIMIT: bool = false;
+    const IS_HISTORY: bool = true;
+
+    fn identify(&self, request: &mut v1::ReviewRequest) {
+        request.client_message_id = self.id.to_string();
+    }
+}
+
+impl<'a> Draft<'a, Import> {
+    /// The user of `actor` is the message's sender.
+    pub fn import(
+        actor: Actor<'a>,
+        conversation: ConversationId,
+        seq: Seq,
+        message: v1::ImportedMessage,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            actor,
+            conversation,
+            purpose: Import {
+                id: ClientMessageId::parse(message.client_message_id)?,
+                seq,
+                sent_at: TimestampMs(message.sent_at_ms.clamp(0, now().0)),
+            },
+            content: encoded(message.content),
+        })
+    }
+}
+
+impl Accepted<'_, Import> {
+    pub fn command(self) -> ImportMessage {
+        let Self(draft) = self;
+        ImportMessage {
+            conversation: draft.conversation,
+            seq: draft.purpose.seq,
+            sender: draft.actor.user.clone(),
+            client_message_id: draft.purpose.id,
+            sent_at: draft.purpose.sent_at,
+            content: draft.content,
+        }
+    }
+}
+
+fn encoded(content: Option<v1::Content>) -> Bytes {
+    content
+        .map(|content| content.encode_to_vec().into())
+        .unwrap_or_default()
+}

@@ -1,0 +1,203 @@
+//! All sessions of this node, and whether it accepts new ones.
+//!
+//! Owner of the state: [`SessionTable`]. Each session owns its own state.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use carillon_auth::caller::Caller;
+use carillon_base::error::Failure;
+use carillon_base::trace::Tracer;
+use carillon_core::NodeId;
+use parking_lot::Mutex;
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::admission::limits::Limits;
+use crate::metrics::GatewayMetrics;
+use crate::session::Session;
+use crate::session::permits::{SessionPermit, SessionPermits};
+
+/// Whether new streams are accepted and existing ones may stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Open,
+    /// The node is draining: clients reconnect to other nodes, spread over this time.
+    Draining {
+        spread: Duration,
+    },
+    /// The node is shutting down.
+    Closed,
+}
+
+/// The sessions of this node. It admits new ones, and ends all of them when the node drains.
+pub struct SessionTable {
+    node: NodeId,
+    limits: Arc<Limits>,
+    metrics: Arc<GatewayMetrics>,
+    tracer: Option<Arc<Tracer>>,
+    permits: Arc<SessionPermits>,
+    sessions: Mutex<HashMap<u64, Weak<Session>>>,
+    session_counter: AtomicU64,
+    /// Random, so that session ids differ between two runs of a node.
+    boot_id: u32,
+    phase: watch::Sender<Phase>,
+}
+
+impl SessionTable {
+    pub(crate) fn new(
+        node: NodeId,
+        limits: Arc<Limits>,
+        metrics: Arc<GatewayMetrics>,
+        tracer: Option<Arc<Tracer>>,
+    ) -> Self {
+        Self {
+            node,
+            limits,
+            metrics,
+            tracer,
+            permits: Arc::default(),
+            sessions: Mutex::default(),
+            session_counter: AtomicU64::new(0),
+            boot_id: rand::rng().random(),
+            phase: watch::Sender::new(Phase::Open),
+        }
+    }
+
+    /// The sessions that are open now.
+    pub(crate) fn all(&self) -> Vec<Weak<Session>> {
+        self.sessions.lock().values().cloned().collect()
+    }
+
+    /// The number of streams and of waiting `Sync` calls.
+    pub fn count(&self) -> usize {
+        self.permits.in_use()
+    }
+
+    /// Rejects new streams and asks the clients of existing ones to reconnect elsewhere, each after
+    /// a random time up to `spread`. Waits up to `max_wait` until all streams are closed. Accepted
+    /// sends are answered first.
+    pub async fn drain(&self, spread: Duration, max_wait: Duration) {
+        self.phase.send_replace(Phase::Closed);
+        let spread_ms = u32::try_from(spread.as_millis()).unwrap_or(u32::MAX);
+        for session in self.all().iter().filter_map(Weak::upgrade) {
+            session.drain(rand::rng().random_range(0..=spread_ms));
+        }
+        if tokio::time::timeout(max_wait, self.permits.empty())
+            .await
+            .is_err()
+        {
+            tracing::warn!(
+                sessions = self.count(),
+                "clients did not disconnect in time"
+            );
+        }
+    }
+
+    /// Accepts streams again, unless the node is shutting down.
+    pub fn open(&self) {
+        self.set_phase(Phase::Open);
+    }
+
+    /// Stops accepting streams and asks the connected clients to reconnect elsewhere, one after the
+    /// other over `spread`. Returns when all have been asked. Does not reopen a node that is
+    /// shutting down. Cancel-safe.
+    pub async fn disconnect_for_drain(&self, spread: Duration) {
+        self.set_phase(Phase::Draining { spread });
+        let mut sessions = self.all();
+        sessions.shuffle(&mut rand::rng());
+        let pause = spread / u32::try_from(sessions.len().max(1)).unwrap_or(u32::MAX);
+        let began = Instant::now();
+        for (number, session) in (0..).zip(sessions) {
+            tokio::time::sleep_until(began + pause * number).await;
+            if let Some(session) = session.upgrade() {
+                session.drain(0);
+            }
+        }
+    }
+
+    fn set_phase(&self, phase: Phase) {
+        self.phase.send_if_modified(|now| {
+            let changes = *now != Phase::Closed && *now != phase;
+            if changes {
+                *now = phase;
+            }
+            changes
+        });
+    }
+
+    /// Whether this node rejects new streams, because it is drained or stops.
+    pub fn is_draining(&self) -> bool {
+        *self.phase.borrow() != Phase::Open
+    }
+
+    /// Waits until [`SessionTable::is_draining`] returns this value. Cancel-safe.
+    pub async fn wait_for_draining(&self, is_draining: bool) {
+        let mut phase = self.phase.subscribe();
+        let reached = phase.wait_for(|now| (*now != Phase::Open) == is_draining);
+        // This fails only without a sender, and `self` has it.
+        let _ = reached.await;
+    }
+
+    /// Waits until a waiting call must end: at once on shutdown, after a random part of `spread`
+    /// while the node drains.
+    pub(crate) async fn wait_for_disconnect_turn(&self) {
+        let mut phase = self.phase.subscribe();
+        loop {
+            let now = phase
+                .wait_for(|phase| *phase != Phase::Open)
+                .await
+                .map(|now| *now);
+            let Ok(Phase::Draining { spread }) = now else {
+                return;
+            };
+            let delay = rand::rng().random_range(Duration::ZERO..=spread);
+            tokio::select! {
+                () = tokio::time::sleep(delay) => return,
+                _ = phase.changed() => {}
+            }
+        }
+    }
+
+    /// Acquires a permit for a stream or a waiting call.
+    pub(crate) fn admit(&self) -> Result<SessionPermit, Failure> {
+        if self.is_draining() {
+            return Err(Failure::draining());
+        }
+        self.permits.acquire(self.limits.sessions_max)
+    }
+
+    /// Opens a session; returns it with its number on this node.
+    pub(crate) fn open_session(&self, caller: Caller) -> Result<(u64, Arc<Session>), Failure> {
+        let permit = self.admit()?;
+        let session = Session::new(
+            self.limits.session_queue_bytes_max,
+            self.metrics.clone(),
+            self.tracer.clone(),
+            caller,
+            permit,
+        );
+        let number = self.session_counter.fetch_add(1, Ordering::Relaxed);
+        self.sessions
+            .lock()
+            .insert(number, Arc::downgrade(&session));
+        if self.is_draining() {
+            // `drain` may have run in between and missed this session.
+            session.drain(0);
+        }
+        Ok((number, session))
+    }
+
+    pub(crate) fn close_session(&self, number: u64) {
+        self.sessions.lock().remove(&number);
+    }
+
+    /// The session's id, unique in the cluster.
+    pub(crate) fn session_id(&self, number: u64) -> String {
+        format!("{}-{:08x}-{number}", self.node, self.boot_id)
+    }
+}
