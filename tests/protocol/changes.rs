@@ -71,8 +71,6 @@ async fn edited_message_keeps_its_seq_and_is_updated_for_all_members() -> Result
     let mut chat = cast.chat(2)?;
     let outcome = chat.edit_message(rpc::as_user(&bob, edit(&direct, 1, "x")));
     rpc::assert_rejected(outcome.await, Code::PermissionDenied, "NOT_SENDER");
-    let outcome = chat.edit_message(rpc::as_user(&alice, edit(&direct, 1, "")));
-    rpc::assert_rejected(outcome.await, Code::InvalidArgument, "INVALID_CONTENT");
     let outcome = chat.edit_message(rpc::as_user(&alice, edit(&direct, 2, "x")));
     rpc::assert_rejected(outcome.await, Code::NotFound, "MESSAGE_NOT_FOUND");
     let stranger = cast.id("carol");

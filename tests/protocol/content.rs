@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use carillon_proto::v1::backend_client::BackendClient;
 use carillon_proto::v1::{self, Emphasis, attachment::Kind, text_style::Style};
 use carillon_tests::rpc;
 use tokio::time::{Instant, sleep};
@@ -88,32 +89,6 @@ fn styled(styles: Vec<v1::TextStyle>) -> v1::Content {
     }
 }
 
-/// Asserts that calls, streams and edits reject each content, and name the field.
-async fn assert_invalid(cases: Vec<(v1::Content, &str)>) -> Result<()> {
-    let cast = Cast::new().await?;
-    let (alice, _, direct) = cast.pair();
-    let (mut phone, _) = cast.open(2, &alice, "phone").await?;
-    phone.say(&direct, "m1", "hello").await?;
-    let mut chat = cast.chat(3)?;
-    for (content, field) in cases {
-        let outcome = cast.post(&alice, &direct, "m2", content.clone()).await;
-        assert!(outcome.is_err(), "{content:?} was accepted");
-        let status = rpc::assert_rejected(outcome, Code::InvalidArgument, "INVALID_CONTENT");
-        assert!(status.message().contains(field), "{field}: {status:?}");
-        let request = phone.send(&direct, "m2", content.clone()).await?;
-        assert_eq!(phone.rejected(request).await?.reason, "INVALID_CONTENT");
-        let edit = v1::EditMessageRequest {
-            conversation_id: direct.clone(),
-            seq: 1,
-            content: Some(content),
-        };
-        let outcome = chat.edit_message(rpc::as_user(&alice, edit)).await;
-        rpc::assert_rejected(outcome, Code::InvalidArgument, "INVALID_CONTENT");
-    }
-    assert_eq!(phone.say(&direct, "m2", "valid").await?.seq, 2);
-    Ok(())
-}
-
 #[tokio::test]
 async fn text_with_styles_and_attachments_arrives_unchanged() -> Result<()> {
     let cast = Cast::new().await?;
@@ -163,8 +138,10 @@ async fn text_with_styles_and_attachments_arrives_unchanged() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn rejects_invalid_styles() -> Result<()> {
+/// A content, and a word that its error must contain.
+type BadContent = (v1::Content, &'static str);
+
+fn bad_styles() -> Vec<BadContent> {
     let styles = [
         style(0, 0, BOLD),
         style(0, 6, BOLD),
@@ -182,19 +159,18 @@ async fn rejects_invalid_styles() -> Result<()> {
             ..style(0, 1, BOLD)
         },
     ];
-    let lists = styles.into_iter().map(|one| vec![one]);
+    let lists = styles.into_iter().map(|style| vec![style]);
     let lists = lists.chain([vec![style(0, 1, BOLD); 501]]);
-    assert_invalid(lists.map(|list| (styled(list), "style")).collect()).await
+    lists.map(|list| (styled(list), "style")).collect()
 }
 
-#[tokio::test]
-async fn rejects_invalid_attachments() -> Result<()> {
+fn bad_attachments() -> Vec<BadContent> {
     let one = |attachment| with("look", vec![picture("valid.png"), attachment]);
     let no_kind = v1::Attachment {
         fallback: "A hologram".to_owned(),
         kind: None,
     };
-    assert_invalid(vec![
+    vec![
         (with("", Vec::new()), "text"),
         (with("", vec![picture("one.png"); 31]), "attachments"),
         (one(no_kind), "attachment"),
@@ -207,8 +183,80 @@ async fn rejects_invalid_attachments() -> Result<()> {
         (one(attachment(&"x".repeat(4_097), custom())), "fallback"),
         (one(attachment("A link", link(""))), "url"),
         (one(attachment("", Kind::Image(Box::default()))), "media"),
-    ])
-    .await
+    ]
+}
+
+#[tokio::test]
+async fn all_five_ways_in_reject_the_same_contents() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (alice, bob, direct) = cast.pair();
+    // An import needs a conversation in which no user has written.
+    let unwritten = rpc::direct_id(&bob, &cast.id("carol"));
+    let (mut phone, _) = cast.open(2, &alice, "phone").await?;
+    phone.say(&direct, "m1", "hello").await?;
+    let mut chat = cast.chat(3)?;
+    let mut backend = BackendClient::new(rpc::endpoint(cast.address(1))?.connect_lazy());
+
+    let invalid = bad_styles().into_iter().chain(bad_attachments());
+    let invalid = invalid.map(|(content, word)| (content, "INVALID_CONTENT", word));
+    let large = rpc::text("x".repeat(65_536));
+    for (content, reason, word) in invalid.chain([(large, "TOO_LARGE", "content_bytes_max")]) {
+        let request = phone.send(&direct, "m2", content.clone()).await?;
+        let error = phone.rejected(request).await?;
+        assert_eq!(
+            Code::from_i32(error.code),
+            Code::InvalidArgument,
+            "{error:?}"
+        );
+        assert_eq!(error.reason, reason, "{error:?}");
+        assert_eq!(error.retry_delay_ms, None, "{error:?}");
+        assert!(error.message.contains(word), "{word}: {error:?}");
+
+        let send = rpc::send_request(&direct, "m2", content.clone());
+        let schedule = v1::ScheduleMessageRequest {
+            conversation_id: direct.clone(),
+            client_message_id: "m2".to_owned(),
+            content: Some(content.clone()),
+            ..Default::default()
+        };
+        let edit = v1::EditMessageRequest {
+            conversation_id: direct.clone(),
+            seq: 1,
+            content: Some(content.clone()),
+        };
+        let import = v1::ImportMessagesRequest {
+            conversation_id: unwritten.clone(),
+            first_seq: 1,
+            messages: vec![v1::ImportedMessage {
+                sender_id: bob.clone(),
+                client_message_id: "m1".to_owned(),
+                content: Some(content),
+                sent_at_ms: 1,
+            }],
+        };
+        let sent = chat.send_message(rpc::as_user(&alice, send)).await;
+        let scheduled = chat.schedule_message(rpc::as_user(&alice, schedule)).await;
+        let edited = chat.edit_message(rpc::as_user(&alice, edit)).await;
+        let imported = backend.import_messages(import).await;
+        for status in [
+            rpc::assert_rejected(sent, Code::InvalidArgument, reason),
+            rpc::assert_rejected(scheduled, Code::InvalidArgument, reason),
+            rpc::assert_rejected(edited, Code::InvalidArgument, reason),
+            rpc::assert_rejected(imported, Code::InvalidArgument, reason),
+        ] {
+            assert_eq!(status.message(), error.message);
+            if reason == "TOO_LARGE" {
+                assert_eq!(rpc::error_metadata(&status, "limit"), word);
+            }
+        }
+    }
+    let sent = phone.say(&direct, "m2", "valid").await?;
+    assert_eq!(
+        (sent.seq, sent.duplicate),
+        (2, false),
+        "a rejected content was stored"
+    );
+    Ok(())
 }
 
 #[tokio::test]

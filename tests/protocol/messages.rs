@@ -53,13 +53,6 @@ async fn rejects_invalid_sends() -> Result<()> {
             Code::InvalidArgument,
             "INVALID_ID",
         ),
-        (
-            direct.as_str(),
-            "m",
-            "",
-            Code::InvalidArgument,
-            "INVALID_CONTENT",
-        ),
     ];
     let mut chat = cast.chat(1)?;
     for (conversation, id, text, code, reason) in cases {
@@ -67,10 +60,6 @@ async fn rejects_invalid_sends() -> Result<()> {
         let outcome = chat.send_message(rpc::as_user(&alice, request)).await;
         rpc::assert_rejected(outcome, code, reason);
     }
-    let large = rpc::send_request(&direct, "m", rpc::text("x".repeat(65_536)));
-    let outcome = chat.send_message(rpc::as_user(&alice, large)).await;
-    let status = rpc::assert_rejected(outcome, Code::InvalidArgument, "TOO_LARGE");
-    assert_eq!(rpc::error_metadata(&status, "limit"), "content_bytes_max");
     assert_eq!(cast.say(&alice, &direct, "m", "x").await?.seq, 1);
     Ok(())
 }

@@ -200,8 +200,6 @@ async fn failed_send_names_its_request_and_keeps_stream_open() -> Result<()> {
     let carol = cast.id("carol");
     let group = cast.group("team", &bob, &[]).await?;
     let text = rpc::text("x");
-    let large = rpc::text("x".repeat(65_536));
-    let nothing = v1::Content::default();
     let foreign = rpc::direct_id(&bob, &carol);
     let unknown = cast.id("unknown");
     let long = "x".repeat(65);
@@ -250,20 +248,6 @@ async fn failed_send_names_its_request_and_keeps_stream_open() -> Result<()> {
             &text,
             Code::InvalidArgument,
             "INVALID_ID",
-        ),
-        (
-            direct.as_str(),
-            "m",
-            &nothing,
-            Code::InvalidArgument,
-            "INVALID_CONTENT",
-        ),
-        (
-            direct.as_str(),
-            "m",
-            &large,
-            Code::InvalidArgument,
-            "TOO_LARGE",
         ),
     ];
     for (conversation, id, content, code, reason) in cases {
