@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use carillon_auth::caller::Caller;
 use carillon_proto::USER_METADATA_KEY;
-use carillon_proto::codec::UNKNOWN_CONTENT_FIELD;
+use carillon_proto::codec::{GRPC_PREFIX_BYTES, UNKNOWN_CONTENT_FIELD};
 use carillon_proto::methods::{Method, Quota};
 use carillon_proto::v1::chat_server::{ChatServer, SERVICE_NAME};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -21,13 +21,14 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::budget::UNCHARGED_BYTES;
+use crate::admission::budget::UNCHARGED_BYTES;
+use crate::admission::guard;
+use crate::admission::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
 use crate::connect::connect;
-use crate::frames::PREFIX_BYTES;
+use crate::intake::request_size;
 use crate::metrics::GatewayMetrics;
 use crate::unary::{UnaryService, parse_timeout};
-use crate::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
-use crate::{Gateway, guard, request_size};
+use crate::{Gateway, history};
 use carillon_base::error::{self, Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, REQUEST_BYTES_MAX};
 use carillon_base::overload::CallClass;
@@ -132,10 +133,6 @@ impl ChatService {
         Self { gateway, unary }
     }
 
-    pub(super) fn gateway(&self) -> &Arc<Gateway> {
-        &self.gateway
-    }
-
     /// Authenticates and authorizes the caller. If the request names no user, the user of the token
     /// is added.
     fn admit(
@@ -143,7 +140,7 @@ impl ChatService {
         method: Option<&Method>,
         request: &mut Request<Body>,
     ) -> Result<Caller, Failure> {
-        let caller = guard::caller(&self.gateway.security, request)?;
+        let caller = guard::caller(&self.gateway.admission.security, request)?;
         request.extensions_mut().insert(caller.clone());
         if caller == Caller::Anyone {
             return Ok(caller);
@@ -185,8 +182,11 @@ impl ChatService {
             // The call is rejected because it names no user.
             return Ok(());
         };
-        let (user, rate_limiter, now) =
-            (user.as_bytes(), &self.gateway.rate_limiter, Instant::now());
+        let (user, rate_limiter, now) = (
+            user.as_bytes(),
+            &self.gateway.admission.rate_limiter,
+            Instant::now(),
+        );
         // Only a token names the device of a unary call.
         let device = match caller {
             Caller::User(token) => token.device_id.as_deref(),
@@ -224,9 +224,9 @@ impl Service<Request<Body>> for ChatService {
         let admitted = admitted.and_then(|()| self.admit(method, &mut request));
         let admitted = admitted.and_then(|caller| {
             self.gateway.check_standby(method)?;
-            self.gateway.check_history_generation(request.headers())?;
+            history::check_header(&self.gateway.cluster, request.headers())?;
             self.acquire_quota(method, &caller, &request)?;
-            let meter = self.gateway.meter(&caller, request.headers());
+            let meter = self.gateway.admission.meter(&caller, request.headers());
             if let Some(meter) = meter.as_ref().filter(|_| is_connect(method)) {
                 meter.prepay(STREAM_PRICE)?;
             }
@@ -244,7 +244,7 @@ impl Service<Request<Body>> for ChatService {
             }
         };
         if is_connect(method) {
-            let response = connect(&self.gateway, caller, request);
+            let response = connect(&self.gateway.streams, caller, request);
             return Box::pin(std::future::ready(Ok(response)));
         }
         let Some(method) = method else {
@@ -285,7 +285,7 @@ async fn run_unary(
 /// Checks the size of an encoded request. Counting its fields is work, too, so its bytes are paid
 /// first.
 fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<(), Failure> {
-    let message = body.get(PREFIX_BYTES..).unwrap_or_default();
+    let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
     let prepay = |each, items| meter.map_or(Ok(()), |one| one.prepay(work::price(each, items)));
     prepay(
         REQUEST_KIB_PRICE,

@@ -10,9 +10,9 @@ use carillon_core::{ConversationId, ConversationName, TimestampMs, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::update_member_request::Change;
 
+use crate::accounts::attributes;
 use crate::now_ms;
 use crate::unary::Call;
-use crate::users::attributes;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{MUTE_SECONDS_MAX, text};
@@ -27,7 +27,7 @@ impl Call {
         let id = ConversationId::parse(request.conversation_id)?;
         let change = settings(request.update.unwrap_or_default())?;
         let picture = change.avatar_url.as_ref();
-        self.gateway.store_picture(picture).await?;
+        self.gateway.intake.store_picture(picture).await?;
         let conversation = self.change_group(id, GroupChange::Settings(change)).await?;
         Ok(v1::UpdateConversationResponse {
             conversation: Some(conversation),

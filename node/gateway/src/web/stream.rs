@@ -36,10 +36,10 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower_service::Service as _;
 
-use crate::guard::{self, Guard, PortKind};
-use crate::pacer::Pacer;
-use crate::request_size::count_json_values;
-use crate::socket::LimitedSocket;
+use crate::admission::guard::{self, Guard, PortKind};
+use crate::admission::pacer::Pacer;
+use crate::admission::socket::LimitedSocket;
+use crate::intake::request_size::count_json_values;
 use crate::web::contract::{Contract, Encoding, frame_from_json, to_json};
 use crate::web::fragments::FragmentLimit;
 use crate::web::{Web, calls, errors, frames};
@@ -130,10 +130,9 @@ pub(super) async fn connect(
         let Ok(upgraded) = upgraded.await else {
             return;
         };
-        let gateway = web.chat.gateway();
-        let caller = guard::caller(&web.security, &call);
-        let pacer = || gateway.pacer(caller.as_ref().ok()?);
-        let mut chat = Guard::new(gateway.clone(), PortKind::WebSocket, web.chat.clone());
+        let caller = guard::caller(&web.admission.security, &call);
+        let pacer = || web.admission.pacer(caller.as_ref().ok()?);
+        let mut chat = Guard::new(web.admission.clone(), PortKind::WebSocket, web.chat.clone());
         let Ok(answer) = chat.call(call).await;
         let bytes_max = match answer.headers().contains_key(Status::GRPC_STATUS) {
             true => REJECTED_MESSAGE_BYTES_MAX,

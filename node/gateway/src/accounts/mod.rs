@@ -1,0 +1,189 @@
+//! User accounts: profiles, and whether a user is banned or deleted.
+//!
+//! The user's shard stores bans and deletions. This node learns of them at once
+//! ([`changes`]), unless it is unreachable. So for each call it also queries the
+//! shard, and caches the answer for [`ACCOUNT_CACHE_TTL`]. If the shard does not answer, the last
+//! known state applies; unknown users are allowed.
+//!
+//! Owner of the state: [`cache`] has the accounts, and [`active_users`] the streams and calls that
+//! a ban ends.
+
+pub(crate) mod active_users;
+pub(crate) mod cache;
+mod changes;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_auth::caller::Caller;
+use carillon_core::command::ChangeAccount;
+use carillon_core::settings::Attributes;
+use carillon_core::users::{AccountChange, ProfileChange, Status};
+use carillon_core::{NodeId, Slot, UserId, UserTag};
+use carillon_proto::internal;
+use carillon_proto::v1;
+use carillon_routing::calls::PeerCalls;
+use carillon_routing::cluster::Cluster;
+use tokio::time::Instant;
+
+pub use crate::accounts::cache::ACCOUNT_CACHE_TTL;
+use crate::accounts::cache::{AccountCache, tags_of};
+use crate::scatter_gather::in_order;
+use crate::shards::Shards;
+use carillon_base::clock::now;
+use carillon_base::convert;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::{USERS_MAX, text, time};
+
+/// How long a call waits for the user's shard.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Reads the accounts of users, and applies their changes on all nodes.
+pub struct Accounts {
+    pub(crate) node: NodeId,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) calls: Arc<PeerCalls>,
+    pub(crate) shards: Shards,
+    pub(crate) cache: Arc<AccountCache>,
+}
+
+impl Accounts {
+    /// Rejects a banned or deleted user. The application backend may still act for the user.
+    pub(crate) async fn check_account(
+        &self,
+        caller: &Caller,
+        user: &UserId,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if matches!(caller, Caller::Backend(_)) {
+            return Ok(());
+        }
+        let now = Instant::now();
+        if let Some((restriction, true)) = self.cache.get(user, now) {
+            return restriction.map_or(Ok(()), Err);
+        }
+        let answer = self.users(
+            std::slice::from_ref(user),
+            deadline.min(now + QUERY_TIMEOUT),
+        );
+        let account = match answer.await {
+            Ok(users) => users.into_iter().next(),
+            Err(failure) => {
+                tracing::debug!(%user, error = %failure, "cannot check user restrictions; using the last known ones");
+                None
+            }
+        };
+        let restriction = self.cache.store(user, account.as_ref(), now);
+        restriction.map_or(Ok(()), Err)
+    }
+
+    /// Returns the tags of a user; `None` if the user's shard does not answer.
+    pub(crate) async fn tags(&self, user: &UserId) -> Option<Vec<UserTag>> {
+        if let Some(tags) = self.cache.tags(user) {
+            return Some(tags);
+        }
+        let deadline = Instant::now() + QUERY_TIMEOUT;
+        let users = self.users(std::slice::from_ref(user), deadline).await;
+        Some(users.ok()?.first().map(tags_of).unwrap_or_default())
+    }
+
+    /// Erases a user's account data and bans the user permanently. Messages in conversations are
+    /// erased separately.
+    pub async fn erase_account(&self, user: &UserId, deadline: Instant) -> Result<(), Failure> {
+        let command = ChangeAccount {
+            user: user.clone(),
+            change: AccountChange::Erase,
+        };
+        let record = self.shards.execute(&command, deadline).await?;
+        let account = convert::user(user, &record, now());
+        self.announce_account(&account, deadline).await
+    }
+
+    /// Reads users, in the order of `users`.
+    pub async fn users(
+        &self,
+        users: &[UserId],
+        deadline: Instant,
+    ) -> Result<Vec<v1::User>, Failure> {
+        self.users_for(None, users, deadline).await
+    }
+
+    /// The same for a reader, who sees no status of users who block them.
+    pub(crate) async fn users_for(
+        &self,
+        reader: Option<&UserId>,
+        users: &[UserId],
+        deadline: Instant,
+    ) -> Result<Vec<v1::User>, Failure> {
+        let ask = |slot: Slot, users: Vec<UserId>| async move {
+            let user_ids = users.iter().map(|user| user.as_str().to_owned());
+            let query = internal::UsersQuery {
+                user_ids: user_ids.collect(),
+                now_ms: now().0,
+                is_brief: false,
+                reader_id: reader.map_or_else(String::new, |reader| reader.as_str().to_owned()),
+            };
+            let answer = self.shards.query(slot, query, deadline).await;
+            answer.map(|answer| answer.users)
+        };
+        let answers = self
+            .shards
+            .ask_shards(users, UserId::slot, deadline, ask)
+            .await?;
+        let all = in_order(users.len(), answers);
+        all.ok_or_else(|| Failure::internal("the answer to a user query lacks some users"))
+    }
+}
+
+/// Parses the user ids of a request.
+pub(crate) fn parse_users(ids: Vec<String>) -> Result<Vec<UserId>, Failure> {
+    check_count(ids.len())?;
+    let users = ids.into_iter().map(UserId::parse);
+    Ok(users.collect::<Result<_, _>>()?)
+}
+
+/// Rejects a request that names no user or too many.
+pub(crate) fn check_count(users: usize) -> Result<(), Failure> {
+    Failure::check_list("the list of users", users, "users_max", USERS_MAX)
+}
+
+/// Checks the changes of a profile.
+pub(crate) fn profile_change(update: v1::ProfileUpdate) -> Result<ProfileChange, Failure> {
+    let status = update.status.map(|status| -> Result<Status, Failure> {
+        Ok(Status {
+            text: text("status_bytes_max", status.text)?,
+            until: time("until_ms", status.until_ms)?,
+        })
+    });
+    Ok(ProfileChange {
+        name: update
+            .name
+            .map(|name| text("user_name_bytes_max", name))
+            .transpose()?,
+        avatar_url: update
+            .avatar_url
+            .map(|url| text("avatar_url_bytes_max", url))
+            .transpose()?,
+        status: status.transpose()?,
+        attributes: attributes(update.attributes)?,
+
+        // Users cannot set their own tags.
+        tags: None,
+    })
+}
+
+/// Checks custom attributes.
+pub(crate) fn attributes(given: HashMap<String, String>) -> Result<Attributes, Failure> {
+    let mut attributes = Attributes::new();
+    for (name, value) in given {
+        if name.is_empty() {
+            let message = "an attribute name is empty";
+            return Err(Failure::new(Reason::InvalidRequest, message));
+        }
+        let name = text("attribute_name_bytes_max", name)?;
+        let value = text("attributes_bytes_max", value)?;
+        attributes.insert(name, value);
+    }
+    Ok(attributes)
+}
