@@ -4,7 +4,7 @@
 
 import { setTimeout as pause } from "node:timers/promises";
 
-import { Chat, direct, text } from "../../clients/javascript/carillon.js";
+import { Chat, direct, text } from "../../node/gateway/src/web/generated/carillon.js";
 
 const TIMEOUT_MS = 60_000, PACE_MS = 5;
 setTimeout(() => process.exit(1), TIMEOUT_MS).unref();

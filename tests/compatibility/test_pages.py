@@ -1,4 +1,4 @@
-"""The web chat in the node's binary. clients/examples/tests has the tests of its functions."""
+"""The web chat and /carillon.js in the node's binary. clients/examples/tests tests the chat's functions."""
 
 import pathlib
 
@@ -12,7 +12,11 @@ GENERATED = pathlib.Path(__file__).parents[2] / "node/gateway/src/web/generated"
 
 @pytest.mark.parametrize(
     ("path", "file", "content_type"),
-    [("", "index.html", "text/html"), ("service-worker.js", "service-worker.js", "text/javascript")],
+    [
+        ("", "index.html", "text/html"),
+        ("service-worker.js", "service-worker.js", "text/javascript"),
+        ("carillon.js", "carillon.js", "text/javascript"),
+    ],
 )
 def test_node_serves_built_files(cluster, path, file, content_type):
     answer = requests.get(f"http://{cluster.nodes[0].web}/{path}", timeout=10)

@@ -1,4 +1,4 @@
-// Builds the app into one page, which the node's binary embeds. build.sh runs it.
+// Builds the files that the node's binary embeds: the app as one page, and /carillon.js. build.sh runs it.
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join, resolve } from "node:path";
@@ -16,7 +16,11 @@ function fail(what, action) {
   process.exit(1);
 }
 
-const { outputFiles, metafile } = await createRequire(join(SDK, "package.json"))("esbuild").build({
+const { build } = createRequire(join(SDK, "package.json"))("esbuild");
+const common = { bundle: true, minify: true, format: "esm", target: "es2022", write: false };
+const client = await build({ ...common, entryPoints: [join(SDK, "src/standalone.ts")] });
+const { outputFiles, metafile } = await build({
+  ...common,
   absWorkingDir: import.meta.dirname,
   entryPoints: ["src/main.tsx"],
   // The app has no node_modules of its own. It uses the SDK's sources and the SDK's locked dependencies.
@@ -28,13 +32,8 @@ const { outputFiles, metafile } = await createRequire(join(SDK, "package.json"))
     "@carillon/client/react/styles.css": join(SDK, "src/react/styles.css"),
   },
   tsconfigRaw: { compilerOptions: { jsx: "react-jsx", verbatimModuleSyntax: true } },
-  bundle: true,
-  minify: true,
-  format: "esm",
-  target: "es2022",
   legalComments: "none",
   outdir: "out",
-  write: false,
   metafile: true,
 });
 const output = extension => outputFiles.find(file => file.path.endsWith(extension)).text;
@@ -62,6 +61,7 @@ if (gzipped > PAGE_GZIPPED_BYTES_MAX) {
 
 const files = {
   "index.html": page,
+  "carillon.js": `// ${HEADER}\n${client.outputFiles[0].text}`,
   "service-worker.js": `// ${HEADER}\n${read("public/service-worker.js")}`,
 };
 for (const [name, text] of Object.entries(files)) {

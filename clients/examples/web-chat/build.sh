@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds the web chat into node/gateway/src/web/generated, which is committed so that `make run` needs no
-# Node.js. Run it after a change of this app or of clients/typescript. With --check it only compares.
+# Builds the web chat and /carillon.js into node/gateway/src/web/generated, which is committed so that
+# `make run` needs no Node.js. Run it after a change of this app or of clients/typescript. With --check it
+# only compares.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 PATH=$("$here/../../../scripts/node.sh"):$PATH

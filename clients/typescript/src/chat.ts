@@ -1,7 +1,8 @@
 import type { Chat, ChatOptions, Limits } from "./api.ts";
-import { CarillonError, direct } from "./connection.ts";
 import { Device } from "./device.ts";
+import { CarillonError } from "./errors.ts";
 import { readFile, upload } from "./files.ts";
+import { direct } from "./ids.ts";
 import { indexedDbStore } from "./store/indexeddb.ts";
 import { enqueue } from "./store/outbox.ts";
 import { ListView } from "./views/list.ts";

@@ -1,6 +1,6 @@
 // What the parts of a chat share.
 import type { Delivery, Limits, Status } from "./api.ts";
-import type { Call } from "./connection.ts";
+import type { Call } from "./connection/api.ts";
 import type * as contract from "./contract.ts";
 import type { Changes, Records } from "./store/records.ts";
 

@@ -1,8 +1,11 @@
 // One tab's part of a device: its store, its status, and its turn to lead.
 import type { ChatOptions, Limits, Status } from "./api.ts";
-import { CarillonError, Connection, randomId, type ConnectionOptions } from "./connection.ts";
+import type { ConnectionOptions } from "./connection/api.ts";
+import { Connection } from "./connection/connection.ts";
 import type { Context, Signal } from "./context.ts";
 import type { DeviceRecord } from "./core/model.ts";
+import { CarillonError } from "./errors.ts";
+import { randomId } from "./ids.ts";
 import { noChanges, Records } from "./store/records.ts";
 import type { Store } from "./store/store.ts";
 import { Leader } from "./sync/leader.ts";

@@ -1,7 +1,7 @@
 // Reads, describes and uploads files.
 import type { FileSource, ImageOptions } from "./api.ts";
-import { CarillonError } from "./connection.ts";
 import type { CreateUploadResponse } from "./contract.ts";
+import { CarillonError } from "./errors.ts";
 
 /** The longer side of a thumbnail. Messages carry it, so it is small. */
 const THUMBNAIL_PIXELS = 96;

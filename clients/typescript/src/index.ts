@@ -1,8 +1,9 @@
 // The Carillon SDK for browsers, Node.js and React Native. docs/clients/typescript.md is its guide.
 export type * from "./api.ts";
 export { openChat } from "./chat.ts";
-export { CarillonError, direct } from "./connection.ts";
 export type * as contract from "./contract.ts";
+export { CarillonError } from "./errors.ts";
+export { direct } from "./ids.ts";
 export { indexedDbStore } from "./store/indexeddb.ts";
 export { memoryStore } from "./store/memory.ts";
 export type { KeyRange, Store, Transaction, TransactionMode } from "./store/store.ts";

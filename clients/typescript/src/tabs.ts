@@ -1,7 +1,7 @@
 // Makes the tabs with the same store one device. Web Locks elect the leading tab, and a BroadcastChannel
 // carries the signals. A store that is not shared has one tab, which always leads.
-import { randomId } from "./connection.ts";
 import type { Signal } from "./context.ts";
+import { randomId } from "./ids.ts";
 
 export class Tabs {
   readonly id = randomId();

@@ -1,5 +1,5 @@
 // Small tools for asynchronous work.
-import { CarillonError } from "./connection.ts";
+import { CarillonError } from "./errors.ts";
 
 export type Timer = ReturnType<typeof setTimeout> | undefined;
 
@@ -14,15 +14,15 @@ export function serial() {
 }
 
 /** Waits for `ms`, or until `signal` aborts. */
-export const pause = (ms: number, signal: AbortSignal) =>
+export const pause = (ms: number, signal?: AbortSignal) =>
   new Promise<void>(resolve => {
     const end = () => {
       clearTimeout(timer);
-      signal.removeEventListener("abort", end);
+      signal?.removeEventListener("abort", end);
       resolve();
     };
-    const timer = setTimeout(end, signal.aborted ? 0 : ms);
-    signal.addEventListener("abort", end);
+    const timer = setTimeout(end, signal?.aborted ? 0 : ms);
+    signal?.addEventListener("abort", end);
   });
 
 /** Whether the cluster has rejected a request, so that a retry fails, too. */

@@ -1,6 +1,6 @@
 // What the scenarios of clients/conformance do not cover, against a real node.
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
-import { randomId } from "../src/connection.ts";
+import { randomId } from "../src/ids.ts";
 import {
   direct,
   memoryStore,

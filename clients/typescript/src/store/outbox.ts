@@ -1,7 +1,7 @@
 // Adds changes to the outbox.
-import { CarillonError } from "../connection.ts";
 import type { Content } from "../contract.ts";
 import type { Change } from "../core/model.ts";
+import { CarillonError } from "../errors.ts";
 import type { Records } from "./records.ts";
 
 const DRAFT_BYTES_MAX = 4_096;

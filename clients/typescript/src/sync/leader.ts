@@ -1,13 +1,9 @@
 // The work of the leading tab: it holds the stream, stores its events, and sends the outbox.
-import {
-  CarillonError,
-  Connection,
-  retryMs,
-  type ConnectionEvent,
-  type ConnectionOptions,
-} from "../connection.ts";
+import type { ConnectionEvent, ConnectionOptions } from "../connection/api.ts";
+import { Connection } from "../connection/connection.ts";
 import type { Context, PlainStatus, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
+import { CarillonError, retryMs } from "../errors.ts";
 import {
   changeHistory,
   historyOf,

@@ -1,9 +1,9 @@
 // Keeps the stored conversation list current.
-import { CarillonError } from "../connection.ts";
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
 import type { Summary } from "../core/model.ts";
 import { afterInboxEntry, afterTimelineMessage, type RowUpdate } from "../core/rows.ts";
+import { CarillonError } from "../errors.ts";
 import type { Records } from "../store/records.ts";
 
 /** A small first page fills the screen soon. Each page costs the cluster a scan, so the others are large. */

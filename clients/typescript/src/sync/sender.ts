@@ -1,10 +1,12 @@
 // Sends the outbox: one entry at a time in each conversation, several conversations in parallel.
-import { CarillonError, retryMs, type Call, type Connection } from "../connection.ts";
+import type { Call } from "../connection/api.ts";
+import type { Connection } from "../connection/connection.ts";
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { revisionOf } from "../core/messages.ts";
 import { mediaOf, type OutboxEntry, type Send } from "../core/model.ts";
 import { withRead, withUpdate } from "../core/rows.ts";
+import { CarillonError, retryMs } from "../errors.ts";
 import { upload } from "../files.ts";
 import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
@@ -112,7 +114,7 @@ export class Sender {
         );
       } catch (error) {
         if (!(error instanceof CarillonError)) context.report(error);
-        await pause(Math.max(retryMs(tried), (error as CarillonError).retryDelayMs ?? 0), signal);
+        await pause(retryMs(tried, error as CarillonError), signal);
       }
     }
     this.#waiting.add(id);

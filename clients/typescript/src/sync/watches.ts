@@ -1,4 +1,4 @@
-import type { Connection } from "../connection.ts";
+import type { Connection } from "../connection/connection.ts";
 import type { Signal } from "../context.ts";
 
 /** The limits of a stream. */

@@ -1,7 +1,7 @@
-import { CarillonError, retryMs } from "../connection.ts";
 import type { Context } from "../context.ts";
 import type { ListMessagesRequest } from "../contract.ts";
 import type { History } from "../core/model.ts";
+import { CarillonError, retryMs } from "../errors.ts";
 import { storePage } from "../store/history.ts";
 import { isRejection } from "../tasks.ts";
 import { isEqual } from "./view.ts";

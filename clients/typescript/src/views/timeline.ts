@@ -8,7 +8,6 @@ import type {
   TimelineItem,
   TimelineSnapshot,
 } from "../api.ts";
-import { CarillonError, randomId } from "../connection.ts";
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { atTime, toItem, withChange } from "../core/messages.ts";
@@ -20,7 +19,9 @@ import {
   type StoredMessage,
 } from "../core/model.ts";
 import { toRow, withOutbox } from "../core/rows.ts";
+import { CarillonError } from "../errors.ts";
 import { describeImage, readFile } from "../files.ts";
+import { randomId } from "../ids.ts";
 import { historyOf } from "../store/history.ts";
 import { discard, enqueue, retry } from "../store/outbox.ts";
 import type { Records } from "../store/records.ts";

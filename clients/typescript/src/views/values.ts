@@ -1,9 +1,9 @@
 // The views of single values.
 import type { Status } from "../api.ts";
-import { retryMs } from "../connection.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Presence, Profile } from "../contract.ts";
 import { OUTBOX_SCHEME } from "../core/model.ts";
+import { retryMs } from "../errors.ts";
 import { batched, isRejection } from "../tasks.ts";
 import { LiveView } from "./view.ts";
 

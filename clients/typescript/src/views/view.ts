@@ -1,6 +1,6 @@
 import type { View } from "../api.ts";
-import { CarillonError, retryMs } from "../connection.ts";
 import type { Context, Signal } from "../context.ts";
+import { CarillonError, retryMs } from "../errors.ts";
 import { serial, type Timer } from "../tasks.ts";
 
 /** The shortest time between two snapshots: one frame of a screen. */

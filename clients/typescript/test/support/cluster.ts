@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import type { Chat } from "../../src/api.ts";
-import { Connection } from "../../src/connection.ts";
+import { Connection } from "../../src/connection/connection.ts";
 
 export interface Cluster {
   endpoint: string;

@@ -38,8 +38,8 @@ use carillon_base::security::Security;
 const CHAT: &str = include_str!("generated/index.html");
 /// Lets the demo chat page open without a network.
 const CHAT_WORKER: &str = include_str!("generated/service-worker.js");
-/// The JavaScript client. Pages load it from the cluster that they use.
-const CLIENT: &str = include_str!("../../../../clients/javascript/carillon.js");
+/// The JavaScript client, built from `clients/typescript`. Pages load it from their cluster.
+const CLIENT: &str = include_str!("generated/carillon.js");
 const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);

@@ -1,27 +1,37 @@
-// Tests of the client against a simulated cluster that misbehaves. tests/compatibility uses a real cluster.
-
+// The connection against a simulated cluster that misbehaves. tests/compatibility uses a real cluster.
 import assert from "node:assert/strict";
-import { beforeEach, test } from "node:test";
+import { afterEach, beforeEach, test, vi } from "vitest";
+import type { ConnectionOptions } from "../src/connection/api.ts";
+import type { ClientFrame, RequestError, ServerFrame } from "../src/contract.ts";
+import { Chat, direct, text, type CarillonError } from "../src/standalone.ts";
 
-import { Chat, direct, text } from "./carillon.js";
+vi.setConfig({ testTimeout: 30_000 });
+
+/** Responds to a call with a status and a body. */
+type Answer = (name: string, request: any, headers: Record<string, string>) => [number, object?];
 
 /** The streams of the current test, in the order of their creation. */
-let streams;
-/** Responds to calls: (name, request, headers) => [status, body]. */
-let answer;
+let streams: Stream[];
+let answer: Answer;
 
 class Stream {
   static OPEN = 1;
   readyState = 1;
-  said = [];
+  said: ClientFrame[] = [];
+  url: URL;
+  protocols: string[];
+  onopen?: () => void;
+  onmessage?: (event: { data: string }) => void;
+  onclose?: (event: { code: number; reason?: string }) => void;
 
-  constructor(url, protocols) {
-    Object.assign(this, { url, protocols });
+  constructor(url: URL, protocols: string[]) {
+    this.url = url;
+    this.protocols = protocols;
     streams.push(this);
     queueMicrotask(() => this.onopen?.());
   }
 
-  send(json) {
+  send(json: string) {
     this.said.push(JSON.parse(json));
   }
 
@@ -29,16 +39,17 @@ class Stream {
     this.readyState = 3;
   }
 
-  receive(frame) {
+  receive(frame: ServerFrame) {
     this.onmessage?.({ data: JSON.stringify(frame) });
   }
 
-  welcome(inbox_cursor, inbox_head, sends_in_flight_max = 256, history_generation) {
-    const limits = { sends_in_flight_max }, position = { inbox_cursor, inbox_head, history_generation };
+  welcome(inbox_cursor: number, inbox_head: number, sends_in_flight_max = 256, history_generation?: string) {
+    const limits = { sends_in_flight_max },
+      position = { inbox_cursor, inbox_head, history_generation };
     this.receive({ welcome: { session_id: "s", heartbeat_interval_ms: 60_000, limits, ...position } });
   }
 
-  deliver(...seqs) {
+  deliver(...seqs: number[]) {
     for (const seq of seqs) this.receive({ inbox_entry: entry(seq) });
   }
 
@@ -52,60 +63,65 @@ class Stream {
   }
 
   /** Ends the stream with an error, as a node does. */
-  fail(code, error) {
+  fail(code: number, error: RequestError) {
     this.receive({ error: { code, ...error } });
-    this.onclose({ code: 4_000 + code, reason: error.reason });
+    this.onclose?.({ code: 4_000 + code, reason: error.reason });
   }
 }
 
-const entry = seq => ({ inbox_seq: seq, message: { seq } });
+const entry = (seq: number) => ({ inbox_seq: seq, message: { seq } });
 
-globalThis.WebSocket = Stream;
-globalThis.fetch = async (url, { body, headers }) => {
-  const [status, said] = answer(String(url).split("/").at(-1), body instanceof Blob ? body : JSON.parse(body), headers);
-  return { ok: status === 200, status, json: async () => said };
-};
+const respond = (body?: object, status = 200) => ({ ok: status === 200, status, json: async () => body });
+const useFakeTimers = () => vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"], now: 0 });
+const nextTurn = () => new Promise(setImmediate);
 
 beforeEach(() => {
   streams = [];
   answer = name => assert.fail(`unexpected call: ${name}`);
+  vi.stubGlobal("WebSocket", Stream);
+  vi.stubGlobal("fetch", async (url: URL, { body, headers }: { body: string | Blob; headers: {} }) => {
+    const request = body instanceof Blob ? body : JSON.parse(body);
+    const [status, response] = answer(String(url).split("/").at(-1)!, request, headers);
+    return respond(response, status);
+  });
 });
+afterEach(() => void vi.useRealTimers());
 
-async function until(holds) {
-  for (const deadline = Date.now() + 5_000; !holds(); ) {
-    assert.ok(Date.now() < deadline, `timed out waiting for: ${holds}`);
-    await new Promise(resolve => setTimeout(resolve, 5));
-  }
-}
+const until = <Value>(find: () => Value) => vi.waitUntil(find, { timeout: 10_000, interval: 5 });
+
+/** Waits until the stream with this index has sent its hello. */
+const opened = (index: number) => until(() => streams[index]?.said.length && streams[index]);
+
+const create = (options?: Partial<ConnectionOptions>) =>
+  new Chat({ endpoints: ["http://a", "http://b"], user: "alice", ...options });
 
 /** Starts a client. Returns it with its first stream. */
-async function begin(options = {}) {
-  const chat = new Chat({ endpoints: ["http://a", "http://b"], user: "alice", ...options });
-  await until(() => streams[0]?.said.length);
-  return [chat, streams[0]];
-}
+const begin = async (options?: Partial<ConnectionOptions>) => [create(options), await opened(0)] as const;
 
 /** The numbers of the next `count` inbox entries. */
-async function entries(chat, count) {
+async function entries(chat: Chat, count: number) {
   const found = [];
   for await (const { type, data } of chat) {
     if (type === "message") found.push(data.inbox_seq);
-    if (found.length === count) return found;
+    if (found.length === count) break;
   }
+  return found;
 }
 
 /** Responds to Sync from an inbox whose entries through `expired_through` have expired. */
-const inbox = (head, expired_through = 0) => (name, { inbox_cursor, page_size }) => {
-  assert.equal(name, "Sync");
-  const first = Math.max(inbox_cursor, expired_through) + 1;
-  const last = Math.min(head, first + page_size - 1);
-  const found = Array.from({ length: last - first + 1 }, (_, at) => entry(first + at));
-  return [200, { entries: found, inbox_cursor: last, inbox_head: head }];
-};
+const inbox =
+  (head: number, expired_through = 0): Answer =>
+  (name, { inbox_cursor, page_size }) => {
+    assert.equal(name, "Sync");
+    const first = Math.max(inbox_cursor, expired_through) + 1;
+    const last = Math.min(head, first + page_size - 1);
+    const found = Array.from({ length: last - first + 1 }, (_, at) => entry(first + at));
+    return [200, { entries: found, inbox_cursor: last, inbox_head: head }];
+  };
 
 test("inbox entries arrive once and in order despite gaps and duplicates", async () => {
   const [chat, stream] = await begin({ cursor: 2 });
-  assert.equal(stream.said[0].hello.inbox_cursor, 2);
+  assert.equal(stream.said[0]!.hello!.inbox_cursor, 2);
   answer = inbox(7);
   stream.welcome(2, 4);
   stream.deliver(5, 5, 7, 4);
@@ -126,50 +142,56 @@ test("the path of an endpoint is kept", async () => {
 });
 
 test("cursor advances after an entry is processed, and the next stream starts there", async () => {
-  const saved = [];
+  const saved: unknown[] = [];
   const [chat, stream] = await begin({ cursor: "0", saveCursor: async cursor => saved.push(cursor) });
   stream.welcome(0, 0);
   stream.deliver(1, 2);
   await entries(chat, 2);
   assert.deepEqual(saved, [1]);
   stream.drop();
-  await until(() => streams[1]?.said.length);
-  assert.equal(streams[1].url.host, "b");
-  assert.equal(streams[1].said[0].hello.inbox_cursor, 1);
+  const second = await opened(1);
+  assert.equal(second.url.host, "b");
+  assert.equal(second.said[0]!.hello!.inbox_cursor, 1);
   // Entry 2 was given to the application, so it does not come again.
   answer = inbox(3);
-  streams[1].welcome(1, 3);
+  second.welcome(1, 3);
   assert.deepEqual(await entries(chat, 1), [3]);
   chat.close();
 });
 
 test("a new history generation is reported, and saved with its cursor once it is processed", async () => {
-  const saved = [];
+  const saved: unknown[] = [];
   const [chat, stream] = await begin({ cursor: 5, saveCursor: (...position) => saved.push(position) });
   stream.welcome(5, 5, 256, "old");
   stream.deliver(6, 7);
   assert.deepEqual(await entries(chat, 1), [6]);
   stream.receive({ disconnect: { reason: "HISTORY_CHANGED" } });
-  await until(() => streams[1]?.said.length);
-  assert.equal(streams[1].said[0].hello.history_generation, "old");
+  const second = await opened(1);
+  assert.equal(second.said[0]!.hello!.history_generation, "old");
   answer = inbox(4);
-  streams[1].welcome(2, 4, 256, "new");
+  second.welcome(2, 4, 256, "new");
   const { value } = await chat[Symbol.asyncIterator]().next();
   assert.deepEqual(value, { type: "history_changed", data: { history_generation: "new", inbox_cursor: 2 } });
   assert.deepEqual(saved, [[5, "old"]]);
   assert.deepEqual(await entries(chat, 2), [3, 4]);
-  assert.deepEqual(saved, [[5, "old"], [2, "new"], [3, "new"]]);
+  assert.deepEqual(saved, [
+    [5, "old"],
+    [2, "new"],
+    [3, "new"],
+  ]);
   chat.close();
 });
 
 /** Responds as a cluster of the generation "new", with the request. */
-const restored = (_, request, headers) => ((headers["carillon-history-generation"] ?? "new") === "new"
-  ? [200, request]
-  : [400, { details: [{ type: "google.rpc.ErrorInfo", debug: { reason: "HISTORY_CHANGED" } }] }]);
+const restored: Answer = (_, request, headers) =>
+  (headers["carillon-history-generation"] ?? "new") === "new"
+    ? [200, request]
+    : [400, { details: [{ type: "google.rpc.ErrorInfo", debug: { reason: "HISTORY_CHANGED" } }] }];
 
 test("positions belong to the old history until its change is processed", async () => {
   const [chat, stream] = await begin();
-  const events = chat[Symbol.asyncIterator](), content = { text: "reply", reply_to_seq: 1 };
+  const events = chat[Symbol.asyncIterator](),
+    content = { text: "reply", reply_to_seq: 1 };
   const send = () => chat.send("team", content).catch(() => {});
   stream.welcome(0, 0, 256, "old");
   await events.next();
@@ -177,21 +199,26 @@ test("positions belong to the old history until its change is processed", async 
   answer = () => [503, {}];
   const retried = assert.rejects(chat.call("DeleteMessage", { seq: 1 }), { reason: "HISTORY_CHANGED" });
   stream.drop();
-  await until(() => streams[1]?.said.length);
-  streams[1].welcome(0, 0, 256, "new");
-  assert.equal((await events.next()).value.type, "history_changed");
+  const second = await opened(1);
+  second.welcome(0, 0, 256, "new");
+  assert.equal((await events.next()).value!.type, "history_changed");
   answer = restored;
   await assert.rejects(chat.call("MarkRead", { read_seq: 1 }), { reason: "HISTORY_CHANGED" });
   await chat.call("ListEdits", { seq: 1 });
   assert.deepEqual(await chat.call("SendMessage", { content }), { content: { text: "reply" } });
-  assert.deepEqual(await chat.call("UpdateConversationState", { draft: content }), { draft: { text: "reply" } });
+  assert.deepEqual(await chat.call("UpdateConversationState", { draft: content }), {
+    draft: { text: "reply" },
+  });
   send();
   await events.next();
   await retried;
   await chat.call("MarkRead", { read_seq: 1 });
   send();
-  assert.deepEqual(streams[1].sends.map(one => one.content.reply_to_seq), [undefined, undefined, 1]);
-  assert.equal(streams[1].sends[0].client_message_id, stream.sends[0].client_message_id);
+  assert.deepEqual(
+    second.sends.map(send => send.content!.reply_to_seq),
+    [undefined, undefined, 1],
+  );
+  assert.equal(second.sends[0]!.client_message_id, stream.sends[0]!.client_message_id);
   chat.close();
 });
 
@@ -227,60 +254,70 @@ test("a device that is too far behind skips its inbox", async () => {
   chat.close();
 });
 
-test("without a stream, calls stay with the node that responds", async context => {
-  const hosts = [];
-  context.mock.method(globalThis, "fetch", async ({ host }) => {
+test("without a stream, calls stay with the node that responds", async () => {
+  const hosts: string[] = [];
+  vi.stubGlobal("fetch", async ({ host }: URL) => {
     hosts.push(host);
     if (host === "a") throw new Error("connection refused");
-    return { ok: true, json: async () => ({}) };
+    return respond({});
   });
-  const chat = new Chat({ endpoints: ["http://a", "http://b"], user: "alice", stream: false });
+  const chat = create({ stream: false });
   await chat.call("GetSettings");
   await chat.call("GetSettings");
   assert.deepEqual([hosts, streams], [["a", "b", "b"], []]);
 });
 
-for (const [name, intervalMs, endMs] of [["stalls", Infinity, 3_000], ["never ends", 1_000, 300_000]]) {
-  test(`a response that ${name} times out`, async context => {
-    context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
-    let parts, error;
-    context.mock.method(globalThis, "fetch", async (_, { signal }) => {
-      signal.onabort = () => parts.error(signal.reason);
-      return { ok: true, body: new ReadableStream({ start: controller => void (parts = controller) }) };
-    });
-    const chat = new Chat({ endpoints: ["http://a"], user: "alice", stream: false, callTimeoutMs: 3_000 });
-    chat.call("GetSettings").catch(cause => (error = cause));
-    for (await new Promise(setImmediate); !error && Date.now() <= endMs; await new Promise(setImmediate)) {
-      if (Date.now() % intervalMs === 0) parts.enqueue(Uint8Array.of(32));
-      await new Promise(setImmediate);
-      context.mock.timers.tick(1_000);
-    }
-    assert.deepEqual([error?.code, Date.now()], ["deadline_exceeded", endMs]);
+test.each([
+  ["stalls", Infinity, 3_000],
+  ["never ends", 1_000, 300_000],
+])("a response that %s times out", async (_, intervalMs, endMs) => {
+  useFakeTimers();
+  let parts!: ReadableStreamDefaultController, error: CarillonError | undefined;
+  vi.stubGlobal("fetch", async (_: URL, { signal }: Request) => {
+    signal.onabort = () => parts.error(signal.reason);
+    return { ok: true, body: new ReadableStream({ start: controller => void (parts = controller) }) };
   });
-}
+  const chat = create({ endpoints: ["http://a"], stream: false, callTimeoutMs: 3_000 });
+  chat.call("GetSettings").catch(cause => (error = cause));
+  for (await nextTurn(); !error && Date.now() <= endMs; await nextTurn()) {
+    if (Date.now() % intervalMs === 0) parts.enqueue(Uint8Array.of(32));
+    await nextTurn();
+    vi.advanceTimersByTime(1_000);
+  }
+  assert.deepEqual([error?.code, Date.now()], ["deadline_exceeded", endMs]);
+});
 
-for (const [bytes, endMs] of [[7_000, 4_000], [40_000, 9_000], [130_000, 20_000]]) {
-  test(`a stream waits ${endMs} ms for the acknowledgement of ${bytes} bytes`, async context => {
-    const [chat, stream] = await begin();
-    context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
-    stream.welcome(0, 0);
-    chat.send("team", text("a".repeat(bytes))).catch(() => {});
-    while (stream.readyState === Stream.OPEN) context.mock.timers.tick(1_000);
-    chat.close();
-    assert.equal(Date.now(), endMs);
-  });
-}
+test.each([
+  [4_000, 7_000],
+  [9_000, 40_000],
+  [20_000, 130_000],
+])("a stream waits %i ms for the acknowledgement of %i bytes", async (endMs, bytes) => {
+  const [chat, stream] = await begin();
+  useFakeTimers();
+  stream.welcome(0, 0);
+  chat.send("team", text("a".repeat(bytes))).catch(() => {});
+  while (stream.readyState === Stream.OPEN) vi.advanceTimersByTime(1_000);
+  chat.close();
+  assert.equal(Date.now(), endMs);
+});
 
-test("a large call gets the time to leave on a slow uplink, also after unresponsive nodes", async context => {
-  context.mock.timers.enable({ apis: ["setTimeout", "Date"] });
-  context.mock.method(globalThis, "fetch", (url, { signal }) => new Promise((resolve, reject) => {
-    signal.onabort = () => reject(signal.reason);
-    if (url.host === "c") setTimeout(resolve, 7_500, { ok: true, json: async () => ({}) });
-  }));
-  const chat = new Chat({ endpoints: ["http://a", "http://b", "http://c"], user: "alice", stream: false });
-  let result;
-  chat.call("EditMessage", { content: text("a".repeat(60_000)) }).catch(error => error).then(end => (result = end));
-  for (await new Promise(setImmediate); !result; await new Promise(setImmediate)) context.mock.timers.tick(500);
+test("a large call gets the time to leave on a slow uplink, also after unresponsive nodes", async () => {
+  useFakeTimers();
+  vi.stubGlobal(
+    "fetch",
+    (url: URL, { signal }: Request) =>
+      new Promise((resolve, reject) => {
+        signal.onabort = () => reject(signal.reason);
+        if (url.host === "c") setTimeout(resolve, 7_500, respond({}));
+      }),
+  );
+  const chat = create({ endpoints: ["http://a", "http://b", "http://c"], stream: false });
+  let result: unknown;
+  chat
+    .call("EditMessage", { content: text("a".repeat(60_000)) })
+    .catch(error => error)
+    .then(end => (result = end));
+  for (await nextTurn(); !result; await nextTurn()) vi.advanceTimersByTime(500);
   assert.deepEqual(result, {});
 });
 
@@ -292,9 +329,9 @@ test("an aborted send is not repeated after a reconnect", async () => {
   stream.drop();
   controller.abort();
   await assert.rejects(sent, { reason: "CLOSED" });
-  await until(() => streams[1]?.said.length);
-  streams[1].welcome(0, 0);
-  assert.deepEqual(streams[1].sends, []);
+  const second = await opened(1);
+  second.welcome(0, 0);
+  assert.deepEqual(second.sends, []);
   chat.close();
 });
 
@@ -302,17 +339,20 @@ test("unacknowledged sends are repeated in order under the same id after a recon
   const [chat, stream] = await begin();
   const sent = ["1", "2", "3"].map(body => chat.send("group", text(body)));
   stream.welcome(0, 0);
-  const ids = stream.sends.map(one => one.client_message_id);
+  const ids = stream.sends.map(send => send.client_message_id);
   assert.equal(new Set(ids).size, 3);
   stream.receive({ send_ack: { request_id: 2, seq: 5 } });
-  assert.equal((await sent[1]).seq, 5);
+  assert.equal((await sent[1]!).seq, 5);
   stream.drop();
-  await until(() => streams[1]?.said.length);
-  streams[1].welcome(0, 0);
-  assert.deepEqual(streams[1].sends.map(one => one.client_message_id), [ids[0], ids[2]]);
+  const second = await opened(1);
+  second.welcome(0, 0);
+  assert.deepEqual(
+    second.sends.map(send => send.client_message_id),
+    [ids[0], ids[2]],
+  );
   chat.close();
-  await assert.rejects(sent[0], { reason: "CLOSED" });
-  await assert.rejects(sent[2], { reason: "CLOSED" });
+  await assert.rejects(sent[0]!, { reason: "CLOSED" });
+  await assert.rejects(sent[2]!, { reason: "CLOSED" });
   await assert.rejects(chat.send("group", text("4")), { reason: "CLOSED" });
 });
 
@@ -320,7 +360,7 @@ test("rate-limited send delays only later sends of its conversation", async () =
   const [chat, stream] = await begin();
   stream.welcome(0, 0, 1);
   const sent = ["a", "a", "b"].map(id => chat.send(id, text("hello")));
-  const order = () => stream.sends.map(one => one.request_id);
+  const order = () => stream.sends.map(send => send.request_id);
   assert.deepEqual(order(), [1]);
   const busy = { code: 8, reason: "RATE_LIMITED", metadata: { limit: "sends_per_s" }, retry_delay_ms: 50 };
   stream.receive({ error: { request_id: 1, ...busy } });
@@ -331,46 +371,47 @@ test("rate-limited send delays only later sends of its conversation", async () =
   stream.receive({ send_ack: { request_id: 1 } });
   stream.receive({ error: { request_id: 2, code: 7, reason: "MUTED", message: "no" } });
   assert.deepEqual(order(), [1, 3, 1, 2]);
-  await assert.rejects(sent[1], { code: "permission_denied", reason: "MUTED", isTransient: false });
+  await assert.rejects(sent[1]!, { code: "permission_denied", reason: "MUTED", isTransient: false });
   chat.close();
 });
 
 test("invalid message does not affect other sends", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);
-  const sent = ["Hello", text("Hello"), text("cut \uD83D")].map(content => chat.send("group", content));
-  assert.equal(stream.sends[2].content.text, "cut \uFFFD");
+  const sent = ["Hello" as never, text("Hello"), text("cut \uD83D")].map(content =>
+    chat.send("group", content),
+  );
+  assert.equal(stream.sends[2]!.content!.text, "cut \uFFFD");
   stream.receive({ error: { request_id: 1, code: 3, reason: "INVALID_REQUEST" } });
   stream.receive({ send_ack: { request_id: 2, seq: 1 } });
-  await assert.rejects(sent[0], { code: "invalid_argument" });
-  assert.equal((await sent[1]).seq, 1);
-  await assert.rejects(chat.send("group", { number: 1n }), TypeError);
+  await assert.rejects(sent[0]!, { code: "invalid_argument" });
+  assert.equal((await sent[1]!).seq, 1);
+  await assert.rejects(chat.send("group", { number: 1n } as never), TypeError);
   chat.close();
-  await assert.rejects(sent[2], { reason: "CLOSED" });
+  await assert.rejects(sent[2]!, { reason: "CLOSED" });
 });
 
 test("client reconnects after errors that allow a retry and stops after any other", async () => {
   const [chat] = await begin();
-  const ends = [
+  const ends: ((stream: Stream) => void)[] = [
     stream => stream.fail(14, { reason: "NEW_REASON", retry_delay_ms: 10 }),
     stream => stream.fail(16, { reason: "TOKEN_EXPIRED" }),
     stream => stream.drop(),
     stream => stream.fail(14, { reason: "NEW_REASON" }),
   ];
-  for (const [at, end] of ends.entries()) {
-    await until(() => streams[at]?.said.length);
-    end(streams[at]);
-  }
+  for (const [index, end] of ends.entries()) end(await opened(index));
   await assert.rejects(entries(chat, 1), { code: "unavailable", reason: "NEW_REASON" });
   assert.equal(streams.length, ends.length);
 });
 
 test("frames of unknown kinds are ignored", async () => {
   const [chat, stream] = await begin({ cursor: 0, app: "acme/2" });
-  assert.match(stream.said[0].hello.client, /^acme\/2 carillon-js\//);
-  for (const frame of [{}, { invented_later: { conversation_id: "group" } }]) stream.receive(frame);
+  assert.match(stream.said[0]!.hello!.client!, /^acme\/2 carillon-js\//);
+  for (const frame of [{}, { invented_later: { conversation_id: "group" } } as ServerFrame])
+    stream.receive(frame);
   stream.welcome(0, 0);
-  for (const frame of [{}, { invented_later: { conversation_id: "group" } }]) stream.receive(frame);
+  for (const frame of [{}, { invented_later: { conversation_id: "group" } } as ServerFrame])
+    stream.receive(frame);
   stream.deliver(1);
   const seen = [];
   for await (const { type } of chat) if (seen.push(type) && type === "message") break;
@@ -380,11 +421,17 @@ test("frames of unknown kinds are ignored", async () => {
 
 test("retries have the time of the first attempt by the cluster's clock", async () => {
   const [chat, stream] = await begin();
-  const hourMs = 3_600_000, began = Date.now();
-  const sent = chat.send("group", text("hello"), { client_message_id: "m1", first_attempt_ms: began - hourMs });
+  const hourMs = 3_600_000,
+    began = Date.now();
+  const sent = chat.send("group", text("hello"), {
+    client_message_id: "m1",
+    first_attempt_ms: began - hourMs,
+  });
   const limits = { sends_in_flight_max: 9 };
-  stream.receive({ welcome: { heartbeat_interval_ms: 60_000, limits, server_time_ms: Date.now() + 5 * hourMs } });
-  const ahead = stream.sends[0].first_attempt_ms - (began - hourMs);
+  stream.receive({
+    welcome: { heartbeat_interval_ms: 60_000, limits, server_time_ms: Date.now() + 5 * hourMs },
+  });
+  const ahead = stream.sends[0]!.first_attempt_ms! - (began - hourMs);
   assert.ok(Math.abs(ahead - 5 * hourMs) < 60_000, `${ahead} ms`);
   stream.receive({ error: { request_id: 1, code: 9, reason: "RETRY_TOO_OLD" } });
   await assert.rejects(sent, { reason: "RETRY_TOO_OLD", isTransient: false });
@@ -395,26 +442,28 @@ test("client leaves an unresponsive node while a send is pending", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);
   const sent = chat.send("group", text("hello"));
-  await until(() => streams[1]?.said.length);
-  assert.ok(stream.said.some(frame => frame.heartbeat), "the client sent no heartbeat");
-  streams[1].welcome(0, 0);
-  streams[1].receive({ send_ack: { request_id: 1, seq: 9 } });
+  const second = await opened(1);
+  assert.ok(
+    stream.said.some(frame => frame.heartbeat),
+    "the client sent no heartbeat",
+  );
+  second.welcome(0, 0);
+  second.receive({ send_ack: { request_id: 1, seq: 9 } });
   assert.equal((await sent).seq, 9);
   chat.close();
 });
 
 test("client retries until it gets a valid token", async () => {
   const tokens = [() => "Internal Server Error", async () => assert.fail("away"), () => "good.token\n"];
-  const [chat, stream] = await begin({ token: () => tokens.shift()() });
+  const [chat, stream] = await begin({ token: () => tokens.shift()!() });
   assert.equal(stream.protocols[1], "bearer.good.token");
   chat.close();
 });
 
-test("call names its user beside the token, so that a node rejects the token of another user", async t => {
-  const fetched = t.mock.method(globalThis, "fetch");
-  answer = () => [200, {}];
-  await new Chat({ endpoints: ["http://a"], user: "alice", token: () => "of.bob", stream: false }).call("GetSettings");
-  const { headers } = fetched.mock.calls[0].arguments[1];
+test("call names its user beside the token, so that a node rejects the token of another user", async () => {
+  let headers: Record<string, string> = {};
+  answer = (_name, _request, sent) => ((headers = sent), [200, {}]);
+  await create({ token: () => "of.bob", stream: false }).call("GetSettings");
   assert.deepEqual([headers.authorization, headers["carillon-user"]], ["Bearer of.bob", "alice"]);
 });
 
@@ -423,19 +472,20 @@ test("late reader gets the latest presence of each user and the number of skippe
   stream.welcome(0, 0);
   chat.watch({ conversation_ids: ["room"] });
   const sent = chat.send("group", text("hello"));
-  const conversations = [{ conversation_id: "room", kind: "CONVERSATION_KIND_ROOM" }];
+  const conversations = [{ conversation_id: "room", kind: "CONVERSATION_KIND_ROOM" as const }];
   stream.receive({ watch_ack: { request_id: 1, conversations } });
   stream.receive({ timeline_head: { conversation_id: "room" } });
   stream.receive({ send_ack: { request_id: 2, seq: 1 } });
   await sent;
-  for (let user = 0; user < 200; user++) stream.receive({ presence: { user_id: `user-${user}`, online: true } });
+  for (let user = 0; user < 200; user++)
+    stream.receive({ presence: { user_id: `user-${user}`, online: true } });
   stream.receive({ presence: { user_id: "user-7" } });
   for (let seq = 1; seq <= 2_000; seq++) {
     stream.receive({ timeline_message: { conversation_id: "room", seq } });
   }
-  const seen = [];
+  const seen: { type: string; data: any }[] = [];
   for await (const event of chat) if (seen.push(event) && event.type === "room_messages_skipped") break;
-  const of = type => seen.filter(event => event.type === type).map(event => event.data);
+  const of = (type: string) => seen.filter(event => event.type === type).map(event => event.data);
   assert.equal(of("connected").length, 1);
   assert.deepEqual(of("watch_ack")[0].conversations, conversations);
   assert.equal(of("presence").length, 200);
@@ -449,7 +499,10 @@ test("call tries other nodes after errors that allow a retry, but not after any 
   const asked = [];
   const info = { type: "google.rpc.ErrorInfo", debug: { reason: "NO_LEADER", metadata: {} } };
   const retry = { type: "google.rpc.RetryInfo", debug: { retry_delay: "0.01s" } };
-  const failures = [[502, { code: "unknown" }], [503, { code: "unavailable", details: [info, retry] }]];
+  const failures: ReturnType<Answer>[] = [
+    [502, { code: "unknown" }],
+    [503, { code: "unavailable", details: [info, retry] }],
+  ];
   answer = name => failures[asked.push(name) - 1] ?? [200, { unread_total: 1 }];
   assert.deepEqual(await chat.call("ListConversations"), { unread_total: 1 });
   answer = name => (asked.push(name), [503, { code: "unavailable", details: [info] }]);
@@ -464,8 +517,8 @@ test("entries of a large group arrive in order, without those that the user may 
   stream.receive({ timeline_head: { conversation_id: "large", last_seq: 4 } });
   // Pages have at most two entries.
   const visible = [250, 251, 253, 256];
-  answer = (_, { seqs: { seqs } }) => {
-    const found = visible.filter(seq => seqs.includes(seq)).map(seq => ({ seq }));
+  answer = (_, request) => {
+    const found = visible.filter(seq => request.seqs.seqs.includes(seq)).map(seq => ({ seq }));
     const more = found.length > 2 && { next_page_token: "more" };
     return [200, { messages: found.slice(0, 2), first_seq: 120, last_seq: 259, ...more }];
   };
@@ -480,7 +533,8 @@ test("entries of a large group arrive in order, without those that the user may 
 
 test("watch is retried, and renewed after a reconnect with the last accepted lists", async () => {
   const [chat, stream] = await begin();
-  const watched = ({ said }) => said.filter(frame => frame.watch).map(frame => frame.watch.conversation_ids);
+  const watched = ({ said }: Stream) =>
+    said.filter(frame => frame.watch).map(frame => frame.watch!.conversation_ids);
   chat.watch({ conversation_ids: ["team"] });
   stream.welcome(0, 0);
   stream.receive({ error: { request_id: 1, code: 8, reason: "RATE_LIMITED", retry_delay_ms: 10 } });
@@ -495,9 +549,9 @@ test("watch is retried, and renewed after a reconnect with the last accepted lis
     break;
   }
   stream.drop();
-  await until(() => streams[1]?.said.length);
-  streams[1].welcome(0, 0);
-  assert.deepEqual(watched(streams[1]), [["team"]]);
+  const second = await opened(1);
+  second.welcome(0, 0);
+  assert.deepEqual(watched(second), [["team"]]);
   chat.close();
 });
 
@@ -522,11 +576,17 @@ test("upload returns the media of an attachment, or tells whether to retry", asy
   const file = new File(["12345"], "a.png", { type: "image/png" });
   const statuses = [200, 503, 403];
   answer = (name, request) => {
-    if (name === "CreateUpload") return [200, { url: "media:1", upload_url: "http://store/put", method: "PUT" }];
+    if (name === "CreateUpload")
+      return [200, { url: "media:1", upload_url: "http://store/put", method: "PUT" }];
     assert.equal(request, file);
-    return [statuses.shift()];
+    return [statuses.shift()!];
   };
-  assert.deepEqual(await chat.upload(file), { url: "media:1", name: "a.png", mime_type: "image/png", size_bytes: 5 });
+  assert.deepEqual(await chat.upload(file), {
+    url: "media:1",
+    name: "a.png",
+    mime_type: "image/png",
+    size_bytes: 5,
+  });
   await assert.rejects(chat.upload(file), { isTransient: true });
   await assert.rejects(chat.upload(file), { isTransient: false });
   chat.close();
@@ -542,12 +602,8 @@ test("replaced device does not reconnect", async () => {
 });
 
 test("client without a WebSocket is not created", () => {
-  delete globalThis.WebSocket;
-  try {
-    assert.throws(() => new Chat({ endpoints: ["http://a"], user: "alice" }), /needs Node\.js 22/);
-  } finally {
-    globalThis.WebSocket = Stream;
-  }
+  vi.stubGlobal("WebSocket", undefined);
+  assert.throws(create, /needs Node\.js 22/);
 });
 
 test("direct conversation id has both users in byte order", () => {

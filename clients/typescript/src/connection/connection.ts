@@ -1,0 +1,472 @@
+import type * as contract from "../contract.ts";
+import { closedError, retryMs, type CarillonError } from "../errors.ts";
+import { randomId } from "../ids.ts";
+import { pause, type Timer } from "../tasks.ts";
+import type { ConnectionEvent, ConnectionOptions, SendOptions } from "./api.ts";
+import { Endpoints } from "./endpoints.ts";
+import { HELD_MAX, ReorderBuffer } from "./reorder.ts";
+import { Sends } from "./sends.ts";
+import { errorOf, openStream, type Stream, type StreamEnd } from "./stream.ts";
+import { withoutReply, type Reply } from "./wire.ts";
+
+/** The name and version of this client. node/gateway/src/web/mod.rs checks the version. */
+const LIBRARY = "carillon-js/0.3.0";
+/** If a stream lasted this long, the client reconnects without a delay. */
+const STABLE_MS = 5_000;
+/** The shortest interval between two cursor acknowledgements. */
+const CURSOR_ACK_MS = 1_000;
+const PAGE_ENTRIES = 100;
+
+/** Whether two history generations differ. An empty one is not known, and differs from none. */
+const isOtherGeneration = (first?: string, second?: string) => Boolean(first && second && first !== second);
+
+/**
+ * A device of a user, connected to a cluster. It connects at once, and reconnects until `close`.
+ *
+ * - An acknowledged message is stored exactly once, also after retries. After `deadline_exceeded` it may be
+ *   stored; sending it again under the same id creates no duplicate.
+ * - Messages of one conversation are stored in the order in which they were sent. If several are in flight,
+ *   a busy cluster may delay one, which then comes after the others. Await each send if the order matters.
+ * - Every inbox entry after the cursor arrives once and in order, also after reconnects. Memory is bounded:
+ *   entries that the application does not read in time are fetched again later.
+ * - A restore from a backup can undo all this. The event `history_changed` then says to read again.
+ */
+export class Connection {
+  readonly #options: ConnectionOptions;
+  readonly #endpoints: Endpoints;
+  readonly #sends: Sends;
+  /** Set only while a stream is open and welcomed. */
+  #stream: Stream | undefined;
+  /** Closes the current stream, or ends the wait for the next one. */
+  #hangUp = () => {};
+  #requests = 0;
+  /** The history generation of all positions, and the last one that `saveCursor` got. Unset if not known. */
+  #generation: string | undefined;
+  #savedGeneration: string | undefined;
+  /** The generation of the positions that the application names. It follows once `history_changed` is processed. */
+  #seenGeneration: string | undefined;
+  /** Whether the application reads events. If not, `#seenGeneration` follows at once. */
+  #hasReader = false;
+  /** Wakes the reader of events. */
+  #wake = () => {};
+  /** Events without a number, by subject. A new event replaces an unread one about the same subject. */
+  readonly #events = new Map<string, ConnectionEvent>();
+  #updates = 0;
+  #inbox = new ReorderBuffer<contract.InboxEntry>();
+  /** The last processed inbox entry. Unset until the options or a welcome tell it. */
+  #cursor: number | undefined;
+  /** The last entry given to the application, which may still be processing it. */
+  #given: number | undefined;
+  /** The last entry that existed when the stream began. Unset once the reader has reached it. */
+  #catchUpTo: number | undefined;
+  #ackTimer: Timer;
+  readonly #groups = new Map<string, ReorderBuffer<contract.Message>>();
+  readonly #rooms = new Set<string>();
+  /** The lists of the last `watch`, and the last lists that a node has accepted. */
+  readonly #watch: { wanted?: contract.Watch; accepted?: contract.Watch; tried: number } = { tried: 0 };
+  /** The lists of unanswered `watch` frames, by request id. */
+  readonly #watching = new Map<number | undefined, contract.Watch>();
+
+  constructor(options: ConnectionOptions) {
+    const { endpoints = [globalThis.location?.origin], device = randomId(), cursor, stream = true } = options;
+    if (!globalThis.WebSocket) {
+      throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
+    }
+    if (!options.user || !endpoints.length) {
+      throw new TypeError("cannot create a Chat: set `user` and at least one endpoint");
+    }
+    // localStorage returns a string or null.
+    if (cursor != null && cursor !== "now") {
+      this.#cursor = Number(cursor);
+      const isValid = Number.isSafeInteger(this.#cursor) && this.#cursor >= 0;
+      if (!isValid) throw new TypeError('invalid `cursor`: pass a number or "now"');
+      this.#inbox = new ReorderBuffer(this.#cursor);
+    }
+    this.#options = { ...options, device };
+    this.#endpoints = new Endpoints(endpoints, this.#options);
+    this.#sends = new Sends((method, request) => this.call(method, request), options.sendTimeoutMs);
+    this.#generation = this.#savedGeneration = this.#seenGeneration = options.historyGeneration || undefined;
+    if (stream) this.#run();
+  }
+
+  /** Sends a message. Resolves once it is stored. */
+  send(conversation_id: string, content: contract.Content, options?: SendOptions) {
+    if (this.isClosed) return Promise.reject(this.#endpoints.endError);
+    let send = {
+      conversation_id,
+      client_message_id: randomId(),
+      first_attempt_ms: Date.now(),
+      content,
+      ...options,
+    };
+    if (isOtherGeneration(this.#seenGeneration, this.#generation)) send = withoutReply(send);
+    return this.#sends.add(++this.#requests, send);
+  }
+
+  /**
+   * Calls a method of carillon.v1.Chat, and retries transient errors. `generation` is the history generation
+   * of the request's `seq`, by default that of the processed events. If the cluster has another one, a change
+   * fails with `HISTORY_CHANGED`, and a message or draft loses `reply_to_seq`.
+   */
+  call<Method extends keyof contract.Calls>(
+    method: Method,
+    request: contract.Calls[Method]["request"] = {},
+    generation = this.#seenGeneration,
+  ): Promise<contract.Calls[Method]["response"]> {
+    return this.#endpoints.call(method, request as Reply, generation);
+  }
+
+  /**
+   * Names the conversations and users that are on the screen, instead of the previous ones, also for later
+   * streams. The response is the event `watch_ack`, or `error`, after which the previous lists still apply.
+   */
+  watch({ conversation_ids = [], user_ids = [] }: contract.Watch = {}) {
+    this.#watch.wanted = { conversation_ids: [...conversation_ids], user_ids: [...user_ids] };
+    this.#sendWatch();
+  }
+
+  /** Sends another frame on the stream, such as `{ ephemeral_event }`. Returns false if there is no stream. */
+  sendFrame(frame: contract.ClientFrame) {
+    this.#stream?.send({ request_id: ++this.#requests, ...frame });
+    return this.#stream !== undefined;
+  }
+
+  /** Disconnects permanently. Unacknowledged sends fail with `CLOSED`. */
+  close() {
+    this.#end(closedError());
+  }
+
+  /** True after `close`, and after the cluster has rejected the device permanently. */
+  get isClosed() {
+    return Boolean(this.#endpoints.endError);
+  }
+
+  /**
+   * Iterates over the events, for one reader. Asking for the next event marks the last one as processed.
+   * Ends after `close`. Throws if the cluster rejects the device permanently, for example with `REPLACED`.
+   */
+  [Symbol.asyncIterator](): AsyncIterator<ConnectionEvent, undefined> {
+    return { next: () => this.#next() };
+  }
+
+  async #next(): Promise<IteratorResult<ConnectionEvent, undefined>> {
+    this.#hasReader = true;
+    await this.#commitCursor();
+    for (;;) {
+      const value = this.#nextEvent();
+      if (value) return { value, done: false };
+      const { endError } = this.#endpoints;
+      if (endError?.reason === "CLOSED") return { value: undefined, done: true };
+      if (endError) throw endError;
+      await new Promise<void>(resolve => (this.#wake = resolve));
+    }
+  }
+
+  async #commitCursor() {
+    const cursor = this.#given;
+    if (cursor === undefined) return;
+    const inbox = this.#inbox;
+    const generation = (this.#seenGeneration = this.#generation);
+    this.#given = undefined;
+    await this.#options.saveCursor?.(cursor, generation);
+    this.#savedGeneration = generation;
+    // The history has changed meanwhile.
+    if (inbox !== this.#inbox) return;
+    this.#cursor = cursor;
+    this.#ackTimer ??= setTimeout(() => this.#ackCursor(), CURSOR_ACK_MS);
+  }
+
+  #ackCursor() {
+    clearTimeout(this.#ackTimer);
+    this.#ackTimer = undefined;
+    this.#stream?.send({ cursor_ack: { inbox_seq: this.#cursor } });
+  }
+
+  #nextEvent(): ConnectionEvent | undefined {
+    if (this.#catchUpTo !== undefined && this.#catchUpTo <= this.#inbox.position) {
+      this.#catchUpTo = undefined;
+      this.#queue({ type: "caught_up", data: {} });
+    }
+    for (const [key, event] of this.#events) {
+      this.#events.delete(key);
+      if (this.#generation !== this.#savedGeneration) this.#given = this.#cursor;
+      return event;
+    }
+    const entry = this.#inbox.next();
+    if (entry) {
+      this.#given = this.#inbox.position;
+      this.#fillGaps();
+      return { type: entry.state ? "state" : entry.contact ? "contact" : "message", data: entry };
+    }
+    for (const group of this.#groups.values()) {
+      const data = group.next();
+      if (data) return { type: "timeline_message", data };
+    }
+    this.#fillGaps();
+  }
+
+  /** Queues an event. It replaces an unread one of the same type and subject. */
+  #queue(event: ConnectionEvent, ...subject: unknown[]) {
+    const key = [event.type, ...subject].join();
+    this.#events.delete(key);
+    this.#events.set(key, event);
+    this.#wake();
+  }
+
+  #end(error: CarillonError) {
+    if (this.isClosed) return;
+    this.#ackCursor();
+    this.#endpoints.endError = error;
+    this.#hangUp();
+    for (const send of this.#sends.pending.values()) send.reject(error);
+    this.#wake();
+  }
+
+  /** Reads missing entries, if there are any. */
+  #fillGaps() {
+    if (!this.#stream) return;
+    const inbox = this.#inbox;
+    if (inbox.lacksNext) this.#fill(inbox, () => this.#readInbox(inbox));
+    for (const [id, group] of this.#groups) {
+      if (group.lacksNext) this.#fill(group, () => this.#readGroup(id, group));
+    }
+  }
+
+  async #fill(buffer: ReorderBuffer<unknown>, readPage: () => Promise<void>) {
+    if (buffer.isReading) return;
+    buffer.isReading = true;
+    // A change of the history replaces the inbox, and ends all reads.
+    const inbox = this.#inbox;
+    for (let tried = 0; buffer.lacksNext && !this.isClosed && inbox === this.#inbox; tried++) {
+      if (tried) await pause(retryMs(tried));
+      try {
+        await readPage();
+      } catch (error) {
+        if ((error as CarillonError).isTransient) continue;
+        if (buffer === this.#inbox) return this.#end(error as CarillonError);
+        // The user has left the group.
+        buffer.target = buffer.position;
+      }
+    }
+    buffer.isReading = false;
+    this.#wake();
+  }
+
+  async #readInbox(inbox: ReorderBuffer<contract.InboxEntry>) {
+    const after = inbox.position;
+    const request = { inbox_cursor: after, page_size: PAGE_ENTRIES, history_generation: this.#generation };
+    const { entries = [], inbox_cursor = 0, history_generation } = await this.call("Sync", request);
+    // If the page has another generation, the node will end the stream, and the next welcome decides.
+    if (inbox !== this.#inbox || isOtherGeneration(history_generation, this.#generation)) return;
+    this.#addInboxPage(after, entries, inbox_cursor);
+  }
+
+  /** Adds entries to the inbox, and reports the range before them that the device will never get. */
+  #addInboxPage(after: number, entries: contract.InboxEntry[], through: number) {
+    const items = entries.map((entry): [number, contract.InboxEntry] => [entry.inbox_seq!, entry]);
+    const expired = this.#inbox.addPage(after, items, through);
+    if (!expired) return;
+    const unread = this.#events.get("inbox_expired");
+    if (unread?.type === "inbox_expired") expired.after = unread.data.after;
+    this.#queue({ type: "inbox_expired", data: expired });
+  }
+
+  /** Asks for positions, because pages leave out the entries that report edits and deletions. */
+  async #readGroup(conversation_id: string, group: ReorderBuffer<contract.Message>) {
+    const after = group.position;
+    const length = Math.min(PAGE_ENTRIES, group.target - after);
+    const seqs = Array.from({ length }, (_, index) => after + 1 + index);
+    const page = await this.call("ListMessages", { conversation_id, seqs: { seqs } });
+    const { messages = [], first_seq = 1, last_seq = 0 } = page;
+    const through = page.next_page_token ? (messages.at(-1)?.seq ?? after) : Math.min(seqs.at(-1)!, last_seq);
+    const found = new Map(messages.map(message => [message.seq, message]));
+    group.addPage(
+      after,
+      seqs
+        .filter(seq => first_seq <= seq && seq <= through)
+        .map(seq => [seq, found.get(seq) ?? group.held.get(seq)]),
+      Math.max(through, first_seq - 1),
+    );
+  }
+
+  /** Keeps a stream open until the final end. */
+  async #run() {
+    const { urls } = this.#endpoints;
+    for (let failed = 0; !this.isClosed;) {
+      const began = Date.now();
+      const endpoint = urls[this.#endpoints.index % urls.length]!;
+      const { error, waitMs = 0 } = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
+      if (this.isClosed) return;
+      if (error.code === "unauthenticated" || error.reason === "CREDENTIAL_INVALID")
+        this.#options.onTokenRejected?.();
+      if (!error.isTransient) return this.#end(error);
+      this.#queue({ type: "disconnected", data: error });
+      this.#endpoints.index++;
+      failed = Date.now() - began > STABLE_MS ? 0 : failed + 1;
+      // Try each endpoint once before a delay.
+      const isRoundOver = failed > 0 && failed % urls.length === 0;
+      const delayMs = isRoundOver ? retryMs(failed / urls.length, error) : Math.random() * 50;
+      const waiting = new AbortController();
+      this.#hangUp = () => waiting.abort();
+      await pause(Math.max(waitMs, delayMs), waiting.signal);
+    }
+  }
+
+  /** Runs one stream until it ends. */
+  async #runStream(endpoint: string) {
+    const { user, device, platform = "web", app = "" } = this.#options;
+    const token = await this.#endpoints.token();
+    if (this.isClosed) throw closedError();
+    return new Promise<StreamEnd>(resolve => {
+      const stream = openStream(endpoint, token, {
+        hello: () => ({
+          user_id: user,
+          device_id: device,
+          platform,
+          client: `${app} ${LIBRARY}`.trim(),
+          inbox_cursor: this.#cursor,
+          history_generation: this.#generation,
+        }),
+        unacknowledgedBytes: () => Math.max(0, ...this.#sends.inFlight.map(send => send.bytes)),
+        onFrame: frame => {
+          if (frame.welcome) this.#onWelcome(frame.welcome, stream, endpoint);
+          else this.#onFrame(frame);
+          this.#fillGaps();
+          this.#wake();
+        },
+        onEnd: end => {
+          this.#stream = undefined;
+          this.#sends.stop();
+          resolve(end);
+        },
+      });
+      this.#hangUp = stream.close;
+    });
+  }
+
+  #onWelcome(welcome: contract.Welcome, stream: Stream, endpoint: string) {
+    const { inbox_head: head = 0, history_generation, session_id, features = [], server_time_ms } = welcome;
+    this.#stream = stream;
+    if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
+    this.#generation = history_generation || this.#generation;
+    if (!this.#hasReader || !this.#seenGeneration) this.#seenGeneration = this.#generation;
+    if (this.#cursor === undefined) {
+      this.#cursor = this.#options.cursor === "now" ? head : (welcome.inbox_cursor ?? 0);
+      this.#inbox = new ReorderBuffer(this.#cursor);
+    }
+    if (head - this.#inbox.position > (this.#options.catchUpEntriesMax ?? Infinity)) {
+      this.#addInboxPage(this.#inbox.position, [], head);
+      this.#cursor = head;
+    }
+    this.#inbox.exists(head);
+    this.#catchUpTo = head;
+    this.#rooms.clear();
+    this.#watching.clear();
+    this.#sendWatch();
+    const clockOffsetMs = server_time_ms ? server_time_ms - Date.now() : 0;
+    const position = { inbox_cursor: this.#cursor, history_generation };
+    const data = { endpoint, session_id, features, clock_offset_ms: clockOffsetMs, ...position };
+    this.#queue({ type: "connected", data });
+    this.#sends.start({ stream, inFlightMax: welcome.limits!.sends_in_flight_max!, clockOffsetMs });
+  }
+
+  /** Drops the positions and the unread events of the old history. Watches stay, and sends without replies. */
+  #startOver({ history_generation, inbox_cursor = 0 }: contract.Welcome) {
+    for (const send of this.#sends.pending.values()) send.message = withoutReply(send.message);
+    this.#inbox = new ReorderBuffer(inbox_cursor);
+    this.#cursor = inbox_cursor;
+    this.#given = undefined;
+    this.#groups.clear();
+    this.#events.clear();
+    this.#queue({ type: "history_changed", data: { history_generation, inbox_cursor } });
+  }
+
+  /** Handles a frame after the welcome. Unknown kinds belong to newer versions, and are ignored. */
+  #onFrame(frame: contract.ServerFrame) {
+    const { inbox_entry, send_ack, presence } = frame;
+    if (inbox_entry) this.#inbox.add(inbox_entry.inbox_seq!, inbox_entry);
+    else if (send_ack) this.#sends.pending.get(send_ack.request_id!)?.resolve(send_ack);
+    else if (presence) this.#queue({ type: "presence", data: presence }, presence.user_id);
+    else if (frame.resync) this.#inbox.exists(frame.resync.to_inbox_seq);
+    else if (frame.heartbeat_ack) this.#inbox.exists(frame.heartbeat_ack.inbox_head);
+    else if (frame.error) this.#onError(frame.error);
+    else if (frame.watch_ack) this.#onWatchAck(frame.watch_ack);
+    else if (frame.timeline_head) this.#onTimelineHead(frame.timeline_head);
+    else if (frame.timeline_message) this.#onTimelineMessage(frame.timeline_message);
+    else if (frame.room_messages_skipped) this.#onSkipped(frame.room_messages_skipped);
+    else if (frame.messages_updated) this.#onUpdate(frame.messages_updated);
+    else if (frame.ephemeral_event) this.#onEphemeralEvent(frame.ephemeral_event);
+  }
+
+  #onError(data: contract.RequestError) {
+    const error = errorOf(data);
+    const send = this.#sends.pending.get(data.request_id!);
+    if (send) return this.#sends.onRejected(send, error);
+    const watch = this.#watch;
+    const lists = this.#watching.get(data.request_id);
+    this.#watching.delete(data.request_id);
+    if (lists && error.isTransient) {
+      const retry = () => lists === watch.wanted && this.#sendWatch();
+      if (lists === watch.wanted) setTimeout(retry, retryMs(watch.tried++, error));
+      return;
+    }
+    if (lists && lists === watch.wanted) watch.wanted = watch.accepted;
+    this.#queue({ type: "error", data }, data.request_id);
+  }
+
+  #sendWatch() {
+    const { wanted } = this.#watch;
+    if (wanted && this.sendFrame({ watch: wanted })) this.#watching.set(this.#requests, wanted);
+  }
+
+  #onWatchAck(data: contract.WatchAck) {
+    const accepted = this.#watching.get(data.request_id);
+    this.#watching.delete(data.request_id);
+    if (accepted) {
+      Object.assign(this.#watch, { accepted, tried: 0 });
+      for (const { kind, conversation_id } of data.conversations ?? []) {
+        if (kind === "CONVERSATION_KIND_ROOM") this.#rooms.add(conversation_id!);
+      }
+    }
+    this.#queue({ type: "watch_ack", data });
+  }
+
+  #onTimelineHead(data: contract.TimelineHead) {
+    const { conversation_id: id = "", last_seq } = data;
+    const group = this.#groups.get(id);
+    if (group) return group.exists(last_seq);
+    if (!this.#rooms.has(id)) this.#groups.set(id, new ReorderBuffer(last_seq));
+    this.#queue({ type: "timeline_head", data }, id);
+  }
+
+  /** Orders the messages of a large group. Emits those of a room as they arrive, unless too many are unread. */
+  #onTimelineMessage(data: contract.Message) {
+    const { conversation_id = "", seq = 0 } = data;
+    const group = this.#groups.get(conversation_id);
+    if (group) group.add(seq, data);
+    else if (this.#events.size < HELD_MAX)
+      this.#queue({ type: "timeline_message", data }, conversation_id, seq);
+    else this.#onSkipped({ conversation_id });
+  }
+
+  #onSkipped({ conversation_id, skipped_count = 1 }: contract.RoomMessagesSkipped) {
+    const type = "room_messages_skipped";
+    const unread = this.#events.get(`${type},${conversation_id}`);
+    if (unread?.type === type) skipped_count += unread.data.skipped_count!;
+    this.#queue({ type, data: { conversation_id, skipped_count } }, conversation_id);
+  }
+
+  /** Emits changes as they arrive. If too many are unread, it only tells that some were missed, as a node does. */
+  #onUpdate(data: contract.MessagesUpdated) {
+    const type = "messages_updated";
+    const { conversation_id, revision } = data;
+    if (this.#events.size < HELD_MAX) this.#queue({ type, data }, conversation_id, this.#updates++);
+    else
+      this.#queue({ type, data: { conversation_id, after_revision: revision, revision } }, conversation_id);
+  }
+
+  #onEphemeralEvent(data: contract.EphemeralEvent) {
+    if (this.#options.onEphemeralEvent) this.#options.onEphemeralEvent(data);
+    else if (!this.#events.size) this.#queue({ type: "ephemeral_event", data });
+  }
+}

@@ -1,0 +1,151 @@
+import { CarillonError, retryMs, transientError } from "../errors.ts";
+import { pause, type Timer } from "../tasks.ts";
+import type { ConnectionOptions } from "./api.ts";
+import { ATTEMPT_MS, sizeOf, toJson, uploadMs, urlOf, withoutReply, type Reply } from "./wire.ts";
+
+/** Each part of a response restarts the timeout of an attempt, for at most this long. */
+const TRANSFER_MS_MAX = 300_000;
+/** The calls that change something at a `seq`. */
+const CHANGES_AT_SEQ = /^((Edit|Delete|Pin|Unpin)Message|(Add|Delete)Reaction|HideMessages|MarkRead)$/;
+/** The characters that a WebSocket protocol, and so a token, may have. */
+const TOKEN = /^[\w.~+-]+$/;
+
+/** The body of a failed call in the Connect protocol. */
+interface ErrorBody {
+  code?: string;
+  message?: string;
+  details?: { type: string; debug?: ErrorDetail }[];
+}
+type ErrorDetail = { reason?: string; metadata?: Record<string, string>; retry_delay?: string };
+
+/** Reads the JSON of a response, and reports each part of it. In React Native a response has no stream. */
+async function readJson(response: Response, onProgress: () => void): Promise<object> {
+  const reader = response.body?.getReader?.();
+  if (!reader) return response.json();
+  for (let json = "", decoder = new TextDecoder(); ;) {
+    onProgress();
+    const { value, done } = await reader.read();
+    json += decoder.decode(value, { stream: !done });
+    if (done) return JSON.parse(json);
+  }
+}
+
+/** The endpoints of a cluster. Makes each call at one of them, and tries the others after transient errors. */
+export class Endpoints {
+  readonly urls: string[];
+  /** The endpoint in use, modulo their number. */
+  index = 0;
+  /** Why the connection has ended permanently. Calls then make only one attempt. */
+  endError: CarillonError | undefined;
+  readonly #options: ConnectionOptions;
+  /** Whether a call has timed out. The next ones then give one node all their time, which a slow network needs. */
+  #isSlow = false;
+
+  constructor(urls: string[], options: ConnectionOptions) {
+    this.urls = urls;
+    this.#options = options;
+  }
+
+  async call(method: string, request: Reply, generation?: string): Promise<object> {
+    const isChange = CHANGES_AT_SEQ.test(method);
+    const isReply = (request.draft ?? request.content)?.reply_to_seq;
+    const headers =
+      generation && (isChange || isReply) ? { "carillon-history-generation": generation } : undefined;
+    const { callTimeoutMs = 10_000, stream = true } = this.#options;
+    const { urls, index: first } = this;
+    const attemptMs = this.#isSlow ? callTimeoutMs : ATTEMPT_MS;
+    const extraMs = uploadMs(sizeOf(request));
+    let deadline = Date.now() + callTimeoutMs;
+    for (let tried = 1; ; tried++) {
+      if (tried > 1 && this.endError) throw this.endError;
+      const endpoint = urls[(first + tried - 1) % urls.length]!;
+      const began = Date.now();
+      // A late timer may have passed the deadline, and nodes reject a negative timeout.
+      const timeoutMs = Math.max(1, Math.min(attemptMs, deadline - began));
+      try {
+        const response = await this.#attempt(endpoint, method, request, timeoutMs + extraMs, headers);
+        if (Date.now() - began < ATTEMPT_MS) this.#isSlow = false;
+        return response;
+      } catch (error) {
+        if (!(error instanceof CarillonError)) throw error;
+        if (headers && !isChange && error.reason === "HISTORY_CHANGED")
+          return this.call(method, withoutReply(request));
+        if (!error.isTransient) throw error;
+        // The upload does not use up the time of later attempts.
+        deadline += Math.min(extraMs, Math.max(0, Date.now() - began - timeoutMs));
+        // Without a stream, only calls find a node that responds.
+        if (!stream) this.index = first + tried;
+        // The other nodes are tried at once, a second round after a delay.
+        const waitMs = tried % urls.length === 0 ? retryMs(tried / urls.length - 1, error) : 0;
+        if (Date.now() + waitMs >= deadline) {
+          this.#isSlow = error.code === "deadline_exceeded";
+          throw error;
+        }
+        await pause(waitMs);
+      }
+    }
+  }
+
+  async #attempt(endpoint: string, method: string, request: object, timeoutMs: number, headers?: object) {
+    const token = await this.token();
+    const json = toJson(request);
+    const attempt = new AbortController();
+    const endMax = Date.now() + TRANSFER_MS_MAX;
+    let response: Response | undefined, body: ErrorBody, timer: Timer;
+    const abortAfter = (ms: number) => {
+      clearTimeout(timer);
+      timer = setTimeout(() => attempt.abort(), Math.min(ms, endMax - Date.now()));
+    };
+    try {
+      abortAfter(timeoutMs);
+      response = await fetch(urlOf(endpoint, method), {
+        method: "POST",
+        headers: {
+          "content-type": "application/json",
+          "connect-timeout-ms": String(Math.ceil(timeoutMs)),
+          // After another user has signed in, `token` may return theirs. With the name, the node rejects it.
+          "carillon-user": this.#options.user,
+          ...(token && { authorization: `Bearer ${token}` }),
+          ...headers,
+        },
+        body: json,
+        signal: attempt.signal,
+      });
+      body = await readJson(response, () => abortAfter(Math.max(timeoutMs, ATTEMPT_MS)));
+    } catch (error) {
+      // No response, or one of a proxy.
+      const code = attempt.signal.aborted ? "deadline_exceeded" : "unavailable";
+      const why = attempt.signal.aborted ? "timed out" : (response?.status ?? (error as Error).message);
+      throw transientError(code, `${method} at ${endpoint}: ${why}`);
+    } finally {
+      clearTimeout(timer);
+    }
+    if (response.ok) return body;
+    const { code = "unknown", message, details } = body;
+    // An error without details comes from a proxy.
+    if (!details?.length) throw transientError(code, message);
+    if (code === "unauthenticated") this.#options.onTokenRejected?.();
+    const find = (type: string) => details.find(detail => detail.type === `google.rpc.${type}`)?.debug;
+    const { reason, metadata } = find("ErrorInfo") ?? {};
+    // In seconds, such as "1.5s".
+    const delay = find("RetryInfo")?.retry_delay;
+    throw new CarillonError(code, message, reason, metadata, delay ? parseFloat(delay) * 1_000 : undefined);
+  }
+
+  /** Returns the user's token, if the options have one. Throws a transient error if it is late or invalid. */
+  async token() {
+    if (!this.#options.token) return;
+    let timer: Timer, why: string | undefined;
+    const late = new Promise(resolve => (timer = setTimeout(resolve, ATTEMPT_MS)));
+    // Called in a promise, so that synchronous exceptions are caught, too.
+    const asked = Promise.resolve()
+      .then(this.#options.token)
+      .catch(error => void (why = error?.message));
+    const token = String((await Promise.race([asked, late])) ?? "").trim();
+    clearTimeout(timer);
+    if (TOKEN.test(token)) return token;
+    if (token) this.#options.onTokenRejected?.();
+    why ??= token ? "it returned an invalid token" : "it returned nothing in time";
+    throw transientError("unavailable", `cannot get a token from \`token()\`: ${why}`);
+  }
+}

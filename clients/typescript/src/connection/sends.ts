@@ -1,0 +1,120 @@
+import type { SendMessageRequest, SendMessageResponse } from "../contract.ts";
+import { closedError, retryMs, transientError, type CarillonError } from "../errors.ts";
+import type { Call, SendOptions } from "./api.ts";
+import type { Stream } from "./stream.ts";
+import { sizeOf } from "./wire.ts";
+
+/** A larger message is sent as a call, whose error names the exceeded limit. */
+const FRAME_BYTES_MAX = 128 << 10;
+
+interface Send {
+  message: SendMessageRequest;
+  bytes: number;
+  retriesErrors: boolean;
+  state: "queued" | "sent" | "delayed";
+  tried: number;
+  resolve(response: SendMessageResponse): void;
+  reject(error: unknown): void;
+}
+
+/** What a node's welcome means for sends. */
+interface Session {
+  stream: Stream;
+  inFlightMax: number;
+  clockOffsetMs: number;
+}
+
+/** The messages that no node has acknowledged yet. Each new stream sends them again, in their order. */
+export class Sends {
+  /** By request id. */
+  readonly pending = new Map<number, Send>();
+  readonly #call: Call;
+  readonly #timeoutMs: number;
+  #session: Session | undefined;
+
+  constructor(call: Call, timeoutMs = 30_000) {
+    this.#call = call;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  get inFlight() {
+    return [...this.pending.values()].filter(send => send.state === "sent");
+  }
+
+  add(requestId: number, { signal, retriesErrors = true, ...message }: SendOptions) {
+    return new Promise<SendMessageResponse>((resolve, reject) => {
+      const remove = () => {
+        clearTimeout(timer);
+        this.pending.delete(requestId);
+        this.#flush();
+      };
+      const send: Send = {
+        message,
+        bytes: sizeOf(message),
+        retriesErrors,
+        state: "queued",
+        tried: 0,
+        resolve: response => (resolve(response), remove()),
+        reject: error => (reject(error), remove()),
+      };
+      const onTimeout = () =>
+        send.reject(transientError("deadline_exceeded", "the message was not acknowledged in time"));
+      const timer = setTimeout(onTimeout, this.#timeoutMs);
+      signal?.addEventListener("abort", () => send.reject(closedError()));
+      this.pending.set(requestId, send);
+      this.#flush();
+    });
+  }
+
+  start(session: Session) {
+    this.#session = session;
+    this.#flush();
+  }
+
+  stop() {
+    this.#session = undefined;
+    for (const send of this.pending.values()) send.state = "queued";
+  }
+
+  /** Fails a send that the node has rejected, or retries it after a delay. */
+  onRejected(send: Send, error: CarillonError) {
+    if (!error.isTransient || !send.retriesErrors) return send.reject(error);
+    send.state = "delayed";
+    const retry = () => {
+      if (send.state === "delayed") send.state = "queued";
+      this.#flush();
+    };
+    setTimeout(retry, retryMs(send.tried++, error));
+    this.#flush();
+  }
+
+  /** Sends as many messages as the node's limit allows, in order. */
+  #flush() {
+    if (!this.#session) return;
+    const { stream, inFlightMax, clockOffsetMs } = this.#session;
+    let room = inFlightMax - this.inFlight.length;
+    // A delayed message delays the later ones of its conversation.
+    const delayed = new Set();
+    for (const [request_id, send] of this.pending) {
+      const { message, state } = send;
+      if (room <= 0) return;
+      if (state === "delayed") delayed.add(message.conversation_id);
+      if (state === "sent" || delayed.has(message.conversation_id)) continue;
+      room--;
+      send.state = "sent";
+      const request = { ...message, first_attempt_ms: message.first_attempt_ms! + clockOffsetMs };
+      if (send.bytes > FRAME_BYTES_MAX) this.#sendAsCall(send, request);
+      else stream.request({ request_id, send: request });
+    }
+  }
+
+  async #sendAsCall(send: Send, request: SendMessageRequest) {
+    try {
+      send.resolve(await this.#call("SendMessage", request));
+    } catch (error) {
+      if (!(error as CarillonError).isTransient) return send.reject(error);
+      send.state = "queued";
+      this.#flush();
+    }
+  }
+}

@@ -1,0 +1,111 @@
+import type { ClientFrame, Hello, RequestError, ServerFrame } from "../contract.ts";
+import { CarillonError, closedError, transientError } from "../errors.ts";
+import type { Timer } from "../tasks.ts";
+import { ATTEMPT_MS, toJson, uploadMs, urlOf } from "./wire.ts";
+
+/** If a node owes a response: the time until a heartbeat, and then until the client leaves the node. */
+const HEARTBEAT_AFTER_MS = 1_000;
+const GONE_AFTER_MS = 3_000;
+/** The reasons of a `disconnect` after which the client does not reconnect. */
+const FINAL_DISCONNECTS = ["REPLACED", "DEVICE_REMOVED", "PROTOCOL_ERROR"];
+/** The names of the gRPC codes, by number. */
+// prettier-ignore
+const CODES = ["ok", "canceled", "unknown", "invalid_argument", "deadline_exceeded", "not_found",
+  "already_exists", "permission_denied", "resource_exhausted", "failed_precondition", "aborted",
+  "out_of_range", "unimplemented", "internal", "unavailable", "data_loss", "unauthenticated"];
+
+/** The error in an `error` frame. */
+export const errorOf = ({ code = 0, reason, message, metadata, retry_delay_ms }: RequestError) =>
+  new CarillonError(CODES[code]!, message, reason, metadata, retry_delay_ms);
+
+/** Why a stream has ended, and the delay that the node asks for before a stream to any node. */
+export type StreamEnd = { error: CarillonError; waitMs?: number };
+
+interface StreamOwner {
+  hello(): Hello;
+  /** The size of the largest message that awaits its acknowledgement, or 0. */
+  unacknowledgedBytes(): number;
+  /** Gets the welcome and the later frames, except those that end the stream. */
+  onFrame(frame: ServerFrame): void;
+  onEnd(end: StreamEnd): void;
+}
+
+export type Stream = ReturnType<typeof openStream>;
+
+/** Opens one WebSocket to a node. It sends heartbeats, and ends if the node does not respond. */
+export function openStream(endpoint: string, token: string | undefined, owner: StreamOwner) {
+  const url = urlOf(endpoint, "Connect");
+  url.protocol = url.protocol.replace("http", "ws");
+  // A page cannot set headers for a WebSocket, so the token is a protocol.
+  const socket = new WebSocket(url, ["carillon.v1.json", ...(token ? [`bearer.${token}`] : [])]);
+  // One timer for the next heartbeat, or for the end of an unresponsive stream. Received frames restart it.
+  // A chain of timers would not work: browsers throttle those in background tabs.
+  let timer: Timer;
+  let heartbeatMs: number | undefined;
+  let lastError: CarillonError | undefined;
+  let sentAt = Date.now();
+  let awaitsResponse = false;
+  let hasEnded = false;
+
+  function send(frame: ClientFrame) {
+    if (socket.readyState !== WebSocket.OPEN) return;
+    sentAt = Date.now();
+    socket.send(toJson(frame));
+  }
+  function after(ms: number, action: () => void) {
+    clearTimeout(timer);
+    timer = setTimeout(action, ms);
+  }
+  function end(error: CarillonError, waitMs?: number) {
+    if (hasEnded) return;
+    hasEnded = true;
+    clearTimeout(timer);
+    socket.close();
+    owner.onEnd({ error, waitMs });
+  }
+  function sendHeartbeat() {
+    send({ heartbeat: {} });
+    awaitsResponse = true;
+    // The heartbeat waits behind the messages.
+    after(GONE_AFTER_MS + uploadMs(owner.unacknowledgedBytes()), onTimeout);
+  }
+  const onTimeout = () => end(transientError("unavailable", `${endpoint} does not respond`));
+  // The last frame before a close code from 4000 on is an `error` with the reason.
+  const onClose = ({ code = 1006, reason = "" } = {}) =>
+    end(
+      (code >= 4_000 && lastError) || transientError("unavailable", reason || `no connection to ${endpoint}`),
+    );
+
+  after(ATTEMPT_MS, onTimeout);
+  socket.onopen = () => send({ hello: owner.hello() });
+  socket.onclose = onClose;
+  // Node.js 22 emits only this if no server answers. Elsewhere a close event follows, which may have a reason.
+  socket.onerror = () => setTimeout(onClose, 10);
+  socket.onmessage = ({ data }) => {
+    if (hasEnded) return;
+    const frame: ServerFrame = JSON.parse(data);
+    if (frame.disconnect) {
+      const { reason = "", message, reconnect_after_ms } = frame.disconnect;
+      const retryDelayMs = FINAL_DISCONNECTS.includes(reason) ? undefined : 0;
+      return end(new CarillonError("unavailable", message, reason, {}, retryDelayMs), reconnect_after_ms);
+    }
+    if (frame.error && !frame.error.request_id) return void (lastError = errorOf(frame.error));
+    if (frame.welcome) heartbeatMs = frame.welcome.heartbeat_interval_ms;
+    if (heartbeatMs === undefined) return;
+    owner.onFrame(frame);
+    awaitsResponse = owner.unacknowledgedBytes() > 0;
+    // The node expects frames, too, however many it sends.
+    if (Date.now() - sentAt >= heartbeatMs) sendHeartbeat();
+    else after(awaitsResponse ? HEARTBEAT_AFTER_MS : heartbeatMs, sendHeartbeat);
+  };
+  return {
+    send,
+    /** Sends a frame to which the node must respond soon. */
+    request(frame: ClientFrame) {
+      send(frame);
+      if (!awaitsResponse) after(HEARTBEAT_AFTER_MS, sendHeartbeat);
+      awaitsResponse = true;
+    },
+    close: () => end(closedError()),
+  };
+}

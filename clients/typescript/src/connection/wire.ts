@@ -1,0 +1,31 @@
+// What calls and streams share: URLs, JSON and timeouts.
+import type { Content } from "../contract.ts";
+
+/** How long one node may take for a response or a welcome. Also the timeout of `token`. */
+export const ATTEMPT_MS = 3_000;
+/** The slowest uplink that a request must pass, 64 kbit/s, and the time that the largest frame needs on it. */
+const UPLINK_BYTES_PER_S = 8_000;
+const UPLOAD_MS_MAX = 16_000;
+
+/** The URL of a call. It keeps the path of the endpoint, which a proxy may need. */
+export const urlOf = (endpoint: string, method: string) =>
+  new URL("carillon.v1.Chat/" + method, String(endpoint).replace(/\/?$/, "/"));
+
+/** JSON, in which half of a surrogate pair is replaced by U+FFFD: nodes reject it. */
+export const toJson = (value: object) =>
+  JSON.stringify(value, (_, part) => (typeof part === "string" ? part.toWellFormed() : part));
+
+export const sizeOf = (value: object) => new TextEncoder().encode(toJson(value)).length;
+
+/** The time to add to the timeouts of a request of this size. A page cannot see a request leave the device. */
+export const uploadMs = (bytes: number) =>
+  Math.min(UPLOAD_MS_MAX, Math.floor(bytes / UPLINK_BYTES_PER_S) * 1_000);
+
+/** The parts of a request that can reply to a message. */
+export type Reply = { content?: Content; draft?: Content };
+
+/** A copy of a request whose content or draft replies to no message. */
+export function withoutReply<Request extends Reply>(request: Request): Request {
+  const part = request.draft ? "draft" : "content";
+  return { ...request, [part]: { ...request[part], reply_to_seq: undefined } };
+}

@@ -1,0 +1,47 @@
+/** The shortest and the longest delay before a retry. */
+const RETRY_MS = 100;
+const RETRY_MS_MAX = 5_000;
+
+/** The error of a call, of the connection, or of the SDK itself. */
+export class CarillonError extends Error {
+  override name = "CarillonError";
+  /** The gRPC code, such as `not_found`. */
+  readonly code: string;
+  /** The stable reason, such as `CONVERSATION_NOT_FOUND`. Empty if the network failed. */
+  readonly reason: string;
+  /** Details by name, such as the exceeded limit or the invalid id. */
+  readonly metadata: Record<string, string>;
+  /** How long to wait before a retry. Unset if a retry fails, too. */
+  readonly retryDelayMs: number | undefined;
+
+  constructor(
+    code: string,
+    message?: string,
+    reason = "",
+    metadata: Record<string, string> = {},
+    retryDelayMs?: number,
+  ) {
+    super(message || reason || code);
+    this.code = code;
+    this.reason = reason;
+    this.metadata = metadata;
+    this.retryDelayMs = retryDelayMs && Math.min(retryDelayMs, RETRY_MS_MAX);
+  }
+
+  /** Whether a retry can succeed. */
+  get isTransient() {
+    // After TOKEN_EXPIRED a retry has a new token.
+    return this.retryDelayMs !== undefined || this.reason === "TOKEN_EXPIRED";
+  }
+}
+
+export const closedError = () => new CarillonError("canceled", "the client was closed", "CLOSED");
+
+/** An error after which each request can be repeated at once. */
+export const transientError = (code: string, message?: string) => new CarillonError(code, message, "", {}, 0);
+
+/** The delay before a retry, with exponential backoff and jitter. It is at least the delay that `error` asks for. */
+export function retryMs(tried: number, error?: CarillonError) {
+  const backoffMs = Math.min(RETRY_MS_MAX, RETRY_MS * 2 ** tried) * (0.5 + Math.random() / 2);
+  return Math.max(backoffMs, error?.retryDelayMs ?? 0);
+}

@@ -1,0 +1,24 @@
+// The module that nodes serve at /carillon.js: the connection without a store. docs/web.md is its guide.
+import { Connection } from "./connection/connection.ts";
+import type { Content, Media } from "./contract.ts";
+import { CarillonError, transientError } from "./errors.ts";
+
+export { CarillonError, retryMs } from "./errors.ts";
+export { direct, randomId } from "./ids.ts";
+
+/** The content of a text message. */
+export const text = (body: string): Content => ({ text: body });
+
+export class Chat extends Connection {
+  /** Uploads a file. Resolves with the `media` of an attachment: `{ attachments: [{ image: { media } }] }`. */
+  async upload(file: Blob & { name?: string }): Promise<Media> {
+    const about = { mime_type: file.type || "application/octet-stream", size_bytes: file.size };
+    const { url, upload_url, method, headers } = await this.call("CreateUpload", about);
+    const { ok, status } = await fetch(upload_url!, { method, headers, body: file }).catch(error => {
+      throw transientError("unavailable", `cannot upload the file: ${error.message}`);
+    });
+    if (ok) return { url, name: file.name, ...about };
+    const why = `cannot upload the file: the store responds with status ${status}`;
+    throw status >= 500 ? transientError("unavailable", why) : new CarillonError("failed_precondition", why);
+  }
+}
