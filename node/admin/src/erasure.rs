@@ -18,9 +18,9 @@ use carillon_core::consent::RecordOwner;
 use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
-use carillon_proto::internal::{
-    self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery, ScheduledQuery,
-};
+use carillon_proto::internal::{self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery};
+use carillon_proto::v1::ListScheduledMessagesRequest;
+use carillon_routing::query::ClientRead;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -179,10 +179,12 @@ impl Erasure {
         let mut named: BTreeSet<MediaId> = pictures.collect();
         let mut after = String::new();
         loop {
-            let query = ScheduledQuery {
+            let query = ClientRead {
                 user_id: user.as_str().to_owned(),
-                after_client_message_id: after,
-                limit: PAGE_ENTRIES_MAX,
+                request: ListScheduledMessagesRequest {
+                    page_size: PAGE_ENTRIES_MAX,
+                    page_token: after,
+                },
             };
             let page = gateway.query(user.slot(), query, deadline).await?;
             let contents = page.messages.iter().filter_map(|one| one.content.as_ref());

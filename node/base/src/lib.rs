@@ -6,7 +6,7 @@
 //! Code map:
 //! - [`clock`]: the cluster time. [`leader_epoch`]: the order of a shard's leaders.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
-//!   [`overload`]: load shedding.
+//!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
@@ -35,6 +35,7 @@ pub mod memory;
 pub mod metrics;
 pub mod objects;
 pub mod overload;
+pub mod pages;
 pub mod security;
 mod shareable;
 pub mod stderr;

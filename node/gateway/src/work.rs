@@ -18,7 +18,8 @@ use std::time::Duration;
 use carillon_auth::caller::Caller;
 use carillon_core::UserId;
 use carillon_proto::methods::Method;
-use carillon_proto::{USER_METADATA_KEY, internal, v1};
+use carillon_proto::{USER_METADATA_KEY, v1};
+use carillon_routing::query::QueryWork;
 use carillon_services::search::text_of;
 use hashbrown::HashMap;
 use http::HeaderMap;
@@ -264,9 +265,9 @@ fn indexing_price(content: &[u8]) -> Duration {
     )
 }
 
-fn query_price(answer: &internal::Answer) -> Duration {
-    let records = usize::try_from(answer.records_read).unwrap_or(usize::MAX);
-    QUERY_PRICE + price(RECORD_PRICE, records) + price(ANSWER_KIB_PRICE, answer.encoded_len() >> 10)
+fn query_price(work: QueryWork) -> Duration {
+    let records = usize::try_from(work.records_read).unwrap_or(usize::MAX);
+    QUERY_PRICE + price(RECORD_PRICE, records) + price(ANSWER_KIB_PRICE, work.answer_bytes >> 10)
 }
 
 /// Adds work to the current call.
@@ -285,8 +286,8 @@ pub(super) fn prepay(price: Duration) -> Result<(), Failure> {
 }
 
 /// Adds a query and its answer to the current call.
-pub(super) fn add_query(answer: &internal::Answer) {
-    with_meter(|meter| meter.add(query_price(answer)));
+pub(super) fn add_query(work: QueryWork) {
+    with_meter(|meter| meter.add(query_price(work)));
 }
 
 /// Adds the remaining time of the current call: only time tells what a search in the index costs.
@@ -330,10 +331,10 @@ mod tests {
 
     #[test]
     fn small_answer_is_expensive_when_it_has_read_many_records() {
-        let answer = internal::Answer {
-            kind: None,
+        let work = QueryWork {
+            answer_bytes: 0,
             records_read: 77_000,
         };
-        assert!(query_price(&answer) > Duration::from_millis(50));
+        assert!(query_price(work) > Duration::from_millis(50));
     }
 }

@@ -151,7 +151,7 @@ pub trait DeliverSink: Send + Sync {
 pub enum Payload {
     /// An encoded core command.
     Command(Bytes),
-    /// An encoded `internal::Query`.
+    /// An encoded [`Query`](crate::query::Query).
     Query(Bytes),
     /// An encoded batch of deliveries (see `fanout` in `carillon-shard`).
     Deliver(Bytes),
@@ -174,7 +174,7 @@ impl Payload {
 pub enum Response {
     /// The reply to a command.
     Reply(Reply),
-    /// The answer to a query: an encoded `internal::Answer`.
+    /// The answer to a query: an encoded [`Answer`](crate::query::Answer).
     Answer(Bytes),
     /// The acknowledgement of a delivery batch.
     Delivered,
@@ -192,7 +192,7 @@ impl Response {
         }
     }
 
-    /// The answer to a query: an encoded `internal::Answer`.
+    /// The answer to a query: an encoded [`Answer`](crate::query::Answer).
     ///
     /// # Errors
     /// [`OperationError::Internal`] when it answers another kind of operation. That is a bug.

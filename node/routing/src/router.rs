@@ -34,7 +34,6 @@ use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
 use carillon_proto::internal;
 use parking_lot::Mutex;
-use prost::Message as _;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -45,7 +44,7 @@ use crate::operation::{
     AttemptError, AttemptResult, CommandResult, CommandSink, DeliverSink, MetaCommandResult,
     OperationError, Payload, RequestContext, Response, typed_meta_reply, typed_reply,
 };
-use crate::query::{QueryResult, TypedQuery, typed_answer};
+use crate::query::{QueryResult, QueryWork, TypedQuery, decode_answer};
 use crate::router::lane::{
     CompletedOperations, Lane, LaneState, Operation, OperationScope, RETRY_INTERVAL, Sink,
     acquire_share, expire_all, finish, retract, settle_one,
@@ -258,40 +257,26 @@ impl Router {
         query: Q,
         deadline: Instant,
     ) -> Result<QueryResult<Q>, OperationError> {
-        typed_answer::<Q>(self.query_untyped(slot, query, deadline).await?)
+        self.counted_query(slot, query, deadline, |_| {}).await
     }
 
-    /// Like [`Router::query`], but returns the whole answer, for [`typed_answer`].
-    pub async fn query_untyped<Q: TypedQuery>(
+    /// Like [`Router::query`], and passes the work that the shard reports to `count`.
+    pub async fn counted_query<Q: TypedQuery>(
         &self,
         slot: Slot,
         query: Q,
         deadline: Instant,
-    ) -> Result<internal::Answer, OperationError> {
-        let kind = Some(query.into_kind());
+        count: fn(QueryWork),
+    ) -> Result<QueryResult<Q>, OperationError> {
         let shard = self.shard_of(slot);
-        let scope = match Q::IS_ABOUT_SEVERAL {
-            true => self.several_slots(),
-            false => OperationScope::Slot(slot),
+        let scope = if Q::IS_ABOUT_SEVERAL {
+            self.several_slots()
+        } else {
+            OperationScope::Slot(slot)
         };
-        self.ask(shard, scope, internal::Query { kind }, deadline)
-            .await
-    }
-
-    async fn ask(
-        &self,
-        shard: ShardId,
-        scope: OperationScope,
-        query: internal::Query,
-        deadline: Instant,
-    ) -> Result<internal::Answer, OperationError> {
-        let payload = Payload::Query(query.encode_to_vec().into());
+        let payload = Payload::Query(query.encoded());
         let response = self.call(shard, scope, payload, deadline).await?;
-        internal::Answer::decode(response.into_answer()?).map_err(|error| {
-            OperationError::Internal(format!(
-                "cannot decode the answer of shard {shard}: {error}"
-            ))
-        })
+        decode_answer::<Q>(response.into_answer()?, count)
     }
 
     async fn call(

@@ -12,16 +12,15 @@ use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at
 use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::internal::{
-    self, Answer, OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery,
-    RewriteSegmentsAnswer, answer, query,
+    OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery, RewriteSegmentsAnswer,
 };
 use carillon_store::ShardReader;
 use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
-use crate::query::{answered, rejected};
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
+use carillon_routing::query::{Answer, AnswerKind, Query};
 use carillon_services::cold::{ColdError, ColdTier};
 
 /// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
@@ -40,12 +39,12 @@ pub async fn tiered_answer(
     reader: &ShardReader,
     lists: &Arc<ConversationListCache>,
     cold: Option<&Arc<ColdTier>>,
-    query: &Arc<internal::Query>,
+    query: &Arc<Query>,
 ) -> Result<Answer, AttemptError> {
     // These queries serve many conversations at once, so they leave out lost messages.
     let skips_lost = matches!(
-        query.kind,
-        Some(query::Kind::MessagesByRef(_) | query::Kind::MessagesBySender(_))
+        **query,
+        Query::MessagesByRef(_) | Query::MessagesBySender(_)
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let mut rounds = 0;
@@ -59,7 +58,7 @@ pub async fn tiered_answer(
         };
         let (mut answer, missing, had) = tokio::task::spawn_blocking(read).await.map_err(failed)?;
         let Some(first) = missing.first() else {
-            if let Some(answer::Kind::MessagesBySender(page)) = &mut answer.kind {
+            if let Ok(AnswerKind::MessagesBySender(page)) = &mut answer.result {
                 page.ranges_lost = ranges_lost;
             }
             return Ok(answer);
@@ -70,7 +69,7 @@ pub async fn tiered_answer(
             last: first.last,
         };
         let Some(cold) = cold else {
-            return Ok(rejected(rejection));
+            return Ok(Answer::rejected(rejection));
         };
         // Lost ranges do not fill a page, so a round that skips one does not count.
         let lost_before = ranges_lost;
@@ -84,10 +83,10 @@ pub async fn tiered_answer(
                 // It may only have been read ahead. If not, it is the first of a later round.
                 Err(_) if index > 0 => {}
                 Err(ColdError::Damaged { segment, .. }) => {
-                    return Ok(rejected(CommandError::SegmentLost { segment }));
+                    return Ok(Answer::rejected(CommandError::SegmentLost { segment }));
                 }
                 // The cold tier has logged the reason.
-                Err(_) => return Ok(rejected(rejection)),
+                Err(_) => return Ok(Answer::rejected(rejection)),
             }
         }
         rounds += usize::from(ranges_lost == lost_before);
@@ -123,10 +122,7 @@ async fn tombstones(
 
 impl Replica {
     /// Answers a query from the state of this replica and the cold tier.
-    pub(super) async fn tiered_answer(
-        &self,
-        query: &Arc<internal::Query>,
-    ) -> Result<Answer, AttemptError> {
+    pub(super) async fn tiered_answer(&self, query: &Arc<Query>) -> Result<Answer, AttemptError> {
         let cold = self.services.cold.as_ref();
         tiered_answer(&self.reader, &self.shared.lists, cold, query).await
     }
@@ -135,7 +131,7 @@ impl Replica {
     pub(super) async fn rehydrate(&self, query: &RehydrateQuery) -> Result<Answer, AttemptError> {
         let conversation = ConversationId::copied(&query.conversation_id).map_err(failed)?;
         let back =
-            |messages_lost| answered(answer::Kind::Rehydrate(RehydrateAnswer { messages_lost }));
+            |messages_lost| Answer::of(AnswerKind::Rehydrate(RehydrateAnswer { messages_lost }));
         let Some(range) = offloaded_range_at(&self.reader, &conversation, Seq(query.last_seq))
         else {
             return Ok(back(0));
@@ -148,14 +144,17 @@ impl Replica {
                     values.map(|values| (values.len() as u64, values))
                 }
                 Err(ColdError::Damaged { segment, .. }) => {
-                    return Ok(rejected(CommandError::SegmentLost { segment }));
+                    return Ok(Answer::rejected(CommandError::SegmentLost { segment }));
                 }
                 values => values.ok().map(|values| (0, values)),
             },
             None => None,
         };
         let Some((messages_lost, values)) = read else {
-            return Ok(rejected(CommandError::Offloaded { conversation, last }));
+            return Ok(Answer::rejected(CommandError::Offloaded {
+                conversation,
+                last,
+            }));
         };
         if query.dry_run {
             return Ok(back(messages_lost));
@@ -174,15 +173,15 @@ impl Replica {
     /// done.
     pub(super) fn request_compaction(
         &self,
-        query: &internal::Query,
+        query: &Query,
         request: u64,
     ) -> Result<Answer, AttemptError> {
-        if !crate::query::is_within(query, self.reader.slots()) {
+        if !query.is_within(self.reader.slots()) {
             return Err(AttemptError::Moved);
         }
         let cold = self.services.cold.as_ref();
         let damaged = cold.map_or(Some(0), |cold| cold.request_compaction(self.shard, request));
-        Ok(answered(answer::Kind::RewriteSegments(
+        Ok(Answer::of(AnswerKind::RewriteSegments(
             RewriteSegmentsAnswer {
                 done: damaged.is_some(),
                 damaged: damaged.unwrap_or(0),
@@ -202,11 +201,14 @@ impl Replica {
         let router = &self.services.router;
         let offloaded = cold.offload(&self.reader, &conversation, webhooks_enabled, router);
         match offloaded.await {
-            Ok(messages) => Ok(answered(answer::Kind::Offload(OffloadAnswer { messages }))),
+            Ok(messages) => Ok(Answer::of(AnswerKind::Offload(OffloadAnswer { messages }))),
             Err(error) => {
                 tracing::warn!(%conversation, error = %format!("{error:#}"), "cannot offload conversation to the cold tier");
                 let last = Seq(0);
-                Ok(rejected(CommandError::Offloaded { conversation, last }))
+                Ok(Answer::rejected(CommandError::Offloaded {
+                    conversation,
+                    last,
+                }))
             }
         }
     }

@@ -5,29 +5,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_proto::internal;
 use carillon_proto::v1::ConversationKind;
 use carillon_raft::ReadError;
-use prost::Message as _;
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::local::RequestSource;
 use carillon_routing::operation::{AttemptError, Response};
+use carillon_routing::query::{Answer, AnswerKind, Query};
 
 impl Replica {
     pub(super) async fn answer_query(self: Arc<Self>, query: Bytes, source: RequestSource) {
         let settled = self
             .execute_query(query)
             .await
-            .map(|answer| Response::Answer(answer.encode_to_vec().into()));
+            .map(|answer| Response::Answer(answer.into_bytes()));
         self.services.router.answer(self.shard, &source, settled);
     }
 
     /// Answers a query from a state that contains everything acknowledged before.
-    async fn linearizable_answer(
-        &self,
-        query: &Arc<internal::Query>,
-    ) -> Result<internal::Answer, AttemptError> {
+    async fn linearizable_answer(&self, query: &Arc<Query>) -> Result<Answer, AttemptError> {
         let confirmed = tokio::time::timeout(READ_INDEX_TIMEOUT, self.group.read_index()).await;
         let confirmed = confirmed.unwrap_or(Err(ReadError::Timeout));
         self.read_answer(query, confirmed).await
@@ -36,9 +32,9 @@ impl Replica {
     /// Answers a query, if it is `confirmed` that this replica leads.
     async fn read_answer(
         &self,
-        query: &Arc<internal::Query>,
+        query: &Arc<Query>,
         confirmed: Result<(), ReadError>,
-    ) -> Result<internal::Answer, AttemptError> {
+    ) -> Result<Answer, AttemptError> {
         if confirmed.is_err() {
             return Err(AttemptError::Retry(None));
         }
@@ -51,31 +47,30 @@ impl Replica {
             });
         }
         // If a split was done before the query was sent, this replica has applied it by now.
-        if !crate::query::is_within(query, self.reader.slots()) {
+        if !query.is_within(self.reader.slots()) {
             return Err(AttemptError::Moved);
         }
         self.tiered_answer(query).await
     }
 
-    async fn execute_query(&self, query: Bytes) -> Result<internal::Answer, AttemptError> {
-        let query = internal::Query::decode(query)
-            .map_err(|error| AttemptError::Failed(format!("cannot decode the query: {error}")))?;
-        if let Some(internal::query::Kind::Subscribe(subscribe)) = &query.kind {
+    async fn execute_query(&self, query: Bytes) -> Result<Answer, AttemptError> {
+        let query = Query::decode(query).map_err(AttemptError::Failed)?;
+        if let Query::Subscribe(subscribe) = &query {
             // Subscribe before reading, so that later changes are pushed.
             self.subscribers.update(subscribe);
         }
-        match &query.kind {
-            Some(internal::query::Kind::Rehydrate(query)) => return self.rehydrate(query).await,
-            Some(internal::query::Kind::Offload(query)) => return self.offload(query).await,
-            Some(internal::query::Kind::RewriteSegments(request)) => {
+        match &query {
+            Query::Rehydrate(query) => return self.rehydrate(query).await,
+            Query::Offload(query) => return self.offload(query).await,
+            Query::RewriteSegments(request) => {
                 return self.request_compaction(&query, request.request);
             }
-            Some(internal::query::Kind::Search(query)) => return self.search(query).await,
+            Query::Search(query) => return self.search(query).await,
             _ => {}
         }
         let query = Arc::new(query);
-        let mut answer = match &query.kind {
-            Some(internal::query::Kind::MessagesByRef(_)) => {
+        let mut answer = match &*query {
+            Query::MessagesByRef(_) => {
                 let confirmed = self.group.read_by_lease().await;
                 let answer = self.read_answer(&query, confirmed).await?;
                 // The messages exist somewhere: if one is missing, this replica lags, or the
@@ -86,24 +81,22 @@ impl Replica {
                     answer
                 }
             }
-            Some(internal::query::Kind::Users(users)) if users.is_brief => {
+            Query::Users(users) if users.is_brief => {
                 let confirmed = self.group.read_by_lease().await;
                 self.read_answer(&query, confirmed).await?
             }
             _ => self.linearizable_answer(&query).await?,
         };
-        if let Some(internal::answer::Kind::Devices(devices)) = &mut answer.kind {
+        if let Ok(AnswerKind::Devices(devices)) = &mut answer.result {
             self.add_online_state(devices);
         }
-        if let Some(internal::answer::Kind::Conversation(room)) = &mut answer.kind
+        if let Ok(AnswerKind::Conversation(room)) = &mut answer.result
             && let ConversationKind::Room | ConversationKind::Broadcast = room.kind()
         {
             room.participant_count = self.subscribers.participant_count(&room.conversation_id);
         }
-        if let (
-            Some(internal::query::Kind::Changes(query)),
-            Some(internal::answer::Kind::Changes(changes)),
-        ) = (&query.kind, &mut answer.kind)
+        if let (Query::Changes(query), Ok(AnswerKind::Changes(changes))) =
+            (&*query, &mut answer.result)
         {
             changes.watcher_count = self
                 .subscribers

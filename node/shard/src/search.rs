@@ -9,16 +9,14 @@ use std::sync::Arc;
 use carillon_core::read::{self, HiddenMessages, Membership};
 use carillon_core::{CommandError, ConversationId, Seq, Slot, UserId};
 use carillon_proto::internal::{
-    self, Answer, MessageRef, MessagesByRefQuery, SearchAnswer, SearchHit, SearchQuery, SearchRank,
-    answer, query,
+    MessageRef, MessagesByRefQuery, SearchAnswer, SearchHit, SearchQuery, SearchRank,
 };
 use carillon_proto::v1;
 use carillon_search::{Hit, Order, Page, Scope, SearchError};
 
-use crate::query::{answered, rejected};
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
-use carillon_routing::query::typed_answer;
+use carillon_routing::query::{Answer, AnswerKind, Query, QueryError};
 use carillon_services::search::{parse_query, text_of};
 
 /// Maximum length of a snippet, in characters.
@@ -36,7 +34,7 @@ impl Replica {
                 is_off: true,
                 ..SearchAnswer::default()
             };
-            return Ok(answered(answer::Kind::Search(off)));
+            return Ok(Answer::of(AnswerKind::Search(off)));
         };
         if !search.is_open() {
             return Err(AttemptError::Retry(None));
@@ -73,7 +71,7 @@ impl Replica {
         };
         let scope = match scope {
             Ok(scope) => scope,
-            Err(rejection) => return Ok(rejected(rejection)),
+            Err(rejection) => return Ok(Answer::rejected(rejection)),
         };
         let parsed = parse_query(&request.query, &request.periods).map_err(failed)?;
         let page = Page {
@@ -93,7 +91,7 @@ impl Replica {
         })?;
         let result = match search.search(place, parsed.clone(), scope, page).await {
             Ok(result) => result,
-            Err(SearchError::Cursor) => return Ok(rejected(CommandError::MessageNotFound)),
+            Err(SearchError::Cursor) => return Ok(Answer::rejected(CommandError::MessageNotFound)),
             Err(error) => return Err(failed(error)),
         };
         let last = result.hits.last().filter(|_| result.next.is_some());
@@ -104,7 +102,7 @@ impl Replica {
         let messages = match messages {
             Ok(messages) => messages,
             // The cold tier does not answer.
-            Err(rejection) => return Ok(rejected(rejection)),
+            Err(rejection) => return Ok(Answer::rejected(rejection)),
         };
         let hits = result.hits.iter().filter_map(|hit| {
             let message = messages.get(&(hit.conversation.as_str(), hit.seq))?;
@@ -124,7 +122,7 @@ impl Replica {
             })
         });
         let conversations = result.conversations.iter();
-        Ok(answered(answer::Kind::Search(SearchAnswer {
+        Ok(Answer::of(AnswerKind::Search(SearchAnswer {
             hits: hits.collect(),
             last,
             total: result.total,
@@ -178,22 +176,22 @@ impl Replica {
             conversation_id: hit.conversation.clone(),
             seq: hit.seq,
         });
-        let kind = query::Kind::MessagesByRef(MessagesByRefQuery {
+        let query = Query::MessagesByRef(MessagesByRefQuery {
             user_id: user.to_owned(),
             for_backend: user.is_empty(),
             previews: false,
             refs: refs.collect(),
         });
-        let query = Arc::new(internal::Query { kind: Some(kind) });
-        let answer = self.tiered_answer(&query).await?;
-        let answer = typed_answer::<MessagesByRefQuery>(answer).map_err(failed)?;
-        Ok(answer.map(|answer| {
-            let found = hits.iter().zip(answer.messages);
-            let found = found.filter(|(hit, message)| message.seq == hit.seq);
-            found
-                .map(|(hit, message)| ((hit.conversation.as_str(), hit.seq), message))
-                .collect()
-        }))
+        let answer = match self.tiered_answer(&Arc::new(query)).await?.result {
+            Ok(AnswerKind::MessagesByRef(answer)) => answer,
+            Err(QueryError::Rejected(rejection)) => return Ok(Err(rejection)),
+            _ => return Err(failed("the index has an invalid id")),
+        };
+        let found = hits.iter().zip(answer.messages);
+        let found = found.filter(|(hit, message)| message.seq == hit.seq);
+        Ok(Ok(found
+            .map(|(hit, message)| ((hit.conversation.as_str(), hit.seq), message))
+            .collect()))
     }
 }
 

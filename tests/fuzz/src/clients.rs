@@ -172,8 +172,8 @@ pub fn page_token(input: &[u8]) -> bool {
 
 pub fn page_token_seeds() -> Vec<Vec<u8>> {
     let seeds: [&[u8]; 5] = [
-        b"\x01\0\0\0\0\0\0\0\x07team",
-        b"\x02ann",
+        b"\x01\0\0\0\0\0\0\0\0\x07team",
+        b"\x05ann",
         b"\x0cteam\nthe team",
         b"\x0d\0\0\0\0\0\0\0\x07message_created/team/7",
         b"\x18\0\0\0\0\0\0\0\x07abcde",

@@ -9,12 +9,13 @@ use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
 use carillon_peer::{SnapshotInbox, read_header};
 use carillon_proto::internal::snapshot_chunk::Part;
-use carillon_proto::internal::{Query, SnapshotChunk, SnapshotFile, SnapshotHeader};
+use carillon_proto::internal::{SnapshotChunk, SnapshotFile, SnapshotHeader};
 use carillon_proto::json::CONTRACT;
 use carillon_raft::fuzzing::reencode;
 use carillon_raft::{AppliedRecord, RaftReplica, next_frame};
 use carillon_routing::frames::read_attempt_result;
 use carillon_routing::pushes::{Push, ReceivedPush};
+use carillon_routing::query::Query;
 use carillon_shard::fanout::batch::read_batch;
 use futures_util::stream;
 use prost::Message as _;
@@ -126,9 +127,14 @@ pub fn relay_seeds() -> Vec<Vec<u8>> {
         named("Deliveries", joined(&[one, one, b"x", one, b"y"])),
         named("Push", joined(&[b"\x08\x04team", number, b"ann"])),
     ];
-    let query = CONTRACT.get_message_by_name("carillon.internal.v1.Query");
-    let queries = samples(&query.expect("a message"));
-    seeds.extend(queries.iter().map(|query| named("Query", query)));
+    for (tag, kind) in Query::KINDS {
+        // A client's read has no message of its own; its seed is empty.
+        let message = CONTRACT.get_message_by_name(&format!("carillon.internal.v1.{kind}Query"));
+        let bodies = message.map_or_else(|| [Vec::new()].into(), |message| samples(&message));
+        for body in bodies {
+            seeds.push(named("Query", [&[*tag], &body[..]].concat()));
+        }
+    }
     seeds
 }
 

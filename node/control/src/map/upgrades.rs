@@ -13,7 +13,7 @@ use super::versions::{ClusterVersion, SupportedVersions};
 pub enum VersionedRequest<'a> {
     /// An encoded [`Command`](carillon_core::Command).
     Command(&'a [u8]),
-    /// An encoded `internal.Query`. Its first bytes are the number of the query's kind.
+    /// An encoded query. Its first byte is the tag of the query's kind.
     Query(&'a [u8]),
     /// A command of the meta group.
     Meta(&'a MetaCommand),

@@ -6,7 +6,7 @@ use std::pin::pin;
 
 use carillon_core::command::ChangeDeadLetter;
 use carillon_core::webhooks::{DeadLetterChange, EventId};
-use carillon_core::{SlotRange, UserId};
+use carillon_core::{SlotRange, TimestampMs, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1::{self, webhook_event::Event};
 use carillon_webhooks::events::{parse_id, set_generation};
@@ -14,10 +14,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
 use crate::backend::Call;
-use crate::unary::{DeadLettersPageToken, page_entries};
+use crate::unary::page_token::DEAD_LETTERS;
 use crate::{Reader, history};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX};
+use carillon_base::pages::page_entries;
 use carillon_base::security::denied;
 
 /// Maximum number of dead letters that one call deletes.
@@ -30,9 +31,9 @@ impl Call {
     ) -> Result<v1::ListDeadLettersResponse, Failure> {
         self.by.may_read_messages().map_err(|why| denied(&why))?;
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        let after = DeadLettersPageToken::parse(&request.page_token)?;
+        let after = DEAD_LETTERS.parse(&request.page_token)?;
         let (after_id, after_rejected_at_ms) = match after {
-            Some(after) => (after.event.to_string(), after.at_ms),
+            Some((rejected_at, event)) => (event.to_string(), rejected_at.0),
             None => Default::default(),
         };
         let ask = |slots: SlotRange| {
@@ -60,8 +61,8 @@ impl Call {
             }
             page.events.push(event);
         }
-        let last = page.events.last().filter(|_| more).and_then(page_token_of);
-        page.next_page_token = last.map_or_else(String::new, |last| last.token());
+        let last = page.events.last().filter(|_| more).and_then(key_of);
+        page.next_page_token = DEAD_LETTERS.after(last.as_ref());
         for event in page
             .events
             .iter_mut()
@@ -124,10 +125,9 @@ impl Call {
     }
 }
 
-fn page_token_of(letter: &v1::DeadLetter) -> Option<DeadLettersPageToken> {
+fn key_of(letter: &v1::DeadLetter) -> Option<(TimestampMs, EventId)> {
     let event = EventId::parse(&letter.event.as_ref()?.id)?;
-    let at_ms = letter.rejected_at_ms;
-    Some(DeadLettersPageToken { at_ms, event })
+    Some((TimestampMs(letter.rejected_at_ms), event))
 }
 
 /// Merges the shards' pages, oldest event first, and returns whether more events follow. The result
@@ -135,16 +135,16 @@ fn page_token_of(letter: &v1::DeadLetter) -> Option<DeadLettersPageToken> {
 fn merge(parts: Vec<internal::DeadLettersAnswer>, limit: usize) -> (Vec<v1::DeadLetter>, bool) {
     let cut = parts.iter().filter(|part| part.more);
     let complete_through = cut
-        .filter_map(|part| page_token_of(part.dead_letters.last()?))
+        .filter_map(|part| key_of(part.dead_letters.last()?))
         .min();
     let mut events: Vec<_> = parts
         .into_iter()
         .flat_map(|part| part.dead_letters)
         .collect();
-    events.sort_by_cached_key(page_token_of);
+    events.sort_by_cached_key(key_of);
     let total = events.len();
     if let Some(through) = &complete_through {
-        events.retain(|event| page_token_of(event).is_some_and(|token| token <= *through));
+        events.retain(|event| key_of(event).is_some_and(|key| key <= *through));
     }
     events.truncate(limit);
     let more = complete_through.is_some() || events.len() < total;

@@ -15,10 +15,10 @@ use prost::Message;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::backend::Call;
-use crate::unary::{invalid_page_token, page_entries};
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
+use carillon_base::pages::{invalid_page_token, page_entries};
 use carillon_base::security::denied;
 use carillon_services::search::check_name_query;
 

@@ -1,5 +1,5 @@
 //! Reactions, pins and read positions of members: `AddReaction`, `DeleteReaction`, `ListReactions`,
-//! `PinMessage`, `UnpinMessage`, `ListPins` and `ListReceipts`.
+//! `PinMessage`, `UnpinMessage` and `ListReceipts`.
 
 use carillon_core::annotations::{Annotation, Reaction};
 use carillon_core::command::AnnotateMessage;
@@ -9,30 +9,14 @@ use carillon_proto::v1;
 use carillon_proto::v1::annotation_change::Change;
 
 use crate::emoji::fully_qualified;
-use crate::unary::page_token::{PinsPageToken, UserList, UserPageToken};
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::PAGE_ENTRIES_DEFAULT;
+use carillon_base::pages::RECEIPTS;
 
 /// Parses a reaction. All calls use this function, so that they agree on the form of an emoji.
 fn reaction(text: &str) -> Result<Reaction, Failure> {
     Reaction::parse(fully_qualified(text))
         .map_err(|error| Failure::new(Reason::InvalidReaction, error.to_string()))
-}
-
-/// Nodes use the last user's id as page token. This function wraps it for clients.
-pub(super) fn wrap(list: UserList, token: &mut String) -> Result<(), Failure> {
-    if !token.is_empty() {
-        *token = UserPageToken(UserId::copied(token)?).token(list);
-    }
-    Ok(())
-}
-
-pub(super) fn unwrap(list: UserList, token: &mut String) -> Result<(), Failure> {
-    if let Some(after) = UserPageToken::parse(list, token)? {
-        *token = after.0.as_str().to_owned();
-    }
-    Ok(())
 }
 
 impl Call {
@@ -143,48 +127,18 @@ impl Call {
         self,
         mut request: v1::ListReactionsRequest,
     ) -> Result<v1::ListReactionsResponse, Failure> {
-        let conversation = ConversationId::copied(&request.conversation_id)?;
+        // An invalid id is reported before an invalid reaction.
+        ConversationId::copied(&request.conversation_id)?;
         request.reaction = reaction(&request.reaction)?.as_str().to_owned();
-        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        unwrap(UserList::ReactionUsers, &mut request.page_token)?;
-        let query = internal::ReactionsQuery {
-            user_id: self.user_id(),
-            request: Some(request),
-        };
-        let mut page = self.query(conversation.slot(), query).await?;
-        wrap(UserList::ReactionUsers, &mut page.next_page_token)?;
-        Ok(page)
-    }
-
-    pub(super) async fn list_pins(
-        self,
-        request: v1::ListPinsRequest,
-    ) -> Result<v1::ListPinsResponse, Failure> {
-        let conversation = ConversationId::copied(&request.conversation_id)?;
-        let last = PinsPageToken::parse(&request.page_token)?;
-        let query = internal::PinsQuery {
-            user_id: self.user_id(),
-            conversation_id: request.conversation_id,
-            before_seq: last.map_or(0, |last| last.0.0),
-            limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
-        };
-        let answer = self.query(conversation.slot(), query).await?;
-        let last = answer.pins.last().and_then(|pin| pin.message.as_ref());
-        let next = last.filter(|_| answer.more);
-        Ok(v1::ListPinsResponse {
-            next_page_token: next
-                .map_or_else(String::new, |last| PinsPageToken(Seq(last.seq)).token()),
-            pins: answer.pins,
-        })
+        self.read(request).await
     }
 
     pub(super) async fn list_receipts(
         self,
-        mut request: v1::ListReceiptsRequest,
+        request: v1::ListReceiptsRequest,
     ) -> Result<v1::ListReceiptsResponse, Failure> {
         let conversation = ConversationId::copied(&request.conversation_id)?;
-        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        unwrap(UserList::Receipts, &mut request.page_token)?;
+        RECEIPTS.parse(&request.page_token)?;
         let blockers = internal::BlockersQuery {
             user_id: self.user_id(),
         };
@@ -194,7 +148,6 @@ impl Call {
             request: Some(request),
         };
         let mut page = self.query(conversation.slot(), query).await?;
-        wrap(UserList::Receipts, &mut page.next_page_token)?;
         if conversation.is_direct()
             && let Some(receipt) = page.receipts.first_mut()
         {

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use carillon_core::command::ChangeMessage;
 use carillon_core::reply::MessageChanged;
 use carillon_core::{ConversationId, Seq};
-use carillon_proto::internal;
 use carillon_proto::v1;
 
 use crate::content;
@@ -72,11 +71,6 @@ impl Call {
     ) -> Result<v1::ListEditsResponse, Failure> {
         let failpoint = carillon_log::failpoint::hit_io("gateway.list_edits");
         failpoint.map_err(|error| Failure::internal(error.to_string()))?;
-        let id = ConversationId::copied(&request.conversation_id)?;
-        let query = internal::EditsQuery {
-            user_id: self.user_id(),
-            request: Some(request),
-        };
-        self.query(id.slot(), query).await
+        self.read(request).await
     }
 }

@@ -12,15 +12,12 @@ use carillon_core::contacts::{
 };
 use carillon_core::records::BlockerRecord;
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::unary::annotations::{unwrap, wrap};
-use crate::unary::page_token::UserList;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 use carillon_base::convert::contact;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, text};
+use carillon_base::limits::text;
 
 impl Call {
     /// Changes the relation between the caller and another user. Returns the caller's contact, and
@@ -168,20 +165,12 @@ impl Call {
 
     pub(super) async fn list_contacts(
         self,
-        mut request: v1::ListContactsRequest,
+        request: v1::ListContactsRequest,
     ) -> Result<v1::ListContactsResponse, Failure> {
         if v1::ContactFilter::try_from(request.filter).is_err() {
             let message = format!("unknown contact filter {}", request.filter);
             return Err(Failure::new(Reason::InvalidFilter, message));
         }
-        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        unwrap(UserList::Contacts, &mut request.page_token)?;
-        let query = internal::ContactsQuery {
-            user_id: self.user_id(),
-            request: Some(request),
-        };
-        let mut page = self.query(self.user.slot(), query).await?;
-        wrap(UserList::Contacts, &mut page.next_page_token)?;
-        Ok(page)
+        self.read(request).await
     }
 }

@@ -3,14 +3,15 @@
 
 use carillon_base::error::Failure;
 use carillon_base::limits::PAGE_ENTRIES_DEFAULT;
+use carillon_base::pages::{invalid_page_token, page_entries};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::errors::Reason;
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
 use carillon_proto::v1::list_conversations_request::Which;
 
-use super::page_token::{ChangeToken, ConversationsPageToken};
-use super::{Call, page_entries};
+use super::Call;
+use super::page_token::{CHANGES, CONVERSATIONS, ChangeToken, ConversationPosition};
 use crate::now_ms;
 use crate::resolve::ResolvedMessages;
 use crate::work::{self, ROW_PRICE};
@@ -20,11 +21,14 @@ impl Call {
         self,
         request: v1::ListConversationsRequest,
     ) -> Result<v1::ListConversationsResponse, Failure> {
-        let after = ConversationsPageToken::parse(&request.page_token)?;
+        let after = CONVERSATIONS.parse(&request.page_token)?;
         let (filter, earlier) = match request.which {
             None => (0, None),
             Some(Which::Filter(filter)) => (check_filter(filter)?, None),
-            Some(Which::ChangedAfter(token)) => (0, Some(ChangeToken::parse(&token)?)),
+            Some(Which::ChangedAfter(token)) => {
+                let earlier = CHANGES.parse(&token)?.ok_or_else(invalid_page_token)?;
+                (0, Some(earlier))
+            }
         };
         let query = internal::ConversationListQuery {
             user_id: self.user_id(),
@@ -70,7 +74,7 @@ impl Call {
             next_page_token,
             unread_total: list.unread_total,
             badge: list.badge,
-            change_token: token.token(),
+            change_token: CHANGES.after(Some(&token)),
             inbox_head: token.inbox_head,
             history_generation,
         })
@@ -196,12 +200,11 @@ fn page_token_after(row: &internal::ConversationRow) -> Result<String, Failure> 
             "the conversation list contains an invalid id: {error}"
         ))
     })?;
-    Ok(ConversationsPageToken {
+    Ok(CONVERSATIONS.after(Some(&ConversationPosition {
         pinned: row.state.as_ref().is_some_and(|state| state.pinned),
         last_at_ms: row.last_at_ms,
         conversation,
-    }
-    .token())
+    })))
 }
 
 fn check_filter(filter: i32) -> Result<i32, Failure> {

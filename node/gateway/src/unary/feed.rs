@@ -11,10 +11,11 @@ use carillon_proto::v1;
 use prost::Message as _;
 
 use crate::resolve::ResolvedMessages;
-use crate::unary::page_token::FeedPageToken;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
+use crate::unary::page_token::{FEED, FeedPosition};
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
+use carillon_base::pages::page_entries;
 
 /// Maximum number of inbox pages that are read for one feed page. Most entries may be system
 /// messages.
@@ -43,7 +44,7 @@ impl Call {
         request: v1::ListFeedRequest,
     ) -> Result<v1::ListFeedResponse, Failure> {
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        let before = FeedPageToken::parse(&request.page_token)?.unwrap_or(FeedPageToken {
+        let before = FEED.parse(&request.page_token)?.unwrap_or(FeedPosition {
             message_id: 0,
             inbox_seq: if request.with_inbox { u64::MAX } else { 0 },
         });
@@ -53,7 +54,7 @@ impl Call {
         )?;
         let (messages, next) = page(before, groups, inbox, limit as usize);
         Ok(v1::ListFeedResponse {
-            next_page_token: next.map_or_else(String::new, FeedPageToken::token),
+            next_page_token: FEED.after(next.as_ref()),
             messages: messages.into_iter().filter_map(|one| one.message).collect(),
         })
     }
@@ -163,11 +164,11 @@ impl Call {
 /// Merges the newest messages of both sources. Returns the position of the next page, or `None` at
 /// the end.
 fn page(
-    mut before: FeedPageToken,
+    mut before: FeedPosition,
     groups: Groups,
     inbox: Inbox,
     limit: usize,
-) -> (Vec<FeedMessage>, Option<FeedPageToken>) {
+) -> (Vec<FeedMessage>, Option<FeedPosition>) {
     let (mut messages, mut bytes) = (Vec::new(), 0);
     let mut in_groups = groups.messages.into_iter().peekable();
     let mut in_inbox = inbox.messages.into_iter().peekable();
@@ -278,7 +279,7 @@ mod tests {
     /// of `read` messages.
     fn pages(groups: &[u64], inbox: &[u64], limit: usize, read: usize) -> Vec<u64> {
         let (mut shown, mut pages) = (Vec::new(), 0);
-        let mut before = FeedPageToken {
+        let mut before = FeedPosition {
             message_id: 0,
             inbox_seq: inbox.len() as u64 + 1,
         };

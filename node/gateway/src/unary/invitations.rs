@@ -1,34 +1,15 @@
-//! `ListInvitations`, `CreateInviteCode` and `DeleteInviteCode`, and the invitations that a block
-//! declines.
+//! `CreateInviteCode` and `DeleteInviteCode`, and the invitations that a block declines.
 
 use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX, text};
+use carillon_base::limits::{PAGE_ENTRIES_MAX, text};
 use carillon_core::command::{DeclineInvitation, SetInviteCode};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::{internal, v1};
 
 use crate::now_ms;
-use crate::unary::annotations::{unwrap, wrap};
-use crate::unary::page_token::UserList;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 
 impl Call {
-    pub(super) async fn list_invitations(
-        self,
-        mut request: v1::ListInvitationsRequest,
-    ) -> Result<v1::ListInvitationsResponse, Failure> {
-        let id = ConversationId::copied(&request.conversation_id)?;
-        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        unwrap(UserList::Invitations, &mut request.page_token)?;
-        let query = internal::InvitationsQuery {
-            user_id: self.user_id(),
-            request: Some(request),
-        };
-        let mut page = self.query(id.slot(), query).await?;
-        wrap(UserList::Invitations, &mut page.next_page_token)?;
-        Ok(page)
-    }
-
     /// Declines the caller's invitations from one user, who sees an ordinary decline.
     pub(super) async fn decline_invitations_from(&self, inviter: &UserId) -> Result<(), Failure> {
         let mut query = internal::ConversationListQuery {

@@ -1,18 +1,14 @@
-//! `JoinConversation`, `ListJoinRequests` and `RejectJoinRequests`: users who join a group or ask
-//! to join it.
+//! `JoinConversation` and `RejectJoinRequests`: users who join a group or ask to join it.
 
 use carillon_core::ConversationId;
 use carillon_core::command::{JoinGroup, RejectJoinRequests};
-use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::unary::annotations::{unwrap, wrap};
+use crate::unary::Call;
 use crate::unary::members::{admit_members, named_users};
-use crate::unary::page_token::UserList;
-use crate::unary::{Call, page_entries};
 use carillon_base::convert::conversation;
 use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, text};
+use carillon_base::limits::text;
 
 impl Call {
     pub(super) async fn join_conversation(
@@ -50,21 +46,5 @@ impl Call {
                 .map(|user| user.as_str().to_owned())
                 .collect(),
         })
-    }
-
-    pub(super) async fn list_join_requests(
-        self,
-        mut request: v1::ListJoinRequestsRequest,
-    ) -> Result<v1::ListJoinRequestsResponse, Failure> {
-        let id = ConversationId::copied(&request.conversation_id)?;
-        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        unwrap(UserList::JoinRequests, &mut request.page_token)?;
-        let query = internal::JoinRequestsQuery {
-            user_id: self.user_id(),
-            request: Some(request),
-        };
-        let mut page = self.query(id.slot(), query).await?;
-        wrap(UserList::JoinRequests, &mut page.next_page_token)?;
-        Ok(page)
     }
 }

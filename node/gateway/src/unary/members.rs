@@ -1,18 +1,16 @@
-//! `AddMembers`, `RemoveMembers` and `ListMembers`.
+//! `AddMembers` and `RemoveMembers`.
 
 use carillon_core::command::{AddMembers, RemoveMembers};
 use carillon_core::reply::GroupChanged;
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::internal;
 use carillon_proto::v1;
 
 use crate::consent::user_ids;
-use crate::unary::page_token::{UserList, UserPageToken};
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 use crate::work::{self, MEMBER_PRICE};
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{MEMBERS_CHANGED_MAX, PAGE_ENTRIES_DEFAULT};
+use carillon_base::limits::MEMBERS_CHANGED_MAX;
 
 impl Call {
     pub(super) async fn add_members(
@@ -63,30 +61,6 @@ impl Call {
             removed_ids,
             conversation: Some(conversation),
         })
-    }
-
-    pub(super) async fn list_members(
-        self,
-        request: v1::ListMembersRequest,
-    ) -> Result<v1::ListMembersResponse, Failure> {
-        let conversation = ConversationId::parse(request.conversation_id)?;
-        let page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        let after = UserPageToken::parse(UserList::Members, &request.page_token)?;
-        let query = internal::MembersQuery {
-            user_id: self.user_id(),
-            conversation_id: conversation.as_str().to_owned(),
-            page_size,
-            after_user_id: after
-                .map(|after| after.0.as_str().to_owned())
-                .unwrap_or_default(),
-        };
-        let mut page = self.query(conversation.slot(), query).await?;
-        if !page.next_page_token.is_empty() {
-            // Nodes use the last user's id as page token. Clients get it wrapped.
-            let last = UserId::copied(&page.next_page_token)?;
-            page.next_page_token = UserPageToken(last).token(UserList::Members);
-        }
-        Ok(page)
     }
 }
 

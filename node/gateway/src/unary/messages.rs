@@ -11,11 +11,12 @@ use super::page_token::MessageOrder;
 use crate::consent::initial_can_message;
 use crate::reviews::MessageUnderReview;
 use crate::session::{sent, trace_send};
-use crate::unary::{Call, encoded_content, page_entries};
+use crate::unary::{Call, encoded_content};
 use crate::{content, now_ms};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits;
 use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
+use carillon_base::pages::page_entries;
 
 impl Call {
     pub(super) async fn send_message(
@@ -81,9 +82,7 @@ impl Call {
         let answer = self.query(conversation.slot(), query).await?;
         let mut page = answer.page.unwrap_or_default();
         page.history_generation = generation;
-        page.next_page_token = answer
-            .next
-            .map_or_else(String::new, |next| order.token(next));
+        page.next_page_token = order.token().after(answer.next.as_ref());
         let senders = page
             .messages
             .iter()
@@ -122,7 +121,10 @@ fn prepare(request: &mut v1::ListMessagesRequest) -> Result<MessageOrder, Failur
         }
     };
     request.page_size = page_entries(request.page_size, default_size);
-    if let Some(position) = order.parse(&std::mem::take(&mut request.page_token))? {
+    if let Some(position) = order
+        .token()
+        .parse(&std::mem::take(&mut request.page_token))?
+    {
         match order {
             MessageOrder::NewestFirst => request.start = Some(Start::BeforeSeq(position)),
             MessageOrder::OldestFirst => request.start = Some(Start::AfterSeq(position)),

@@ -1,5 +1,6 @@
 //! The unary calls of `carillon.v1.Chat`: their caller, their deadline, and access to the shards.
-//! The files below implement the calls, by subject.
+//! The files below implement the calls, by subject. A read of one shard needs no code here: see
+//! [`carillon_routing::query`].
 //!
 //! A call checks its whole request before it sends queries or commands.
 
@@ -27,6 +28,7 @@ mod state;
 mod support;
 mod sync;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,11 +47,10 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::active_users::Activity;
 use crate::resolve::Reader;
 use crate::reviews::MessageUnderReview;
-pub(super) use crate::unary::page_token::{DeadLettersPageToken, invalid as invalid_page_token};
 use crate::{Gateway, direct, work};
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{CALL_TIMEOUT_MAX, PAGE_ENTRIES_MAX, announced};
-use carillon_routing::query::{TypedQuery, typed_answer};
+use carillon_base::limits::{CALL_TIMEOUT_MAX, announced};
+use carillon_routing::query::{CheckedRead, ClientRead, TypedQuery};
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -148,6 +149,19 @@ impl Call {
         self.gateway.query(slot, query, self.deadline).await
     }
 
+    /// Passes a client's request to the one shard that answers it.
+    async fn read<R>(&self, request: R) -> Result<<ClientRead<R> as TypedQuery>::Answer, Failure>
+    where
+        R: Message + Debug + Default,
+        ClientRead<R>: CheckedRead,
+    {
+        let read = ClientRead {
+            user_id: self.user_id(),
+            request,
+        };
+        self.query(read.checked_slot()?, read).await
+    }
+
     /// A reader of messages for the caller.
     fn reader(&self) -> Reader<'_> {
         Reader {
@@ -184,9 +198,10 @@ impl Gateway {
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, Failure> {
-        let answer = self.router.query_untyped(slot, query, deadline).await?;
-        work::add_query(&answer);
-        Ok(typed_answer::<Q>(answer)??)
+        let answer = self
+            .router
+            .counted_query(slot, query, deadline, work::add_query);
+        Ok(answer.await??)
     }
 }
 
@@ -216,15 +231,6 @@ pub(super) fn parse_timeout(text: &str) -> Option<Duration> {
     })
 }
 
-/// The maximum number of entries on a page: `default` for 0, and never more than
-/// [`PAGE_ENTRIES_MAX`].
-pub(super) fn page_entries(requested: u32, default: u32) -> u32 {
-    match requested {
-        0 => default,
-        requested => requested.min(PAGE_ENTRIES_MAX),
-    }
-}
-
 pub(super) fn encoded_content(content: Option<v1::Content>) -> Bytes {
     content
         .map(|content| content.encode_to_vec().into())
@@ -241,6 +247,19 @@ async fn run<T>(
         None => work.await,
     }
 }
+
+/// Defines the methods of [`Call`] that only pass their request to a shard.
+macro_rules! forward {
+    ($($name:ident($request:ident) -> $response:ident;)*) => {
+        impl Call {
+            $(async fn $name(self, request: v1::$request) -> Result<v1::$response, Failure> {
+                self.read(request).await
+            })*
+        }
+    };
+}
+
+carillon_routing::forwarded_reads!(forward);
 
 /// Answers a call with the result of the method of [`Call`] that has the same name.
 macro_rules! answer {

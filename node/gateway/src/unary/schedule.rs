@@ -1,4 +1,4 @@
-//! `ScheduleMessage`, `ListScheduledMessages` and `CancelScheduledMessage`.
+//! `ScheduleMessage` and `CancelScheduledMessage`.
 //!
 //! Scheduled messages are stored in the user's shard; `carillon_shard::timers` sends them.
 
@@ -7,15 +7,13 @@ use carillon_core::command::ChangeSchedule;
 use carillon_core::records::Side;
 use carillon_core::timers::{SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
 use carillon_core::{ClientMessageId, ConversationId, TimestampMs};
-use carillon_proto::internal;
 use carillon_proto::v1;
 
 use crate::reviews::MessageUnderReview;
-use crate::unary::page_token::ScheduledMessagesPageToken;
-use crate::unary::{Call, encoded_content, page_entries};
+use crate::unary::{Call, encoded_content};
 use crate::{content, now_ms};
 use carillon_base::error::Failure;
-use carillon_base::limits::{self, PAGE_ENTRIES_DEFAULT};
+use carillon_base::limits;
 
 impl Call {
     async fn change_schedule(
@@ -83,24 +81,5 @@ impl Call {
         let id = ClientMessageId::parse(request.client_message_id)?;
         self.change_schedule(id, ScheduleChange::Cancel).await?;
         Ok(v1::CancelScheduledMessageResponse {})
-    }
-
-    pub(super) async fn list_scheduled_messages(
-        self,
-        request: v1::ListScheduledMessagesRequest,
-    ) -> Result<v1::ListScheduledMessagesResponse, Failure> {
-        let after = ScheduledMessagesPageToken::parse(&request.page_token)?;
-        let query = internal::ScheduledQuery {
-            user_id: self.user_id(),
-            after_client_message_id: after
-                .map_or_else(String::new, |after| after.0.as_str().to_owned()),
-            limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
-        };
-        let mut page = self.query(self.user.slot(), query).await?;
-        if !page.next_page_token.is_empty() {
-            let last = ClientMessageId::copied(&page.next_page_token)?;
-            page.next_page_token = ScheduledMessagesPageToken(last).token();
-        }
-        Ok(page)
     }
 }

@@ -9,10 +9,11 @@ use carillon_proto::v1;
 use tokio::time::Instant;
 
 use crate::Gateway;
-use crate::unary::{Call, page_entries, page_token};
+use crate::unary::Call;
 use crate::work::{self, CONVERSATION_PRICE};
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
+use carillon_base::pages::{invalid_page_token, page_entries};
 use carillon_services::search::resolve_periods;
 
 /// Default number of hits on a page.
@@ -71,7 +72,7 @@ impl Gateway {
     pub(crate) fn search_query(&self, request: &v1::SearchRequest) -> Result<SearchQuery, Failure> {
         let periods = resolve_periods(&request.query, &request.time_zone, now().0)?;
         if request.page_token.len() > TOKEN_BYTES_MAX {
-            return Err(page_token::invalid());
+            return Err(invalid_page_token());
         }
         Ok(SearchQuery {
             query: request.query.clone(),
@@ -99,7 +100,7 @@ impl Gateway {
                 let answer = self.query(slot, query, deadline).await;
                 // The only message that the query names is that of the page token.
                 let answer = answer.map_err(|failure| match failure.reason {
-                    Reason::MessageNotFound => page_token::invalid(),
+                    Reason::MessageNotFound => invalid_page_token(),
                     _ => failure,
                 });
                 match answer? {

@@ -7,10 +7,11 @@ use carillon_proto::internal::MessageRef;
 use carillon_proto::v1;
 use prost::Message as _;
 
-use crate::unary::page_token::ConversationMatchesPageToken;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
+use crate::unary::page_token::{CONVERSATION_MATCHES, MatchPosition};
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, USERS_MAX};
+use carillon_base::pages::page_entries;
 use carillon_services::search::{NameQuery, check_name_query};
 
 /// Default number of conversations on a page.
@@ -25,7 +26,7 @@ impl Call {
     ) -> Result<v1::SearchConversationsResponse, Failure> {
         check_name_query(&request.query)?;
         let limit = page_entries(request.page_size, MATCHES_DEFAULT).min(MATCHES_MAX) as usize;
-        let after = ConversationMatchesPageToken::parse(&request.page_token)?;
+        let after = CONVERSATION_MATCHES.parse(&request.page_token)?;
         let name_query = NameQuery::new(&request.query);
         let (mut refs, mut others) = (Vec::new(), Vec::new());
         for conversation_id in self.conversation_ids().await? {
@@ -82,11 +83,11 @@ impl Call {
 }
 
 /// The position of a match in the order of all matches.
-fn position(one: &v1::ConversationMatch) -> ConversationMatchesPageToken {
+fn position(one: &v1::ConversationMatch) -> MatchPosition {
     let conversation = one.conversation.as_ref();
     let name = one.other.as_ref().map(|other| &other.name);
     let name = name.or(conversation.map(|conversation| &conversation.name));
-    ConversationMatchesPageToken {
+    MatchPosition {
         name: name.map_or_else(String::new, |name| name.to_lowercase()),
         conversation_id: conversation.map_or_else(String::new, |one| one.conversation_id.clone()),
     }
@@ -95,7 +96,7 @@ fn position(one: &v1::ConversationMatch) -> ConversationMatchesPageToken {
 /// Returns the matches after a position, at most `limit`, sorted by name.
 fn page(
     matches: Vec<v1::ConversationMatch>,
-    after: Option<&ConversationMatchesPageToken>,
+    after: Option<&MatchPosition>,
     limit: usize,
 ) -> v1::SearchConversationsResponse {
     let matches = matches.into_iter().map(|one| (position(&one), one));
@@ -104,13 +105,13 @@ fn page(
         .collect();
     matches.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     let (mut page, mut bytes) = (v1::SearchConversationsResponse::default(), 0);
-    let mut last = None::<ConversationMatchesPageToken>;
+    let mut last = None::<MatchPosition>;
     for (position, one) in matches {
         bytes += one.encoded_len();
         if (page.conversations.len() == limit || bytes > PAGE_BYTES_MAX as usize)
             && let Some(last) = &last
         {
-            page.next_page_token = last.token();
+            page.next_page_token = CONVERSATION_MATCHES.after(Some(last));
             break;
         }
         last = Some(position);
@@ -143,7 +144,7 @@ mod tests {
         for limit in 1..7 {
             let (mut seen, mut token) = (Vec::new(), String::new());
             loop {
-                let after = ConversationMatchesPageToken::parse(&token).expect("a valid token");
+                let after = CONVERSATION_MATCHES.parse(&token).expect("a valid token");
                 let page = page(matches(), after.as_ref(), limit);
                 assert!(page.conversations.len() <= limit);
                 let positions = page.conversations.iter().map(position);

@@ -4,14 +4,12 @@
 use carillon_core::command::ChangeSupport;
 use carillon_core::support::{Rating, STARS_MAX, SupportChange};
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::unary::page_token::SupportPageToken;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 use carillon_base::convert::support;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, text};
+use carillon_base::limits::text;
 
 impl Call {
     async fn change_support(
@@ -68,36 +66,12 @@ impl Call {
 
     pub(super) async fn list_support_conversations(
         self,
-        mut request: v1::ListSupportConversationsRequest,
+        request: v1::ListSupportConversationsRequest,
     ) -> Result<v1::ListSupportConversationsResponse, Failure> {
-        let team = ConversationId::copied(&request.team_id)?;
-        request.page_size = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
-        let after = SupportPageToken::parse(&std::mem::take(&mut request.page_token))?;
-        if request.state == 0 {
-            request.state = v1::SupportState::Waiting.into();
-        }
         if v1::SupportState::try_from(request.state).is_err() {
             let message = format!("unknown support state {}", request.state);
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
-        let mut query = internal::SupportQuery {
-            user_id: self.user_id(),
-            request: Some(request),
-            ..Default::default()
-        };
-        if let Some(after) = after {
-            query.after_user_id = after.customer.as_str().to_owned();
-            query.after_since_ms = after.since_ms;
-        }
-        let answer = self.query(team.slot(), query).await?;
-        let mut page = answer.page.unwrap_or_default();
-        if !answer.next_user_id.is_empty() {
-            let next = SupportPageToken {
-                since_ms: answer.next_since_ms,
-                customer: UserId::copied(&answer.next_user_id)?,
-            };
-            page.next_page_token = next.token();
-        }
-        Ok(page)
+        self.read(request).await
     }
 }

@@ -19,9 +19,10 @@ use crate::metrics::SYNC_METHOD;
 use crate::registry::{InboxWaiter, Listener};
 use crate::resolve::ResolvedMessages;
 use crate::session::SessionPermit;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 use carillon_base::error::Failure;
 use carillon_base::limits::{SYNC_ENTRIES_DEFAULT, SYNC_WAIT_MS_MAX};
+use carillon_base::pages::page_entries;
 
 /// Maximum time reserved for the answer after a wait. It is at most a quarter of the remaining
 /// time.

@@ -34,10 +34,3 @@ fn user_metadata_is_required() {
     metadata.insert(USER_METADATA_KEY, "alice".parse().expect("metadata"));
     assert_eq!(caller(&metadata).expect("alice").as_str(), "alice");
 }
-
-#[test]
-fn larger_page_sizes_are_cut() {
-    assert_eq!(page_entries(0, 50), 50);
-    assert_eq!(page_entries(500, 50), 500);
-    assert_eq!(page_entries(501, 50), 500);
-}

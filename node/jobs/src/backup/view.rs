@@ -6,17 +6,16 @@
 
 use std::sync::Arc;
 
-use carillon_proto::internal::Query;
 use carillon_routing::cluster::STANDBY_SHARD;
 use carillon_routing::local::RequestSource;
 use carillon_routing::operation::{AttemptError, AttemptResult, Payload, Response};
+use carillon_routing::query::Query;
 use carillon_routing::router::Router;
 use carillon_services::cold::ColdTier;
 use carillon_shard::conversation_list_cache::ConversationListCache;
 use carillon_shard::replicas::StandbyShard;
 use carillon_shard::tiered_answer;
 use carillon_store::ShardReader;
-use prost::Message as _;
 use tokio::sync::OwnedRwLockReadGuard;
 
 use crate::JobContext;
@@ -52,11 +51,10 @@ impl StandbyView {
             let why = "this cluster is a read-only standby of another one";
             return Err(AttemptError::Failed(why.to_owned()));
         };
-        let query = Query::decode(query)
-            .map_err(|error| AttemptError::Failed(format!("cannot decode the query: {error}")))?;
+        let query = Query::decode(query).map_err(AttemptError::Failed)?;
         let cold = self.cold.as_ref();
         let answer = tiered_answer(&self.reader, &self.lists, cold, &Arc::new(query)).await?;
-        Ok(Response::Answer(answer.encode_to_vec().into()))
+        Ok(Response::Answer(answer.into_bytes()))
     }
 }
 

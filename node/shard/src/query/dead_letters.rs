@@ -4,55 +4,49 @@ use carillon_core::read;
 use carillon_core::records::InboxEntry;
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{DeadLetter, EventId, TimelineId};
-use carillon_core::{InboxSeq, SLOTS, Seq, Slot, SlotRange, TimestampMs};
+use carillon_core::{InboxSeq, Seq, SlotRange, TimestampMs};
 use carillon_proto::v1::webhook_event::Event;
 use carillon_proto::{internal, v1};
+use carillon_routing::query::slot;
 use prost::Message as _;
 
-use crate::query::QueryError;
+use crate::query::{Answerable, QueryError};
 use carillon_base::convert::message;
 
 /// Maximum size of the events in an answer, in bytes.
 const EVENTS_BYTES_MAX: usize = 1 << 20;
 
-/// The slot with this number; `None` if it does not exist.
-pub(super) fn slot(number: u32) -> Option<Slot> {
-    let slot = u16::try_from(number).ok().map(Slot);
-    slot.filter(|slot| slot.0 < SLOTS)
-}
-
-pub(super) fn list(
-    reader: &impl ReadView,
-    query: &internal::DeadLettersQuery,
-) -> Result<internal::DeadLettersAnswer, QueryError> {
-    let slots = SlotRange {
-        first: slot(query.first_slot).ok_or(QueryError::Malformed)?,
-        last: slot(query.last_slot).ok_or(QueryError::Malformed)?,
-    };
-    let after = match query.after_id.as_str() {
-        "" => None,
-        id => {
-            let id = EventId::parse(id).ok_or(QueryError::Malformed)?;
-            Some((TimestampMs(query.after_rejected_at_ms), id))
+impl Answerable for internal::DeadLettersQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let slots = SlotRange {
+            first: slot(self.first_slot).ok_or(QueryError::Malformed)?,
+            last: slot(self.last_slot).ok_or(QueryError::Malformed)?,
+        };
+        let after = match self.after_id.as_str() {
+            "" => None,
+            id => {
+                let id = EventId::parse(id).ok_or(QueryError::Malformed)?;
+                Some((TimestampMs(self.after_rejected_at_ms), id))
+            }
+        };
+        let limit = self.limit as usize;
+        let letters = read::dead_letters(reader, slots, after.as_ref(), limit + 1);
+        let mut answer = internal::DeadLettersAnswer {
+            dead_letters: Vec::new(),
+            more: letters.len() > limit,
+        };
+        let mut bytes = 0;
+        for letter in letters.into_iter().take(limit) {
+            let event = dead_letter(reader, &letter);
+            bytes += event.encoded_len();
+            if bytes > EVENTS_BYTES_MAX && !answer.dead_letters.is_empty() {
+                answer.more = true;
+                break;
+            }
+            answer.dead_letters.push(event);
         }
-    };
-    let limit = query.limit as usize;
-    let letters = read::dead_letters(reader, slots, after.as_ref(), limit + 1);
-    let mut answer = internal::DeadLettersAnswer {
-        dead_letters: Vec::new(),
-        more: letters.len() > limit,
-    };
-    let mut bytes = 0;
-    for letter in letters.into_iter().take(limit) {
-        let event = dead_letter(reader, &letter);
-        bytes += event.encoded_len();
-        if bytes > EVENTS_BYTES_MAX && !answer.dead_letters.is_empty() {
-            answer.more = true;
-            break;
-        }
-        answer.dead_letters.push(event);
+        Ok(answer)
     }
-    Ok(answer)
 }
 
 fn dead_letter(reader: &impl ReadView, letter: &DeadLetter) -> v1::DeadLetter {

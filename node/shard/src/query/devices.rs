@@ -7,49 +7,49 @@ use carillon_core::{TimestampMs, UserId};
 use carillon_proto::internal::{self, KnownDevice, UserDevices};
 use carillon_proto::v1;
 
-use crate::query::QueryError;
+use crate::query::{Answerable, QueryError};
 
 /// Lists the devices of users. The shard's leader adds whether they are online. Users who block the
 /// reader appear without devices and status, and users who hide their presence without devices.
-pub(super) fn devices(
-    reader: &impl ReadView,
-    query: &internal::DevicesQuery,
-) -> Result<internal::DevicesAnswer, QueryError> {
-    let requester = UserId::copied(&query.reader_id)?;
-    let mut answer = internal::DevicesAnswer::default();
-    for id in &query.user_ids {
-        let user = UserId::copied(id)?;
-        let is_hidden = read::contact(reader, &user, &requester)
-            .block_mode
-            .is_some();
-        let hides_presence = user != requester && read::user_settings(reader, &user).hides_presence;
-        let known = match is_hidden || hides_presence {
-            true => Vec::new(),
-            false => read::devices(reader, &user),
-        };
-        let devices = known.into_iter().map(|(device, record)| KnownDevice {
-            node_id: record.node.0,
-            device: Some(v1::Device {
-                device_id: device.as_str().to_owned(),
-                platform: record.platform.as_str().to_owned(),
-                first_seen_ms: record.first_at.0,
-                last_seen_ms: record.seen_at.0,
-                online: false,
-                client: record.client.as_str().to_owned(),
-            }),
-        });
-        let record = read::user(reader, &user);
-        let status = match record.account {
-            // Deleted users have no visible status.
-            Account::Deleted { .. } => "",
-            _ if is_hidden => "",
-            _ => record.status.at(TimestampMs(query.now_ms)),
-        };
-        answer.users.push(UserDevices {
-            user_id: id.clone(),
-            status: status.to_owned(),
-            devices: devices.collect(),
-        });
+impl Answerable for internal::DevicesQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let requester = UserId::copied(&self.reader_id)?;
+        let mut answer = internal::DevicesAnswer::default();
+        for id in &self.user_ids {
+            let user = UserId::copied(id)?;
+            let is_hidden = read::contact(reader, &user, &requester)
+                .block_mode
+                .is_some();
+            let hides_presence =
+                user != requester && read::user_settings(reader, &user).hides_presence;
+            let known = match is_hidden || hides_presence {
+                true => Vec::new(),
+                false => read::devices(reader, &user),
+            };
+            let devices = known.into_iter().map(|(device, record)| KnownDevice {
+                node_id: record.node.0,
+                device: Some(v1::Device {
+                    device_id: device.as_str().to_owned(),
+                    platform: record.platform.as_str().to_owned(),
+                    first_seen_ms: record.first_at.0,
+                    last_seen_ms: record.seen_at.0,
+                    online: false,
+                    client: record.client.as_str().to_owned(),
+                }),
+            });
+            let record = read::user(reader, &user);
+            let status = match record.account {
+                // Deleted users have no visible status.
+                Account::Deleted { .. } => "",
+                _ if is_hidden => "",
+                _ => record.status.at(TimestampMs(self.now_ms)),
+            };
+            answer.users.push(UserDevices {
+                user_id: id.clone(),
+                status: status.to_owned(),
+                devices: devices.collect(),
+            });
+        }
+        Ok(answer)
     }
-    Ok(answer)
 }

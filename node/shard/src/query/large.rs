@@ -8,7 +8,7 @@ use carillon_core::{ConversationId, Seq, TimestampMs, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 
-use crate::query::QueryError;
+use crate::query::{Answerable, QueryError};
 use carillon_base::convert::conversation_state;
 
 /// Maximum number of large groups in an answer.
@@ -24,30 +24,28 @@ pub(super) fn of_user(reader: &impl ReadView, user: &UserId) -> Vec<v1::Conversa
     .collect()
 }
 
-pub(super) fn large_groups(
-    reader: &impl ReadView,
-    query: &internal::LargeGroupsQuery,
-) -> Result<internal::LargeGroupsAnswer, QueryError> {
-    let user = UserId::copied(&query.user_id)?;
-    Ok(internal::LargeGroupsAnswer {
-        groups: of_user(reader, &user),
-    })
+impl Answerable for internal::LargeGroupsQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let user = UserId::copied(&self.user_id)?;
+        Ok(internal::LargeGroupsAnswer {
+            groups: of_user(reader, &user),
+        })
+    }
 }
 
-pub(super) fn large_group_summaries(
-    reader: &impl ReadView,
-    query: &internal::LargeGroupSummariesQuery,
-) -> Result<internal::LargeGroupSummariesAnswer, QueryError> {
-    let user = UserId::copied(&query.user_id)?;
-    let mut answer = internal::LargeGroupSummariesAnswer::default();
-    for reference in &query.refs {
-        let group = ConversationId::copied(&reference.conversation_id)?;
-        let summary = read::large_group_summary(reader, &group, &user, Seq(reference.seq));
-        answer
-            .summaries
-            .extend(summary.map(|summary| to_wire(&group, &summary)));
+impl Answerable for internal::LargeGroupSummariesQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let user = UserId::copied(&self.user_id)?;
+        let mut answer = internal::LargeGroupSummariesAnswer::default();
+        for reference in &self.refs {
+            let group = ConversationId::copied(&reference.conversation_id)?;
+            let summary = read::large_group_summary(reader, &group, &user, Seq(reference.seq));
+            answer
+                .summaries
+                .extend(summary.map(|summary| to_wire(&group, &summary)));
+        }
+        Ok(answer)
     }
-    Ok(answer)
 }
 
 fn to_wire(group: &ConversationId, summary: &LargeGroupSummary) -> internal::LargeGroupSummary {

@@ -14,8 +14,8 @@ use carillon_proto::internal::{
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, deletion};
 
-use super::QueryError;
 use super::viewer::{Viewer, own_reactions};
+use super::{Answerable, QueryError};
 
 /// The maximum size of the changes in one frame. It fits into the queue of a stream.
 const UPDATE_LIMIT: PageLimit = PageLimit {
@@ -23,99 +23,102 @@ const UPDATE_LIMIT: PageLimit = PageLimit {
     bytes: 128 << 10,
 };
 
-pub(super) fn page(
-    reader: &impl ReadView,
-    query: &MessagesQuery,
-) -> Result<MessagesAnswer, QueryError> {
-    let request = query.request.as_ref().ok_or(QueryError::Malformed)?;
-    let conversation = ConversationId::copied(&request.conversation_id)?;
-    let user = UserId::copied(&query.user_id)?;
-    let member = match read::membership(reader, &conversation, &user) {
-        Membership::Member(member) => member,
-        // A direct conversation needs no creation.
-        Membership::NoConversation if Side::of(&conversation, &user).is_some() => {
-            let reset = matches!(request.start, Some(Start::ChangedAfterRevision(1..)));
-            let page = Some(v1::ListMessagesResponse {
-                first_seq: 1,
-                reset,
-                ..Default::default()
+impl Answerable for MessagesQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let request = self.request.as_ref().ok_or(QueryError::Malformed)?;
+        let conversation = ConversationId::copied(&request.conversation_id)?;
+        let user = UserId::copied(&self.user_id)?;
+        let member = match read::membership(reader, &conversation, &user) {
+            Membership::Member(member) => member,
+            // A direct conversation needs no creation.
+            Membership::NoConversation if Side::of(&conversation, &user).is_some() => {
+                let reset = matches!(request.start, Some(Start::ChangedAfterRevision(1..)));
+                let page = Some(v1::ListMessagesResponse {
+                    first_seq: 1,
+                    reset,
+                    ..Default::default()
+                });
+                return Ok(MessagesAnswer { page, next: None });
+            }
+            Membership::NoConversation => return Err(CommandError::ConversationNotFound.into()),
+            Membership::NotAMember => return Err(CommandError::NotAMember.into()),
+        };
+        let mut timeline = VisibleTimeline::of(reader, &conversation, &user, &member);
+        let mut viewer = Viewer::new(reader, &conversation, &user);
+        let mut page = v1::ListMessagesResponse {
+            first_seq: timeline.first_seq().0,
+            last_seq: timeline.last_seq().0,
+            revision: timeline.revision().0,
+            ..Default::default()
+        };
+        let limit = PageLimit {
+            messages: request.page_size as usize,
+            bytes: PAGE_BYTES_MAX as usize,
+        };
+        let min_seq = Seq(request.min_seq);
+        let mut listed = |start| {
+            let found = timeline.page(&PageQuery {
+                start,
+                limit,
+                min_seq,
+                without_deleted: request.without_deleted,
             });
-            return Ok(MessagesAnswer { page, next: None });
-        }
-        Membership::NoConversation => return Err(CommandError::ConversationNotFound.into()),
-        Membership::NotAMember => return Err(CommandError::NotAMember.into()),
-    };
-    let mut timeline = VisibleTimeline::of(reader, &conversation, &user, &member);
-    let mut viewer = Viewer::new(reader, &conversation, &user);
-    let mut page = v1::ListMessagesResponse {
-        first_seq: timeline.first_seq().0,
-        last_seq: timeline.last_seq().0,
-        revision: timeline.revision().0,
-        ..Default::default()
-    };
-    let limit = PageLimit {
-        messages: request.page_size as usize,
-        bytes: PAGE_BYTES_MAX as usize,
-    };
-    let min_seq = Seq(request.min_seq);
-    let mut listed = |start| {
-        let found = timeline.page(&PageQuery {
-            start,
-            limit,
-            min_seq,
-            without_deleted: request.without_deleted,
-        });
-        let (from, to) = found.covered.unwrap_or_default();
-        (page.covered_from, page.covered_to) = (from.0, to.0);
-        let next = found
-            .next
-            .map(|(PageStart::Before(seq) | PageStart::After(seq) | PageStart::Around(seq))| seq.0);
-        (found.messages, next)
-    };
-    let (records, next) = match &request.start {
-        None => listed(PageStart::Before(Seq(u64::MAX))),
-        Some(Start::BeforeSeq(seq)) => listed(PageStart::Before(Seq(*seq))),
-        Some(Start::AfterSeq(seq)) => listed(PageStart::After(Seq(*seq))),
-        Some(Start::AroundSeq(seq)) => listed(PageStart::Around(Seq(*seq))),
-        Some(Start::ChangedAfterRevision(after)) => {
-            let is_included = |seq| seq >= min_seq && timeline.is_visible(seq);
-            match read::changes(reader, &conversation, Revision(*after), limit, is_included) {
-                Some(changes) => {
-                    page.revision = changes.revision.0;
-                    (changes.messages, changes.more.then_some(page.revision))
-                }
-                None => {
-                    page.reset = true;
-                    (Vec::new(), None)
+            let (from, to) = found.covered.unwrap_or_default();
+            (page.covered_from, page.covered_to) = (from.0, to.0);
+            let next = found.next.map(
+                |(PageStart::Before(seq) | PageStart::After(seq) | PageStart::Around(seq))| seq.0,
+            );
+            (found.messages, next)
+        };
+        let (records, next) = match &request.start {
+            None => listed(PageStart::Before(Seq(u64::MAX))),
+            Some(Start::BeforeSeq(seq)) => listed(PageStart::Before(Seq(*seq))),
+            Some(Start::AfterSeq(seq)) => listed(PageStart::After(Seq(*seq))),
+            Some(Start::AroundSeq(seq)) => listed(PageStart::Around(Seq(*seq))),
+            Some(Start::ChangedAfterRevision(after)) => {
+                let is_included = |seq| seq >= min_seq && timeline.is_visible(seq);
+                match read::changes(reader, &conversation, Revision(*after), limit, is_included) {
+                    Some(changes) => {
+                        page.revision = changes.revision.0;
+                        (changes.messages, changes.more.then_some(page.revision))
+                    }
+                    None => {
+                        page.reset = true;
+                        (Vec::new(), None)
+                    }
                 }
             }
-        }
-        Some(Start::Seqs(requested)) => {
-            let first = read::visible_from(reader, &conversation, &member).max(min_seq);
-            let seqs = requested.seqs.iter().map(|seq| Seq(*seq));
-            let seqs: Vec<Seq> = seqs
-                .filter(|seq| (first.max(Seq(1))..=timeline.last_seq()).contains(seq))
-                .collect();
-            let (records, passed) = read::entries(reader, &conversation, &seqs, limit);
-            // Trimmed entries are the oldest ones.
-            let first_stored = records.first().map_or(Seq(u64::MAX), |(seq, _)| *seq);
-            let trimmed = seqs[..passed].iter().take_while(|seq| **seq < first_stored);
-            let removed = |seq: &Seq| {
-                convert::removed_message(conversation.as_str(), *seq, deletion::Reason::Retention)
-            };
-            page.messages.extend(trimmed.map(removed));
-            (records, seqs.get(passed).map(|seq| seq.0))
-        }
-    };
-    page.messages.extend(
-        records
-            .into_iter()
-            .map(|(seq, record)| viewer.message(seq, record)),
-    );
-    Ok(MessagesAnswer {
-        page: Some(page),
-        next,
-    })
+            Some(Start::Seqs(requested)) => {
+                let first = read::visible_from(reader, &conversation, &member).max(min_seq);
+                let seqs = requested.seqs.iter().map(|seq| Seq(*seq));
+                let seqs: Vec<Seq> = seqs
+                    .filter(|seq| (first.max(Seq(1))..=timeline.last_seq()).contains(seq))
+                    .collect();
+                let (records, passed) = read::entries(reader, &conversation, &seqs, limit);
+                // Trimmed entries are the oldest ones.
+                let first_stored = records.first().map_or(Seq(u64::MAX), |(seq, _)| *seq);
+                let trimmed = seqs[..passed].iter().take_while(|seq| **seq < first_stored);
+                let removed = |seq: &Seq| {
+                    convert::removed_message(
+                        conversation.as_str(),
+                        *seq,
+                        deletion::Reason::Retention,
+                    )
+                };
+                page.messages.extend(trimmed.map(removed));
+                (records, seqs.get(passed).map(|seq| seq.0))
+            }
+        };
+        page.messages.extend(
+            records
+                .into_iter()
+                .map(|(seq, record)| viewer.message(seq, record)),
+        );
+        Ok(MessagesAnswer {
+            page: Some(page),
+            next,
+        })
+    }
 }
 
 /// Answers for rows of a user's conversation list: each conversation, and its newest message of a
@@ -205,32 +208,35 @@ pub(super) fn for_invitee(
 }
 
 /// Reads changes for watchers. The shard's leader adds their total number.
-pub(super) fn changes(
-    reader: &impl ReadView,
-    query: &ChangesQuery,
-) -> Result<ChangesAnswer, QueryError> {
-    let conversation = ConversationId::copied(&query.conversation_id)?;
-    let after = query.after_revision.map(Revision);
-    let changes =
-        after.and_then(|after| read::changes(reader, &conversation, after, UPDATE_LIMIT, |_| true));
-    let mut answer = ChangesAnswer::default();
-    match changes {
-        Some(changes) => {
-            (answer.revision, answer.more) = (changes.revision.0, changes.more);
-            let records = changes.messages.into_iter();
-            answer.messages = records
-                .map(|(seq, record)| convert::annotated_message(reader, &conversation, seq, record))
-                .collect();
+impl Answerable for ChangesQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let conversation = ConversationId::copied(&self.conversation_id)?;
+        let after = self.after_revision.map(Revision);
+        let changes = after
+            .and_then(|after| read::changes(reader, &conversation, after, UPDATE_LIMIT, |_| true));
+        let mut answer = ChangesAnswer::default();
+        match changes {
+            Some(changes) => {
+                (answer.revision, answer.more) = (changes.revision.0, changes.more);
+                let records = changes.messages.into_iter();
+                answer.messages = records
+                    .map(|(seq, record)| {
+                        convert::annotated_message(reader, &conversation, seq, record)
+                    })
+                    .collect();
+            }
+            None => {
+                (answer.revision, answer.is_gap) = (read::revision(reader, &conversation).0, true)
+            }
         }
-        None => (answer.revision, answer.is_gap) = (read::revision(reader, &conversation).0, true),
+        // Memberships are read after the messages, so a removed user gets no later change.
+        let views = self
+            .watchers
+            .iter()
+            .map(|watcher| view(reader, &conversation, watcher, &answer.messages));
+        answer.views = views.collect::<Result<_, _>>()?;
+        Ok(answer)
     }
-    // Memberships are read after the messages, so a removed user gets no later change.
-    let views = query
-        .watchers
-        .iter()
-        .map(|watcher| view(reader, &conversation, watcher, &answer.messages));
-    answer.views = views.collect::<Result<_, _>>()?;
-    Ok(answer)
 }
 
 fn view(

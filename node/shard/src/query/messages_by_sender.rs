@@ -10,71 +10,70 @@ use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::{internal, v1};
 use prost::Message as _;
 
-use crate::query::QueryError;
-use crate::query::dead_letters::slot;
+use crate::query::{Answerable, QueryError};
 use carillon_base::uploads::uploads;
+use carillon_routing::query::slot;
 
 /// Maximum number of owners of consent records in an answer.
 const RECORD_OWNERS_MAX: usize = 1_024;
 
-pub(super) fn query_messages(
-    reader: &impl ReadView,
-    query: &internal::MessagesBySenderQuery,
-) -> Result<internal::MessagesBySenderAnswer, QueryError> {
-    let sender = UserId::copied(&query.user_id)?;
-    let slot = slot(query.slot).ok_or(QueryError::Malformed)?;
-    let from = match query.from_conversation_id.as_str() {
-        "" => None,
-        id => Some((ConversationId::copied(id)?, Seq(query.from_seq))),
-    };
-    let page = read::messages_by_sender(reader, slot, &sender, from.as_ref());
-    let mut named = BTreeSet::new();
-    let mut collect_uploads = |content: Bytes| {
-        // A content that cannot be decoded names no files that a client could find.
-        if let Ok(content) = v1::Content::decode(content) {
-            named.extend(uploads(&content));
+impl Answerable for internal::MessagesBySenderQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let sender = UserId::copied(&self.user_id)?;
+        let slot = slot(self.slot).ok_or(QueryError::Malformed)?;
+        let from = match self.from_conversation_id.as_str() {
+            "" => None,
+            id => Some((ConversationId::copied(id)?, Seq(self.from_seq))),
+        };
+        let page = read::messages_by_sender(reader, slot, &sender, from.as_ref());
+        let mut named = BTreeSet::new();
+        let mut collect_uploads = |content: Bytes| {
+            // A content that cannot be decoded names no files that a client could find.
+            if let Ok(content) = v1::Content::decode(content) {
+                named.extend(uploads(&content));
+            }
+        };
+        for (conversation, seq, message) in &page.messages {
+            collect_uploads(message.content.clone());
+            if message.changes().edits > 0 {
+                let former = read::edit_records(reader, conversation, *seq);
+                former
+                    .into_iter()
+                    .for_each(|former| collect_uploads(former.content));
+            }
         }
-    };
-    for (conversation, seq, message) in &page.messages {
-        collect_uploads(message.content.clone());
-        if message.changes().edits > 0 {
-            let former = read::edit_records(reader, conversation, *seq);
-            former
-                .into_iter()
-                .for_each(|former| collect_uploads(former.content));
-        }
+        let owners = match page.next {
+            Some(_) => Vec::new(),
+            None => read::record_owners(reader, slot, &sender, RECORD_OWNERS_MAX),
+        };
+        let (next_conversation_id, next_seq) = match page.next {
+            Some((conversation, seq)) => (conversation.as_str().to_owned(), seq.0),
+            None => (String::new(), 0),
+        };
+        let messages = page.messages.iter();
+        Ok(internal::MessagesBySenderAnswer {
+            messages: messages
+                .map(|(conversation, seq, _)| internal::MessageRef {
+                    conversation_id: conversation.as_str().to_owned(),
+                    seq: seq.0,
+                })
+                .collect(),
+            uploads: named.iter().map(ToString::to_string).collect(),
+            reacted: page
+                .reacted
+                .iter()
+                .map(|(conversation, seq)| internal::MessageRef {
+                    conversation_id: conversation.as_str().to_owned(),
+                    seq: seq.0,
+                })
+                .collect(),
+            record_owners: owners.iter().map(record_owner).collect(),
+            entries: page.entries,
+            next_conversation_id,
+            next_seq,
+            ranges_lost: 0,
+        })
     }
-    let owners = match page.next {
-        Some(_) => Vec::new(),
-        None => read::record_owners(reader, slot, &sender, RECORD_OWNERS_MAX),
-    };
-    let (next_conversation_id, next_seq) = match page.next {
-        Some((conversation, seq)) => (conversation.as_str().to_owned(), seq.0),
-        None => (String::new(), 0),
-    };
-    let messages = page.messages.iter();
-    Ok(internal::MessagesBySenderAnswer {
-        messages: messages
-            .map(|(conversation, seq, _)| internal::MessageRef {
-                conversation_id: conversation.as_str().to_owned(),
-                seq: seq.0,
-            })
-            .collect(),
-        uploads: named.iter().map(ToString::to_string).collect(),
-        reacted: page
-            .reacted
-            .iter()
-            .map(|(conversation, seq)| internal::MessageRef {
-                conversation_id: conversation.as_str().to_owned(),
-                seq: seq.0,
-            })
-            .collect(),
-        record_owners: owners.iter().map(record_owner).collect(),
-        entries: page.entries,
-        next_conversation_id,
-        next_seq,
-        ranges_lost: 0,
-    })
 }
 
 fn record_owner(owner: &RecordOwner) -> internal::RecordOwner {

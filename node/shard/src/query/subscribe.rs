@@ -8,30 +8,29 @@ use carillon_proto::internal::{
     SubscribeAnswer, SubscribeQuery, TopicKind, TopicRequest, TopicState,
 };
 
-use crate::query::QueryError;
 use crate::query::large::LARGE_GROUPS_MAX;
+use crate::query::{Answerable, QueryError};
 use carillon_base::clock::now;
 use carillon_base::convert;
 
-pub(super) fn subscribe(
-    reader: &impl ReadView,
-    query: &SubscribeQuery,
-) -> Result<SubscribeAnswer, QueryError> {
-    let kind = query.kind();
-    let topics = query.topics.iter().map(|topic| match kind {
-        TopicKind::Inbox => inbox(reader, topic),
-        TopicKind::Timeline => timeline(reader, topic),
-        TopicKind::Presence => Ok(TopicState::default()),
-        TopicKind::Watchers => Ok(TopicState {
-            last_entry: read::revision(reader, &ConversationId::copied(&topic.id)?).0,
-            ..TopicState::default()
-        }),
-        TopicKind::LargeGroups => large_groups(reader, topic),
-        TopicKind::Unspecified => Err(QueryError::Malformed),
-    });
-    Ok(SubscribeAnswer {
-        topics: topics.collect::<Result<_, _>>()?,
-    })
+impl Answerable for SubscribeQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let kind = self.kind();
+        let topics = self.topics.iter().map(|topic| match kind {
+            TopicKind::Inbox => inbox(reader, topic),
+            TopicKind::Timeline => timeline(reader, topic),
+            TopicKind::Presence => Ok(TopicState::default()),
+            TopicKind::Watchers => Ok(TopicState {
+                last_entry: read::revision(reader, &ConversationId::copied(&topic.id)?).0,
+                ..TopicState::default()
+            }),
+            TopicKind::LargeGroups => large_groups(reader, topic),
+            TopicKind::Unspecified => Err(QueryError::Malformed),
+        });
+        Ok(SubscribeAnswer {
+            topics: topics.collect::<Result<_, _>>()?,
+        })
+    }
 }
 
 fn inbox(reader: &impl ReadView, topic: &TopicRequest) -> Result<TopicState, QueryError> {

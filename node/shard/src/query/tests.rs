@@ -5,12 +5,13 @@ use carillon_core::command::{
 };
 use carillon_core::consent::Who;
 use carillon_core::memory::MemoryView;
-use carillon_core::records::{ConversationKind, DeadLetterRecord, ShardClock};
+use carillon_core::records::{ConversationKind, DeadLetterRecord, Record as _, ShardClock};
 use carillon_core::users::AccountChange;
 use carillon_core::view::View as _;
 use carillon_core::webhooks::EventId;
 use carillon_core::{
-    ApplyContext, ClientMessageId, ConversationName, RequestId, ShardId, SlotRange, apply, keys,
+    ApplyContext, ClientMessageId, ConversationName, Reply, RequestId, ShardId, SlotRange, apply,
+    keys,
 };
 use prost::Message;
 
@@ -81,27 +82,34 @@ fn state() -> MemoryView {
     view
 }
 
-fn ask(kind: query::Kind) -> Option<answer::Kind> {
-    execute(
-        &state(),
-        &ConversationListCache::default(),
-        &Query { kind: Some(kind) },
-    )
-    .kind
+fn ask_in(view: &MemoryView, query: Query) -> Result<AnswerKind, QueryError> {
+    execute(view, &ConversationListCache::default(), &query).result
 }
 
-fn error(kind: query::Kind) -> CommandError {
-    match ask(kind) {
-        Some(answer::Kind::Rejected(encoded)) => match Reply::decode(&encoded).expect("decodes") {
-            Reply::Rejected(error) => error,
-            other => panic!("{other:?}"),
-        },
+fn ask(query: Query) -> Result<AnswerKind, QueryError> {
+    ask_in(&state(), query)
+}
+
+fn error(query: Query) -> CommandError {
+    match ask(query) {
+        Err(QueryError::Rejected(error)) => error,
         other => panic!("{other:?}"),
     }
 }
 
-fn messages_query(user: &str, conversation: &str) -> query::Kind {
-    query::Kind::Messages(internal::MessagesQuery {
+fn members_query(user: &str, page_token: &str) -> Query {
+    Query::ListMembersRequest(ClientRead {
+        user_id: user.into(),
+        request: v1::ListMembersRequest {
+            conversation_id: "g1".into(),
+            page_size: 2,
+            page_token: page_token.into(),
+        },
+    })
+}
+
+fn messages_query(user: &str, conversation: &str) -> Query {
+    Query::Messages(internal::MessagesQuery {
         user_id: user.into(),
         request: Some(v1::ListMessagesRequest {
             conversation_id: conversation.into(),
@@ -115,7 +123,7 @@ fn messages_query(user: &str, conversation: &str) -> query::Kind {
 
 #[test]
 fn messages_query_returns_requested_range() {
-    let Some(answer::Kind::Messages(internal::MessagesAnswer {
+    let Ok(AnswerKind::Messages(internal::MessagesAnswer {
         page: Some(page),
         next,
     })) = ask(messages_query("bob", "g1"))
@@ -144,18 +152,9 @@ fn only_members_may_read() {
         error(messages_query("bob", "g2")),
         CommandError::ConversationNotFound
     );
-    let members = internal::MembersQuery {
-        user_id: "dave".into(),
-        conversation_id: "g1".into(),
-        page_size: 10,
-        ..Default::default()
-    };
-    assert_eq!(
-        error(query::Kind::Members(members)),
-        CommandError::NotAMember
-    );
+    assert_eq!(error(members_query("dave", "")), CommandError::NotAMember);
     let one = |user: &str, id: &str| {
-        query::Kind::Conversation(internal::ConversationQuery {
+        Query::Conversation(internal::ConversationQuery {
             user_id: user.into(),
             conversation_id: id.into(),
             with_invitations: true,
@@ -164,7 +163,7 @@ fn only_members_may_read() {
     assert_eq!(error(one("dave", "g1")), CommandError::NotAMember);
     assert_eq!(error(one("", "g2")), CommandError::ConversationNotFound);
     assert!(
-        matches!(ask(one("", "g1")), Some(answer::Kind::Conversation(_))),
+        matches!(ask(one("", "g1")), Ok(AnswerKind::Conversation(_))),
         "the cluster itself may read every conversation"
     );
 }
@@ -181,8 +180,8 @@ fn unknown_references_return_empty_messages() {
         reference("g1", 0),
         reference("g2", 1),
     ];
-    let Some(answer::Kind::MessagesByRef(answer)) =
-        ask(query::Kind::MessagesByRef(internal::MessagesByRefQuery {
+    let Ok(AnswerKind::MessagesByRef(answer)) =
+        ask(Query::MessagesByRef(internal::MessagesByRefQuery {
             for_backend: false,
             previews: false,
             refs,
@@ -211,7 +210,7 @@ fn inbox_and_conversation_list_show_unread_messages() {
         after_inbox_seq: 1,
         limit: 1,
     };
-    let Some(answer::Kind::Inbox(page)) = ask(query::Kind::Inbox(inbox)) else {
+    let Ok(AnswerKind::Inbox(page)) = ask(Query::Inbox(inbox)) else {
         panic!("no page")
     };
     assert_eq!(
@@ -227,8 +226,7 @@ fn inbox_and_conversation_list_show_unread_messages() {
         page_size: 10,
         ..Default::default()
     };
-    let Some(answer::Kind::ConversationList(list)) = ask(query::Kind::ConversationList(list))
-    else {
+    let Ok(AnswerKind::ConversationList(list)) = ask(Query::ConversationList(list)) else {
         panic!("no list")
     };
     assert_eq!(
@@ -247,8 +245,7 @@ fn conversation_list_reports_scanned_rows_also_for_empty_page() {
         filter: v1::ConversationFilter::Archived.into(),
         ..Default::default()
     };
-    let Some(answer::Kind::ConversationList(list)) = ask(query::Kind::ConversationList(list))
-    else {
+    let Ok(AnswerKind::ConversationList(list)) = ask(Query::ConversationList(list)) else {
         panic!("no list")
     };
     assert_eq!((list.rows.len(), list.rows_scanned), (0, 1));
@@ -269,7 +266,7 @@ fn answer_reports_records_that_are_not_on_its_page() {
         consent: None,
     };
     run(&mut view, &mut ShardClock::default(), create.into());
-    let kind = Some(query::Kind::Receipts(internal::ReceiptsQuery {
+    let query = Query::Receipts(internal::ReceiptsQuery {
         user_id: "alice".into(),
         blockers: Some(Default::default()),
         request: Some(v1::ListReceiptsRequest {
@@ -277,23 +274,15 @@ fn answer_reports_records_that_are_not_on_its_page() {
             page_size: 1,
             ..Default::default()
         }),
-    }));
-    let answer = execute(&view, &ConversationListCache::default(), &Query { kind });
+    });
+    let answer = execute(&view, &ConversationListCache::default(), &query);
     // Each member, and their read position.
     assert!((2 * MEMBERS..3 * MEMBERS).contains(&answer.records_read));
 }
 
 #[test]
 fn members_are_returned_in_pages() {
-    let query = |after: &str| {
-        query::Kind::Members(internal::MembersQuery {
-            user_id: "alice".into(),
-            conversation_id: "g1".into(),
-            page_size: 2,
-            after_user_id: after.into(),
-        })
-    };
-    let Some(answer::Kind::Members(page)) = ask(query("")) else {
+    let Ok(AnswerKind::ListMembersRequest(page)) = ask(members_query("alice", "")) else {
         panic!("no page")
     };
     assert_eq!(
@@ -304,8 +293,9 @@ fn members_are_returned_in_pages() {
         ["alice", "bob"]
     );
     assert_eq!(page.members[0].role(), v1::MemberRole::Owner);
-    assert_eq!(page.next_page_token, "bob");
-    let Some(answer::Kind::Members(page)) = ask(query("bob")) else {
+    let Ok(AnswerKind::ListMembersRequest(page)) =
+        ask(members_query("alice", &page.next_page_token))
+    else {
         panic!("no page")
     };
     assert_eq!((page.members.len(), page.next_page_token.as_str()), (1, ""));
@@ -325,7 +315,7 @@ fn returns_state_of_subscribed_topics() {
             topics: ids.map(topic).into(),
             ended_ids: vec!["erin".into()],
         };
-        let Some(answer::Kind::Subscribe(answer)) = ask(query::Kind::Subscribe(subscribe)) else {
+        let Ok(AnswerKind::Subscribe(answer)) = ask(Query::Subscribe(subscribe)) else {
             panic!("no answer")
         };
         answer.topics
@@ -357,17 +347,13 @@ fn inbox_state_names_banned_user() {
         id: id.into(),
         ..Default::default()
     };
-    let subscribe = query::Kind::Subscribe(internal::SubscribeQuery {
+    let subscribe = Query::Subscribe(internal::SubscribeQuery {
         node_id: 1,
         kind: internal::TopicKind::Inbox.into(),
         topics: ["bob", "erin"].map(topic).into(),
         ended_ids: vec![],
     });
-    let query = Query {
-        kind: Some(subscribe),
-    };
-    let answer = execute(&view, &ConversationListCache::default(), &query);
-    let Some(answer::Kind::Subscribe(answer)) = answer.kind else {
+    let Ok(AnswerKind::Subscribe(answer)) = ask_in(&view, subscribe) else {
         panic!("no answer")
     };
     let topics = answer.topics.iter();
@@ -381,25 +367,21 @@ fn returns_device_cursors() {
         user_id: "bob".into(),
         device_id: "phone".into(),
     };
-    let Some(answer::Kind::Cursor(answer)) = ask(query::Kind::Cursor(cursor)) else {
+    let Ok(AnswerKind::Cursor(answer)) = ask(Query::Cursor(cursor)) else {
         panic!("no answer")
     };
     assert_eq!(answer.inbox_seq, 0);
 }
 
 #[test]
-fn malformed_queries_get_empty_answer() {
-    assert_eq!(
-        execute(
-            &state(),
-            &ConversationListCache::default(),
-            &Query { kind: None }
-        )
-        .kind,
-        None
-    );
-    assert_eq!(ask(messages_query("a b", "g1")), None);
-    assert_eq!(ask(messages_query("bob", "")), None);
+fn queries_with_invalid_ids_or_tokens_are_malformed() {
+    for query in [
+        messages_query("a b", "g1"),
+        messages_query("bob", ""),
+        members_query("bob", "x"),
+    ] {
+        assert_eq!(ask(query).err(), Some(QueryError::Malformed));
+    }
 }
 
 #[test]
@@ -436,19 +418,13 @@ fn former_member_does_not_see_later_edits() {
             conversation_id: "g1".into(),
             seq,
         });
-        let query = query::Kind::MessagesByRef(internal::MessagesByRefQuery {
+        let query = Query::MessagesByRef(internal::MessagesByRefQuery {
             for_backend: false,
             previews: false,
             refs: refs.into(),
             user_id: reader.into(),
         });
-        let Some(answer::Kind::MessagesByRef(answer)) = execute(
-            view,
-            &ConversationListCache::default(),
-            &Query { kind: Some(query) },
-        )
-        .kind
-        else {
+        let Ok(AnswerKind::MessagesByRef(answer)) = ask_in(view, query) else {
             panic!("no answer")
         };
         let messages = answer.messages.into_iter();
@@ -486,21 +462,15 @@ fn dead_letters_contain_current_messages() {
         view.put(&key, &DeadLetterRecord { status: 422 }.encoded());
     }
     let page = |after_id: &str, after_rejected_at_ms, limit| {
-        let query = query::Kind::DeadLetters(internal::DeadLettersQuery {
+        let query = Query::DeadLetters(internal::DeadLettersQuery {
             first_slot: 0,
             last_slot: SlotRange::ALL.last.0.into(),
             after_id: after_id.into(),
             after_rejected_at_ms,
             limit,
         });
-        match execute(
-            &view,
-            &ConversationListCache::default(),
-            &Query { kind: Some(query) },
-        )
-        .kind
-        {
-            Some(answer::Kind::DeadLetters(page)) => page,
+        match ask_in(&view, query) {
+            Ok(AnswerKind::DeadLetters(page)) => page,
             other => panic!("{other:?}"),
         }
     };

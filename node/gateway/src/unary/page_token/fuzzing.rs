@@ -1,45 +1,34 @@
-//! All kinds of page tokens, for the targets of `tests/fuzz`.
+//! Page tokens with all types of keys, for the targets of `tests/fuzz`.
 
-use super::{
-    ChangeToken, ConversationMatchesPageToken, ConversationsPageToken, DeadLettersPageToken,
-    FeedPageToken, MessageOrder, PinsPageToken, ScheduledMessagesPageToken, SupportPageToken,
-    UserList, UserPageToken, encode,
-};
+pub use carillon_base::pages::encode as page_token;
+use carillon_base::pages::{PageKey, PageToken, RECEIPTS};
+use carillon_proto::v1;
+use carillon_routing::query::ClientRead;
 
-/// Returns a token with the right hash.
-pub fn page_token(kind: u8, position: &[u8]) -> String {
-    encode(kind, position)
+use super::{CHANGES, CONVERSATION_MATCHES, CONVERSATIONS, DEAD_LETTERS, FEED, MessageOrder};
+
+fn reencode<K: PageKey>(list: PageToken<K>, token: &str) -> Option<String> {
+    Some(list.after(Some(&list.parse(token).ok()??)))
 }
 
-/// Gives a token to the parser of each list. Returns it as each parser that accepts it encodes it.
+/// Gives a token to the parsers of the lists. Returns it as each parser that accepts it encodes it.
 pub fn reencode_page_token(token: &str) -> Vec<String> {
-    let mut accepted = vec![
-        ConversationsPageToken::parse(token).map(|page| Some(page?.token())),
-        ScheduledMessagesPageToken::parse(token).map(|page| Some(page?.token())),
-        FeedPageToken::parse(token).map(|page| Some(page?.token())),
-        SupportPageToken::parse(token).map(|page| Some(page?.token())),
-        PinsPageToken::parse(token).map(|page| Some(page?.token())),
-        ConversationMatchesPageToken::parse(token).map(|page| Some(page?.token())),
-        DeadLettersPageToken::parse(token).map(|page| Some(page?.token())),
-        ChangeToken::parse(token).map(|state| Some(state.token())),
+    let accepted = [
+        reencode(CHANGES, token),
+        reencode(CONVERSATION_MATCHES, token),
+        reencode(CONVERSATIONS, token),
+        reencode(DEAD_LETTERS, token),
+        reencode(FEED, token),
+        reencode(RECEIPTS, token),
+        reencode(MessageOrder::NewestFirst.token(), token),
+        reencode(MessageOrder::OldestFirst.token(), token),
+        reencode(MessageOrder::Changes.token(), token),
+        reencode(MessageOrder::Seqs.token(), token),
+        reencode(ClientRead::<v1::ListScheduledMessagesRequest>::TOKEN, token),
+        reencode(
+            ClientRead::<v1::ListSupportConversationsRequest>::TOKEN,
+            token,
+        ),
     ];
-    for list in [
-        UserList::Members,
-        UserList::ReactionUsers,
-        UserList::Receipts,
-        UserList::Contacts,
-        UserList::JoinRequests,
-        UserList::Invitations,
-    ] {
-        accepted.push(UserPageToken::parse(list, token).map(|page| Some(page?.token(list))));
-    }
-    for order in [
-        MessageOrder::NewestFirst,
-        MessageOrder::OldestFirst,
-        MessageOrder::Changes,
-        MessageOrder::Seqs,
-    ] {
-        accepted.push(order.parse(token).map(|page| Some(order.token(page?))));
-    }
-    accepted.into_iter().flatten().flatten().collect()
+    accepted.into_iter().flatten().collect()
 }
