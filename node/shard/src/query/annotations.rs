@@ -137,6 +137,19 @@ impl Answerable for internal::ReceiptsQuery {
     }
 }
 
+impl Answerable for internal::DeliveredQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let user = UserId::copied(&self.user_id)?;
+        let conversation = ConversationId::copied(&self.conversation_id)?;
+        let contact = read::contact(reader, &user, &UserId::copied(&self.reader_id)?);
+        let seq = match contact.block_mode {
+            Some(_) => 0,
+            None => read::delivered_through(reader, &user, &conversation).0,
+        };
+        Ok(internal::DeliveredAnswer { seq })
+    }
+}
+
 /// Iterates over the members by user id. Reads them in pages, since there may be many.
 fn all_members(
     reader: &impl ReadView,

@@ -7,7 +7,8 @@ use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, MessageId, UserId};
 use carillon_proto::internal;
 
-use crate::query::{Answerable, QueryError, Viewer};
+use crate::query::viewer::Viewer;
+use crate::query::{Answerable, QueryError};
 
 /// Maximum size of the message contents in an answer, in bytes.
 const FEED_BYTES_MAX: usize = 1 << 20;

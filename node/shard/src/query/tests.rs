@@ -10,9 +10,11 @@ use carillon_core::users::AccountChange;
 use carillon_core::view::View as _;
 use carillon_core::webhooks::EventId;
 use carillon_core::{
-    ApplyContext, ClientMessageId, ConversationName, Reply, RequestId, ShardId, SlotRange, apply,
-    keys,
+    ApplyContext, ClientMessageId, ConversationName, Reply, RequestId, ShardId, SlotRange,
+    TimestampMs, apply, keys,
 };
+use carillon_proto::v1;
+use carillon_routing::query::ClientRead;
 use prost::Message;
 
 use crate::query::*;

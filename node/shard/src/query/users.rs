@@ -1,12 +1,11 @@
-//! Queries for user accounts, profiles and settings.
+//! Queries for user accounts and profiles.
 
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, read};
-use carillon_core::{TimestampMs, UserId};
-use carillon_proto::{internal, v1};
+use carillon_core::{TimestampMs, UserId, read};
+use carillon_proto::internal;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert::{user, user_settings};
+use carillon_base::convert::user;
 
 impl Answerable for internal::UsersQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
@@ -30,27 +29,5 @@ impl Answerable for internal::UsersQuery {
             answer.users.push(user(&id, &record, now));
         }
         Ok(answer)
-    }
-}
-
-impl Answerable for internal::SettingsQuery {
-    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        Ok(user_settings(&read::user_settings(
-            reader,
-            &UserId::copied(&self.user_id)?,
-        )))
-    }
-}
-
-impl Answerable for internal::DeliveredQuery {
-    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let conversation = ConversationId::copied(&self.conversation_id)?;
-        let contact = read::contact(reader, &user, &UserId::copied(&self.reader_id)?);
-        let seq = match contact.block_mode {
-            Some(_) => 0,
-            None => read::delivered_through(reader, &user, &conversation).0,
-        };
-        Ok(internal::DeliveredAnswer { seq })
     }
 }

@@ -1,34 +1,13 @@
-//! Queries for a user's scheduled messages and for the join requests of a group.
+//! The requests to join a group.
 
 use carillon_base::pages::Page;
-use carillon_core::read;
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, UserId};
+use carillon_core::{ConversationId, read};
 use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
 use crate::query::consent::check_may_add;
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert;
-
-/// Maximum size of the message contents on a page, in bytes.
-const SCHEDULED_BYTES_MAX: usize = 256 << 10;
-
-impl Answerable for ClientRead<v1::ListScheduledMessagesRequest> {
-    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let Page { after, limit } = self.page()?;
-        let (page, next) =
-            read::scheduled(reader, &user, after.as_ref(), limit, SCHEDULED_BYTES_MAX);
-        let messages = page.into_iter();
-        Ok(v1::ListScheduledMessagesResponse {
-            messages: messages
-                .map(|(id, record)| convert::scheduled(&id, record))
-                .collect(),
-            next_page_token: Self::TOKEN.after(next.as_ref()),
-        })
-    }
-}
 
 impl Answerable for ClientRead<v1::ListJoinRequestsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {

@@ -1,0 +1,27 @@
+//! The members of a conversation.
+
+use carillon_base::convert;
+use carillon_base::pages::Page;
+use carillon_core::view::ReadView;
+use carillon_core::{ConversationId, read};
+use carillon_proto::v1;
+use carillon_routing::query::ClientRead;
+
+use crate::query::{Answerable, QueryError, member};
+
+impl Answerable for ClientRead<v1::ListMembersRequest> {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let conversation = ConversationId::copied(&self.request.conversation_id)?;
+        member(reader, &conversation, &self.user_id)?;
+        let Page { after, limit } = self.page()?;
+        let page = read::members_page(reader, &conversation, after.as_ref(), limit);
+        Ok(v1::ListMembersResponse {
+            members: page
+                .members
+                .iter()
+                .map(|(user, record)| convert::member(user, record))
+                .collect(),
+            next_page_token: Self::TOKEN.after(page.next.as_ref()),
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! The messages that references from inboxes and conversation lists point to.
+
+use std::collections::{HashMap, HashSet};
+
+use carillon_base::convert;
+use carillon_core::view::ReadView;
+use carillon_core::{ConversationId, Seq, UserId, read};
+use carillon_proto::internal;
+use carillon_routing::query::{Answer, AnswerKind, Query};
+
+use crate::query::viewer::Viewer;
+use crate::query::{Answerable, QueryError, member, messages};
+
+impl Answerable for internal::MessagesByRefQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let mut answer = internal::MessagesByRefAnswer::default();
+        let user = UserId::copied(&self.user_id).ok();
+        if let Some(user) = user.as_ref().filter(|_| self.previews) {
+            return messages::previews(reader, user, &self.refs);
+        }
+        let (mut viewers, mut added) = (HashMap::new(), HashSet::new());
+        for reference in &self.refs {
+            let id = ConversationId::copied(&reference.conversation_id)?;
+            let seq = Seq(reference.seq);
+            let found = (seq > Seq(0)).then(|| read::message(reader, &id, seq));
+            let found = found.flatten();
+            if found.is_none() {
+                answer.ends.push(messages::end_of(reader, &id));
+            }
+            let message_id = found.as_ref().map(|record| record.message_id.0);
+            answer.message_ids.push(message_id.unwrap_or_default());
+            let message = found.map(|record| match &user {
+                Some(user) => {
+                    let viewer = viewers.entry(reference.conversation_id.as_str());
+                    let viewer = viewer.or_insert_with(|| Viewer::new(reader, &id, user));
+                    let may_see =
+                        |seq| self.for_backend || can_see(reader, &id, &self.user_id, seq);
+                    viewer.delivered_message(seq, record, may_see)
+                }
+                // The reader is the application backend, not a user.
+                None => convert::annotated_message(reader, &id, seq, record),
+            });
+            answer.messages.push(message.unwrap_or_default());
+            if added.insert(reference.conversation_id.as_str())
+                && let Some(shown) = read::conversation(reader, &id).map(messages::listed)
+            {
+                let is_outsider = user.is_some()
+                    && !self.for_backend
+                    && member(reader, &id, &self.user_id).is_err();
+                answer.conversations.push(match is_outsider {
+                    true => messages::for_outsider(shown),
+                    false => shown,
+                });
+            }
+        }
+        Ok(answer)
+    }
+}
+
+/// Whether a user is now a member who may see the entry.
+fn can_see(reader: &impl ReadView, conversation: &ConversationId, user: &str, seq: Seq) -> bool {
+    member(reader, conversation, user)
+        .is_ok_and(|member| seq >= read::visible_from(reader, conversation, &member))
+}
+
+/// Whether the answer lacks some of the messages that the query references.
+pub fn lacks_messages(query: &Query, answer: &Answer) -> bool {
+    let (Query::MessagesByRef(query), Ok(AnswerKind::MessagesByRef(answer))) =
+        (query, &answer.result)
+    else {
+        return false;
+    };
+    if query.previews {
+        return query.refs.iter().any(|reference| {
+            let mut found = answer.conversations.iter();
+            !found.any(|one| {
+                one.conversation_id == reference.conversation_id && one.last_seq >= reference.seq
+            })
+        });
+    }
+    let mut found = query.refs.iter().zip(&answer.messages);
+    found.any(|(reference, message)| reference.seq > 0 && message.seq == 0)
+}
