@@ -215,7 +215,7 @@ impl AdminService {
         let cluster = self.cluster_of(String::new())?;
         let cold = self.cold_tier()?.clone();
         let deadline = Instant::now() + COUNT_LIMIT;
-        let needed = offload::referred_to(&self.jobs.gateway, deadline).await?;
+        let needed = offload::referred_to(&self.jobs.router, deadline).await?;
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(async move {
             let mut now = RepairSegmentsResponse {

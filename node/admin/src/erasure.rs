@@ -21,6 +21,7 @@ use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
 use carillon_proto::internal::{self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery};
 use carillon_proto::v1::ListScheduledMessagesRequest;
 use carillon_routing::query::ClientRead;
+use carillon_routing::router::Router;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -46,6 +47,7 @@ const ANSWERS_AHEAD: usize = 16;
 
 struct Erasure {
     gateway: Arc<Gateway>,
+    router: Arc<Router>,
     user: UserId,
     is_dry: bool,
 }
@@ -66,7 +68,8 @@ impl AdminService {
     ) -> Result<Answers<EraseUserResponse>, Status> {
         check_cluster_exists(&self.jobs.cluster.meta())?;
         let erasure = Erasure {
-            gateway: self.jobs.gateway.clone(),
+            gateway: self.gateway.clone(),
+            router: self.jobs.router.clone(),
             user: UserId::parse(request.user_id).map_err(Failure::from)?,
             is_dry: request.dry_run,
         };
@@ -155,7 +158,7 @@ impl Erasure {
                 };
                 gateway.query(slots.first, query, deadline)
             };
-            let shards = gateway.ask_all(deadline, ask).await?;
+            let shards = self.router.ask_all(deadline, ask).await?;
             let shards = shards.iter();
             all.shards_rewriting = shards.clone().filter(|shard| !shard.done).count() as u32;
             all.segments_damaged = shards.map(|shard| shard.damaged).sum();

@@ -31,6 +31,7 @@ use carillon_control::map::{
     RotateJoinToken, SetNodeState, ShardDescriptor, TypedMetaCommand, UpdateClusterSettings,
 };
 use carillon_core::ids::{NodeId, ShardId};
+use carillon_gateway::Gateway;
 use carillon_jobs::JobContext;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::admin_server::Admin;
@@ -77,6 +78,8 @@ const META_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct AdminContext {
     /// The context of the node's background jobs, with its replicas and the calls to other nodes.
     pub jobs: JobContext,
+    /// The gateway, which has the users' accounts and files.
+    pub gateway: Arc<Gateway>,
     /// This node as a whole, for its status.
     pub node: Arc<dyn NodeControl>,
     /// Whether this node requires encryption and authentication.
@@ -86,6 +89,7 @@ pub struct AdminContext {
 /// The `carillon.admin.v1` service. Any node answers for the whole cluster.
 pub struct AdminService {
     jobs: JobContext,
+    gateway: Arc<Gateway>,
     node: Arc<dyn NodeControl>,
     mode: Mode,
     benchmarks: tokio::sync::Semaphore,
@@ -94,9 +98,15 @@ pub struct AdminService {
 impl AdminService {
     /// Creates the admin service of a node.
     pub fn new(context: AdminContext) -> Self {
-        let AdminContext { jobs, node, mode } = context;
+        let AdminContext {
+            jobs,
+            gateway,
+            node,
+            mode,
+        } = context;
         Self {
             jobs,
+            gateway,
             node,
             mode,
             benchmarks: tokio::sync::Semaphore::new(1),

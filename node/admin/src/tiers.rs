@@ -46,7 +46,7 @@ impl AdminService {
         }
         check_cluster_exists(&self.jobs.cluster.meta())?;
         let deadline = Instant::now() + COUNT_LIMIT;
-        for (first_slot, cold) in offload::shards(&self.jobs.gateway, None, deadline).await? {
+        for (first_slot, cold) in offload::shards(&self.jobs.router, None, deadline).await? {
             // A shard that was just split or merged counts for the shard that has its slots here.
             let shard = shards.range_mut(..=u32::from(first_slot.0)).next_back();
             if let Some((_, shard)) = shard {
@@ -73,11 +73,12 @@ impl AdminService {
         let conversation = ConversationId::copied(&conversation_id).map_err(Failure::from)?;
         self.cold_tier()?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
-        let gateway = &self.jobs.gateway;
+        let router = &self.jobs.router;
         let query = OffloadQuery { conversation_id };
         let deadline = Instant::now() + OFFLOAD_LIMIT;
-        let answer = gateway.query(conversation.slot(), query, deadline);
-        Ok(answer.await?.messages)
+        let answer = router.query(conversation.slot(), query, deadline).await;
+        let answer = answer.map_err(Failure::from)?.map_err(Failure::from)?;
+        Ok(answer.messages)
     }
 
     /// Loads all ranges of a segment back into the state, and the lost ones as deleted messages.
@@ -93,8 +94,8 @@ impl AdminService {
         })?;
         self.cold_tier()?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
-        let gateway = &self.jobs.gateway;
-        let shards = offload::shards(gateway, Some(segment), Instant::now() + COUNT_LIMIT).await?;
+        let router = &self.jobs.router;
+        let shards = offload::shards(router, Some(segment), Instant::now() + COUNT_LIMIT).await?;
         let ranges: Vec<_> = shards
             .into_iter()
             .flat_map(|(_, shard)| shard.ranges)
@@ -107,9 +108,9 @@ impl AdminService {
                 abandon_if_lost: true,
                 dry_run: request.dry_run,
             };
-            let answer = gateway
+            let answer = router
                 .query(slot, query, Instant::now() + COUNT_LIMIT)
-                .await?;
+                .await??;
             Ok::<_, Failure>((range, answer.messages_lost))
         });
         let mut handled = std::pin::pin!(handled.buffered(RANGES_CONCURRENT_MAX));

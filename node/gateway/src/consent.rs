@@ -101,7 +101,11 @@ impl Gateway {
             .await?;
         // All users are asked: a member may leave before the group's shard gets the command.
         let mut consent = Consent::default();
-        for (_, answer) in self.ask_shards(users, UserId::slot, deadline, ask).await? {
+        for (_, answer) in self
+            .router
+            .ask_shards(users, UserId::slot, deadline, ask)
+            .await?
+        {
             consent.invite.extend(parsed(answer.invite_ids)?);
             consent.withhold.extend(parsed(answer.withhold_ids)?);
         }

@@ -20,8 +20,6 @@
 //! - [`presence`]: which users are online, and the streams that watch them.
 //! - [`ephemeral`]: ephemeral events, such as typing. [`rate_limiter`]: the rate limits of each
 //!   user.
-//! - [`resolve`]: reads the messages that references point to. [`scatter_gather`]: sends one query
-//!   to many shards.
 //! - [`users`]: profiles, and whether an account is banned or deleted. [`backend`]: changes both.
 //!   [`account_changes`]: applies bans on all nodes. [`active_users`]: the streams and calls that
 //!   they end.
@@ -36,7 +34,7 @@
 //! - [`emoji`]: the form of emoji in reactions.
 //! - [`content`], [`limits`], [`metrics`].
 //!
-//! Background jobs, the internal service, the admin API and the node use this crate. Shards do not,
+//! The admin API and the node use this crate. Shards do not,
 //! and it does not use them: it reaches them through the router, and they reach the streams through
 //! the trait [`Sessions`].
 //!
@@ -69,10 +67,8 @@ mod queue;
 mod rate_limiter;
 mod registry;
 mod request_size;
-mod resolve;
 mod reviews;
 mod rooms;
-mod scatter_gather;
 mod service;
 mod session;
 mod socket;
@@ -112,7 +108,6 @@ use crate::presence::Watches;
 use crate::pushes::Pushes;
 use crate::rate_limiter::RateLimiter;
 use crate::registry::{Listener, PushResult, Registry};
-pub use crate::resolve::{Reader, ResolvedMessages};
 pub use crate::service::{
     AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
 };

@@ -20,13 +20,13 @@ use carillon_core::{ShardId, Slot, UserId};
 use carillon_proto::internal::{self, UserDevices};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
+use carillon_routing::scatter_gather::in_order;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::scatter_gather::in_order;
 use crate::session::Session;
 use crate::{Gateway, now_ms};
 use carillon_base::error::Failure;
@@ -319,7 +319,7 @@ impl Gateway {
             let answer = self.query(slot, query, deadline).await;
             answer.map(|answer| answer.users)
         };
-        let answers = self.ask_shards(users, UserId::slot, deadline, ask);
+        let answers = self.router.ask_shards(users, UserId::slot, deadline, ask);
         let all = in_order(users.len(), answers.await?);
         all.ok_or_else(|| Failure::internal("the answer to a device query lacks some users"))
     }

@@ -20,12 +20,12 @@ use carillon_core::users::{AccountChange, ProfileChange, Status};
 use carillon_core::{CommandError, Slot, TimestampMs, UserId, UserTag};
 use carillon_proto::internal;
 use carillon_proto::v1::{self, user::Restriction};
+use carillon_routing::scatter_gather::in_order;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::active_users::ActiveUsers;
-use crate::scatter_gather::in_order;
 use crate::{Gateway, now_ms};
 use carillon_base::clock::now;
 use carillon_base::convert;
@@ -207,7 +207,10 @@ impl Gateway {
             let answer = self.query(slot, query, deadline).await;
             answer.map(|answer| answer.users)
         };
-        let answers = self.ask_shards(users, UserId::slot, deadline, ask).await?;
+        let answers = self
+            .router
+            .ask_shards(users, UserId::slot, deadline, ask)
+            .await?;
         let all = in_order(users.len(), answers);
         all.ok_or_else(|| Failure::internal("the answer to a user query lacks some users"))
     }

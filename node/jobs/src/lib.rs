@@ -13,7 +13,6 @@ pub mod webhooks;
 
 use std::sync::Arc;
 
-use carillon_gateway::Gateway;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::identity::Identity;
@@ -42,6 +41,4 @@ pub struct JobContext {
     pub has_uploads: bool,
     /// The log archive's progress for the shards of this node.
     pub archive: Arc<Archive>,
-    /// The gateway, for queries to several shards.
-    pub gateway: Arc<Gateway>,
 }

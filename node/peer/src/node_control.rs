@@ -1,9 +1,11 @@
 //! What other nodes ask of this node as a whole. `carillon-node` implements it.
 
+use carillon_base::error::Failure;
 use carillon_control::map::{Merge, SupportedVersions};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_proto::admin::{ClockState, GetDrainRequest, GetDrainResponse};
 use carillon_proto::internal::StatusResponse;
+use carillon_proto::v1::User;
 use carillon_raft::LogEnd;
 use carillon_shard::Replica;
 use carillon_shard::merge::MergeStepError;
@@ -60,6 +62,10 @@ pub trait NodeControl: Send + Sync + 'static {
     /// # Errors
     /// When the flush or the purge fails.
     fn flush_and_purge<'a>(&'a self, replica: &'a Replica) -> BoxFuture<'a, anyhow::Result<u64>>;
+
+    /// Applies the changed account of a user. After a ban or a deletion, it returns when the user's
+    /// streams and calls on this node have ended.
+    fn update_account(&self, account: User) -> BoxFuture<'_, Result<(), Failure>>;
 }
 
 /// The cluster versions that a node supports, from its status.

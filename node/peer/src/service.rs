@@ -66,7 +66,7 @@ type PacketStream = Pin<Box<dyn Stream<Item = Result<Packet, Status>> + Send>>;
 pub struct PeerService {
     /// The node, for calls that concern the whole node.
     pub node: Arc<dyn NodeControl>,
-    /// What this node's part in a backup works with; among it the gateway.
+    /// What this node's part in a backup works with.
     pub jobs: JobContext,
     /// The links to other nodes.
     pub peers: Arc<Peers>,
@@ -474,7 +474,7 @@ impl Peer for PeerService {
     ) -> Result<Response<UpdateAccountResponse>, Status> {
         let (_, UpdateAccountRequest { user }) = self.admitted(request)?;
         let user = user.ok_or_else(|| Status::invalid_argument("user is missing"))?;
-        self.jobs.gateway.update_account(&user).await?;
+        self.node.update_account(user).await?;
         Ok(Response::new(UpdateAccountResponse {}))
     }
 

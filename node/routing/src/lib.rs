@@ -5,6 +5,8 @@
 //! - [`cluster`]: the cluster as this node knows it. [`operation`]: operations on shards, and their
 //!   results. [`query`]: the queries with their types of answers. [`router`]: brings operations to
 //!   the leaders of shards. [`failure`]: the errors that clients get for them.
+//! - [`scatter_gather`]: sends one query to many shards. [`resolve`]: reads the messages that
+//!   references point to.
 //! - [`first_message`]: the send that begins a direct conversation, which needs up to three shards.
 //! - [`local`]: the shards of this node, and [`sessions`]: its clients. Upper layers implement
 //!   these traits.
@@ -31,6 +33,8 @@ mod moved;
 pub mod operation;
 pub mod pushes;
 pub mod query;
+pub mod resolve;
 pub mod router;
+pub mod scatter_gather;
 pub mod sessions;
 pub mod watermarks;

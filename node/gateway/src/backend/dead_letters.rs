@@ -9,13 +9,14 @@ use carillon_core::webhooks::{DeadLetterChange, EventId};
 use carillon_core::{SlotRange, TimestampMs, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1::{self, webhook_event::Event};
+use carillon_routing::resolve::Reader;
 use carillon_webhooks::events::{parse_id, set_generation};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
 use crate::backend::Call;
 use crate::unary::page_token::DEAD_LETTERS;
-use crate::{Reader, history};
+use crate::{history, work};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX};
 use carillon_base::pages::page_entries;
@@ -47,7 +48,7 @@ impl Call {
             self.gateway.query(slots.first, query, self.deadline)
         };
         let generation = self.gateway.history_generation();
-        let parts = self.gateway.ask_all(self.deadline, ask).await?;
+        let parts = self.gateway.router.ask_all(self.deadline, ask).await?;
         let (events, mut more) = merge(parts, limit as usize);
         let events = events.into_iter().map(|event| self.with_message(event));
         let mut events = pin!(futures_util::stream::iter(events).buffered(QUERIES_CONCURRENT_MAX));
@@ -80,7 +81,8 @@ impl Call {
             && let Some(message) = &mut missed.message
         {
             let reader = Reader {
-                gateway: &self.gateway,
+                router: &self.gateway.router,
+                count: work::add_query,
                 user: &UserId::copied(&missed.user_id)?,
                 deadline: self.deadline,
             };

@@ -9,11 +9,11 @@ use carillon_proto::errors::Reason;
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
 use carillon_proto::v1::list_conversations_request::Which;
+use carillon_routing::resolve::ResolvedMessages;
 
 use super::Call;
 use super::page_token::{CHANGES, CONVERSATIONS, ChangeToken, ConversationPosition};
 use crate::now_ms;
-use crate::resolve::ResolvedMessages;
 use crate::work::{self, ROW_PRICE};
 
 impl Call {
@@ -50,9 +50,9 @@ impl Call {
             let state = row.state.as_ref()?;
             Some((&*row.conversation_id, state.last_seq.max(state.read_seq)))
         });
-        let (reader, positions) = (self.reader(), positions.collect());
+        let positions = positions.collect();
         let as_of = (list.version, history_generation.as_str());
-        if reader.rewind_inbox(positions, as_of, &previews).await? {
+        if self.rewind_inbox(positions, as_of, &previews).await? {
             (list, token) = self.rows(query, earlier.as_ref()).await?;
             previews = self.previews(&list.rows).await?;
         }

@@ -8,9 +8,9 @@
 use carillon_core::Slot;
 use carillon_proto::internal::{self, FeedMessage, MessageRef};
 use carillon_proto::v1;
+use carillon_routing::resolve::ResolvedMessages;
 use prost::Message as _;
 
-use crate::resolve::ResolvedMessages;
 use crate::unary::Call;
 use crate::unary::page_token::{FEED, FeedPosition};
 use carillon_base::error::Failure;
@@ -81,6 +81,7 @@ impl Call {
         let gateway = &self.gateway;
         let slot_of = |id: &String| Slot::of(id.as_bytes());
         let answers = gateway
+            .router
             .ask_shards(&ids, slot_of, self.deadline, ask)
             .await?;
         let parts = answers.into_iter().map(|(_, part)| part);

@@ -3,8 +3,8 @@
 
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
+use carillon_routing::resolve::slot_of;
 
-use crate::resolve::slot_of;
 use crate::unary::Call;
 use carillon_base::error::Failure;
 
@@ -65,7 +65,9 @@ impl Call {
             self.query(slot, query).await
         };
         let gateway = &self.gateway;
-        let answers = gateway.ask_shards(&refs, slot_of, self.deadline, ask);
+        let answers = gateway
+            .router
+            .ask_shards(&refs, slot_of, self.deadline, ask);
         let answers = answers.await?.into_iter();
         Ok(answers.flat_map(|(_, answer)| answer.summaries).collect())
     }

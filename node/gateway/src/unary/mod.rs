@@ -20,6 +20,7 @@ mod members;
 mod messages;
 pub(crate) mod page_token;
 mod profiles;
+mod rewind;
 mod schedule;
 mod search;
 mod search_names;
@@ -45,12 +46,12 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::active_users::Activity;
-use crate::resolve::Reader;
 use crate::reviews::MessageUnderReview;
 use crate::{Gateway, direct, work};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, announced};
 use carillon_routing::query::{CheckedRead, ClientRead, TypedQuery};
+use carillon_routing::resolve::Reader;
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -165,7 +166,8 @@ impl Call {
     /// A reader of messages for the caller.
     fn reader(&self) -> Reader<'_> {
         Reader {
-            gateway: &self.gateway,
+            router: &self.gateway.router,
+            count: work::add_query,
             user: &self.user,
             deadline: self.deadline,
         }

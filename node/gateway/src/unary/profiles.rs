@@ -61,6 +61,7 @@ impl Call {
         let slot_of = |id: &String| Slot::of(id.as_bytes());
         let answers = self
             .gateway
+            .router
             .ask_shards(&ids, slot_of, deadline, ask)
             .await?;
         let profiles = answers.into_iter().flat_map(|(_, users)| users).map(shown);

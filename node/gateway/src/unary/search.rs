@@ -112,7 +112,10 @@ impl Gateway {
                 }
             }
         };
-        let answers = self.ask_shards(things, slot_of, deadline, ask).await?;
+        let answers = self
+            .router
+            .ask_shards(things, slot_of, deadline, ask)
+            .await?;
         let answers = answers.into_iter().map(|(_, answer)| answer);
         Ok(merge(answers.collect(), limit as usize))
     }

@@ -9,6 +9,7 @@ use carillon_base::convert::removed_message;
 use carillon_core::{Seq, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
+use carillon_routing::resolve::ResolvedMessages;
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -17,7 +18,6 @@ use crate::ephemeral::is_direct_message_to;
 use crate::history;
 use crate::metrics::SYNC_METHOD;
 use crate::registry::{InboxWaiter, Listener};
-use crate::resolve::ResolvedMessages;
 use crate::session::SessionPermit;
 use crate::unary::Call;
 use carillon_base::error::Failure;
@@ -177,9 +177,9 @@ impl Call {
         };
         let (mut inbox, mut refs, mut resolved) = self.read_inbox(cursor, limit).await?;
         let positions = refs.iter().map(|one| (&*one.conversation_id, one.seq));
-        let (reader, positions) = (self.reader(), positions.collect());
+        let positions = positions.collect();
         let as_of = (inbox.inbox_head, history_generation.as_str());
-        if reader.rewind_inbox(positions, as_of, &resolved).await? {
+        if self.rewind_inbox(positions, as_of, &resolved).await? {
             (inbox, refs, resolved) = self.read_inbox(cursor, limit).await?;
         }
         let mut messages = resolved.messages.into_iter().zip(refs);

@@ -12,9 +12,9 @@ use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_core::offloading::SegmentId;
 use carillon_core::{Slot, SlotRange};
-use carillon_gateway::Gateway;
 use carillon_log::failpoint;
 use carillon_proto::internal::{ColdTierAnswer, ColdTierQuery};
+use carillon_routing::router::Router;
 use carillon_services::cold::ColdTier;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -31,17 +31,17 @@ pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Deletes the segments that no shard refers to.
 pub struct SegmentCollector {
     cold: Arc<ColdTier>,
-    gateway: Arc<Gateway>,
+    router: Arc<Router>,
     /// Since when segments have been unreferenced, as far as this node knows.
     unneeded: Mutex<BTreeMap<SegmentId, Instant>>,
 }
 
 impl SegmentCollector {
     /// Creates the collector of a node. [`SegmentCollector::collect`] must be called regularly.
-    pub fn new(cold: Arc<ColdTier>, gateway: Arc<Gateway>) -> Self {
+    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>) -> Self {
         Self {
             cold,
-            gateway,
+            router,
             unneeded: Mutex::default(),
         }
     }
@@ -72,7 +72,7 @@ impl SegmentCollector {
         let old = old.await?;
         let needed = match old.is_empty() {
             true => BTreeSet::new(),
-            false => referred_to(&self.gateway, Instant::now() + QUERY_TIMEOUT).await?,
+            false => referred_to(&self.router, Instant::now() + QUERY_TIMEOUT).await?,
         };
         let unneeded: BTreeSet<SegmentId> =
             old.into_iter().filter(|id| !needed.contains(id)).collect();
@@ -101,11 +101,11 @@ impl SegmentCollector {
 
 /// The segments that any shard refers to.
 pub async fn referred_to(
-    gateway: &Gateway,
+    router: &Router,
     deadline: Instant,
 ) -> Result<BTreeSet<SegmentId>, Failure> {
     let mut needed = BTreeSet::new();
-    for (_, shard) in shards(gateway, None, deadline).await? {
+    for (_, shard) in shards(router, None, deadline).await? {
         for id in shard.segment_ids {
             let id = <[u8; 16]>::try_from(&id[..]).map(u128::from_be_bytes);
             let id = id.map_err(|_| Failure::internal("a segment id does not have 16 bytes"))?;
@@ -118,7 +118,7 @@ pub async fn referred_to(
 /// The content of the cold tier for each shard, with the shard's first slot. Lists the ranges
 /// in `segment`.
 pub async fn shards(
-    gateway: &Gateway,
+    router: &Router,
     segment: Option<SegmentId>,
     deadline: Instant,
 ) -> Result<Vec<(Slot, ColdTierAnswer)>, Failure> {
@@ -129,9 +129,9 @@ pub async fn shards(
             segment_id: segment.iter().flat_map(|id| id.0.to_be_bytes()).collect(),
         };
         async move {
-            let answer = gateway.query(slots.first, query, deadline).await;
-            answer.map(|answer| (slots.first, answer))
+            let answer = router.query(slots.first, query, deadline).await??;
+            Ok((slots.first, answer))
         }
     };
-    gateway.ask_all(deadline, ask).await
+    router.ask_all(deadline, ask).await
 }

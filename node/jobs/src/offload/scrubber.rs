@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_core::offloading::SegmentId;
-use carillon_gateway::Gateway;
+use carillon_routing::router::Router;
 use carillon_services::cold::ColdTier;
 use tokio::time::{Instant, sleep};
 
@@ -21,18 +21,18 @@ const REVIEW_PAUSE_TIMES: u32 = 10;
 /// The longest of these pauses.
 const REVIEW_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-async fn needed(gateway: &Gateway) -> anyhow::Result<BTreeSet<SegmentId>> {
-    Ok(referred_to(gateway, Instant::now() + QUERY_TIMEOUT).await?)
+async fn needed(router: &Router) -> anyhow::Result<BTreeSet<SegmentId>> {
+    Ok(referred_to(router, Instant::now() + QUERY_TIMEOUT).await?)
 }
 
 /// Tries the object store once, and then again while it fails. Removes lost segments that were
 /// repaired or abandoned. Runs until the node stops.
-pub async fn watch_cold_tier(cold: Arc<ColdTier>, gateway: Arc<Gateway>) {
+pub async fn watch_cold_tier(cold: Arc<ColdTier>, router: Arc<Router>) {
     cold.probe().await;
     loop {
         let began = Instant::now();
         if !cold.lost_segments().is_empty()
-            && let Ok(needed) = needed(&gateway).await
+            && let Ok(needed) = needed(&router).await
         {
             cold.review_lost(&needed).await;
         }
@@ -48,9 +48,9 @@ pub async fn watch_cold_tier(cold: Arc<ColdTier>, gateway: Arc<Gateway>) {
 ///
 /// # Errors
 /// When a shard or the store does not answer.
-pub async fn find_missing_segments(cold: &ColdTier, gateway: &Gateway) -> anyhow::Result<()> {
+pub async fn find_missing_segments(cold: &ColdTier, router: &Router) -> anyhow::Result<()> {
     cold.probe().await;
-    let mut missing = needed(gateway).await?;
+    let mut missing = needed(router).await?;
     for present in cold.segments_before(i64::MAX).await? {
         missing.remove(&present);
     }
@@ -58,7 +58,7 @@ pub async fn find_missing_segments(cold: &ColdTier, gateway: &Gateway) -> anyhow
         return Ok(());
     }
     // A segment may have been compacted and deleted meanwhile.
-    for segment in needed(gateway).await?.intersection(&missing) {
+    for segment in needed(router).await?.intersection(&missing) {
         match cold.whole(*segment).await {
             Err(error) if !error.is_loss() => return Err(error.into()),
             _ => {}
@@ -74,12 +74,12 @@ pub async fn find_missing_segments(cold: &ColdTier, gateway: &Gateway) -> anyhow
 /// When a shard or the store does not answer.
 pub async fn find_damaged_segments(
     cold: &ColdTier,
-    gateway: &Gateway,
+    router: &Router,
     bytes_per_s: u64,
     after: SegmentId,
     advance: &(dyn Fn(SegmentId) + Sync),
 ) -> anyhow::Result<()> {
-    let mut segments = needed(gateway).await?;
+    let mut segments = needed(router).await?;
     segments.retain(|segment| *segment > after);
     for segment in segments {
         let read = cold.inspect(segment).await;

@@ -28,10 +28,11 @@ use carillon_core::webhooks::{
     DEAD_LETTERS_MAX, DeadLetterChange, EventId, TimelineId, WebhookPolicy, WebhookPosition,
 };
 use carillon_core::{ConversationId, ShardId, Slot, UserId};
-use carillon_gateway::{Gateway, Reader};
 use carillon_proto::internal::MessageRef;
 use carillon_proto::v1;
+use carillon_routing::cluster::Cluster;
 use carillon_routing::operation::OperationError;
+use carillon_routing::resolve::Reader;
 use carillon_routing::router::Router;
 use carillon_shard::Replica;
 use carillon_shard::events::ShardObserver;
@@ -73,7 +74,7 @@ pub struct Webhooks {
     client: WebhookClient,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
-    gateway: Arc<Gateway>,
+    cluster: Arc<Cluster>,
     workers: Mutex<HashMap<ShardId, Arc<ShardWorker>>>,
     metrics: Metrics,
     me: Weak<Webhooks>,
@@ -131,7 +132,7 @@ impl Webhooks {
     /// See [`WebhookClient::new`].
     pub fn new(
         config: &WebhooksConfig,
-        (replicas, router, gateway): (Arc<Replicas>, Arc<Router>, Arc<Gateway>),
+        (replicas, router, cluster): (Arc<Replicas>, Arc<Router>, Arc<Cluster>),
         WebhookMetrics(metrics): WebhookMetrics,
     ) -> anyhow::Result<Arc<Self>> {
         let client = WebhookClient::new(&config.url, &config.secret_file, config.timeout)?;
@@ -144,7 +145,7 @@ impl Webhooks {
             client,
             replicas,
             router,
-            gateway,
+            cluster,
             workers: Mutex::default(),
             metrics,
             me: me.clone(),
@@ -180,7 +181,7 @@ impl Webhooks {
                 return;
             };
             // Read before the events, so that no lost event takes the id of a later one.
-            let generation = self.gateway.history_generation();
+            let generation = self.cluster.meta().history_generation();
             let collect = {
                 let worker = worker.clone();
                 move || collect_round(worker.clone(), replica.clone())
@@ -223,7 +224,9 @@ impl Webhooks {
             };
             let refs: Vec<MessageRef> = missed.messages.iter().map(reference).collect();
             let reader = Reader {
-                gateway: &self.gateway,
+                router: &self.router,
+                // No user pays for the work of webhooks.
+                count: |_| {},
                 user: &user,
                 deadline: Instant::now() + SHARD_LIMIT,
             };

@@ -32,22 +32,22 @@ impl Node {
             webhooks_enabled: observer.is_some_and(|webhooks| webhooks.policy().entries),
         };
         tokio::spawn(Offloader::new(cold.clone(), context).run());
-        tokio::spawn(watch_cold_tier(cold.clone(), self.gateway.clone()));
+        tokio::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));
         tokio::spawn(self.clone().scrub_segments(cold.clone()));
-        let collector = SegmentCollector::new(cold, self.gateway.clone());
+        let collector = SegmentCollector::new(cold, self.services.router.clone());
         tokio::spawn(self.clone().collect_segments(collector));
     }
 
     async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {
-        let (config, gateway) = (&self.config.store, &self.gateway);
+        let (config, router) = (&self.config.store, &self.services.router);
         let (interval, rate) = (config.scrub_interval, config.scrub_bytes_per_s.get());
-        let list = |_: Vec<u8>| find_missing_segments(&cold, gateway);
+        let list = |_: Vec<u8>| find_missing_segments(&cold, router);
         let advance = |segment: SegmentId| {
             self.advance_pass(Pass::DamagedSegments, segment.0.to_be_bytes().to_vec());
         };
         let read = |position: Vec<u8>| {
             let after = <[u8; 16]>::try_from(position).map_or(0, u128::from_be_bytes);
-            find_damaged_segments(&cold, gateway, rate, SegmentId(after), &advance)
+            find_damaged_segments(&cold, router, rate, SegmentId(after), &advance)
         };
         tokio::join!(
             self.scrub_as_leader(Pass::MissingSegments, interval.min(LIST_INTERVAL_MAX), list),

@@ -2,12 +2,14 @@
 //!
 //! Has no state. Where [`Node`] has a method of the same name, the trait's method calls it.
 
+use carillon_base::error::Failure;
 use carillon_control::map::{META_SHARD, Merge};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_log::GroupId;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::{GetDrainRequest, GetDrainResponse};
 use carillon_proto::internal::StatusResponse;
+use carillon_proto::v1::User;
 use carillon_raft::{LogEnd, Retention};
 use carillon_shard::Replica;
 use carillon_shard::merge::MergeStepError;
@@ -87,5 +89,9 @@ impl NodeControl for Node {
             let position = replica.group().flush_and_purge(Retention::NONE).await?;
             Ok(position.map_or(0, |position| position.index))
         })
+    }
+
+    fn update_account(&self, account: User) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move { self.gateway.update_account(&account).await })
     }
 }

@@ -425,7 +425,7 @@ impl Node {
             .context("configuration section [search]")?;
         let archive = Archive::new(config.log_archive.is_some(), &mut metrics);
         let webhook_metrics = WebhookMetrics::register(&mut metrics);
-        let context = (replicas.clone(), router.clone(), gateway.clone());
+        let context = (replicas.clone(), router.clone(), cluster.clone());
         let webhooks = match &config.webhooks {
             Some(webhooks_config) => Some(
                 Webhooks::new(webhooks_config, context, webhook_metrics)
@@ -518,7 +518,6 @@ impl Node {
             cold: self.services.cold.clone(),
             has_uploads: self.media.is_some(),
             archive: self.archive.clone(),
-            gateway: self.gateway.clone(),
         }
     }
 

@@ -215,6 +215,7 @@ impl Node {
     pub(super) fn admin_service(self: &Arc<Self>) -> AdminService {
         AdminService::new(AdminContext {
             jobs: self.job_context(),
+            gateway: self.gateway.clone(),
             node: self.clone(),
             mode: self.mode(),
         })

@@ -7,7 +7,7 @@ use carillon_core::{ShardId, Slot, SlotRange};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::Instant;
 
-use crate::Gateway;
+use crate::router::Router;
 use carillon_base::error::Failure;
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
 
@@ -19,7 +19,7 @@ struct Part<T> {
     items: Vec<T>,
 }
 
-impl Gateway {
+impl Router {
     /// Queries all shards that have some of `items`, several at a time. Retries if a split moves
     /// items meanwhile. Returns each answer with the positions of its items.
     pub async fn ask_shards<T, A, F>(
@@ -34,17 +34,15 @@ impl Gateway {
         F: Future<Output = Result<A, Failure>>,
     {
         loop {
-            let version = self.router.routing_version();
+            let version = self.routing_version();
             let mut parts: BTreeMap<ShardId, Part<T>> = BTreeMap::new();
             for (position, item) in items.iter().enumerate() {
                 let slot = slot_of(item);
-                let part = parts
-                    .entry(self.router.shard_of(slot))
-                    .or_insert_with(|| Part {
-                        slot,
-                        positions: Vec::new(),
-                        items: Vec::new(),
-                    });
+                let part = parts.entry(self.shard_of(slot)).or_insert_with(|| Part {
+                    slot,
+                    positions: Vec::new(),
+                    items: Vec::new(),
+                });
                 part.positions.push(position);
                 part.items.push(item.clone());
             }
@@ -58,15 +56,13 @@ impl Gateway {
                 .await;
             match answers {
                 Err(failure) if failure.is_moved() && Instant::now() < deadline => {
-                    self.router.rerouted(version).await;
+                    self.rerouted(version).await;
                 }
                 answers => return answers,
             }
         }
     }
-}
 
-impl Gateway {
     /// Queries every shard, each for its own slots.
     pub async fn ask_all<A, F>(
         &self,
@@ -91,7 +87,7 @@ impl Gateway {
 }
 
 /// Sorts the answers into the order of the items. Returns `None` if an answer is missing.
-pub(super) fn in_order<A>(count: usize, answers: Vec<(Vec<usize>, Vec<A>)>) -> Option<Vec<A>> {
+pub fn in_order<A>(count: usize, answers: Vec<(Vec<usize>, Vec<A>)>) -> Option<Vec<A>> {
     let mut all: Vec<Option<A>> = (0..count).map(|_| None).collect();
     for (positions, answers) in answers {
         for (position, answer) in positions.into_iter().zip(answers) {

@@ -1,16 +1,16 @@
 //! Reads the messages that references point to. Inboxes and conversation lists hold only
 //! references; the messages are in the shards of their conversations.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
-use carillon_core::command::RewindInbox;
-use carillon_core::{ConversationId, InboxSeq, Seq, Slot, UserId};
+use carillon_core::{Slot, UserId};
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
 use prost::Message;
 use tokio::time::Instant;
 
-use crate::Gateway;
+use crate::query::QueryWork;
+use crate::router::Router;
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, RESOLVE_CHUNK};
 
@@ -25,13 +25,15 @@ pub struct ResolvedMessages {
     /// The conversations of the messages.
     pub conversations: HashMap<String, v1::Conversation>,
     /// The last entry of the conversation of each preview, and of each message that does not exist.
-    pub(crate) ends: HashMap<String, u64>,
+    pub ends: HashMap<String, u64>,
 }
 
 /// Reads messages for a user, until a deadline.
 pub struct Reader<'a> {
     /// Sends queries to the shards.
-    pub gateway: &'a Gateway,
+    pub router: &'a Router,
+    /// Gets the work of each query, so that the user can pay for it.
+    pub count: fn(QueryWork),
     /// The reader; messages that this user has hidden are left out.
     pub user: &'a UserId,
     /// The time limit of the queries.
@@ -39,7 +41,7 @@ pub struct Reader<'a> {
 }
 
 /// The slot of the conversation that a reference names.
-pub(super) fn slot_of(reference: &MessageRef) -> Slot {
+pub fn slot_of(reference: &MessageRef) -> Slot {
     Slot::of(reference.conversation_id.as_bytes())
 }
 
@@ -50,50 +52,8 @@ impl Reader<'_> {
     }
 
     /// Reads for each reference the newest message of a user through it that the reader can see.
-    pub(super) async fn previews(&self, refs: &[MessageRef]) -> Result<ResolvedMessages, Failure> {
+    pub async fn previews(&self, refs: &[MessageRef]) -> Result<ResolvedMessages, Failure> {
         self.read(refs, true).await
-    }
-
-    /// Removes the entries from the user's inbox that their conversations have lost in a recovery.
-    /// Returns whether there are any, so that the caller must read again.
-    ///
-    /// `positions` are conversations, each with a `seq` from the inbox as of `inbox_head`. The
-    /// caller read `history_generation` before them.
-    pub(super) async fn rewind_inbox(
-        &self,
-        positions: Vec<(&str, u64)>,
-        (inbox_head, history_generation): (u64, &str),
-        resolved: &ResolvedMessages,
-    ) -> Result<bool, Failure> {
-        let is_beyond =
-            |(id, seq): &(&str, u64)| resolved.ends.get(*id).is_some_and(|end| end < seq);
-        let suspects = BTreeMap::from_iter(positions.into_iter().filter(is_beyond));
-        // The timelines of a standby may only be behind, also those read before its promotion.
-        if suspects.is_empty()
-            || self.gateway.router.is_standby()
-            || self.gateway.history_generation() != history_generation
-        {
-            return Ok(false);
-        }
-        // A preview may come from a replaced leader. The answer for a missing message never does.
-        let refs = suspects.iter().map(|(id, seq)| MessageRef {
-            conversation_id: (*id).to_owned(),
-            seq: *seq,
-        });
-        for (id, end) in self.resolve(&Vec::from_iter(refs)).await?.ends {
-            let is_lost = suspects.get(&*id).is_some_and(|seq| end < *seq);
-            let Some(conversation) = ConversationId::copied(&id).ok().filter(|_| is_lost) else {
-                continue;
-            };
-            let command = RewindInbox {
-                user: self.user.clone(),
-                conversation,
-                end: Seq(end),
-                inbox_head: InboxSeq(inbox_head),
-            };
-            self.gateway.execute(&command, self.deadline).await?;
-        }
-        Ok(true)
     }
 
     async fn read(&self, refs: &[MessageRef], previews: bool) -> Result<ResolvedMessages, Failure> {
@@ -144,15 +104,18 @@ impl Reader<'_> {
                 for_backend: false,
                 previews,
             };
-            let answer = self.gateway.query(slot, query, self.deadline).await?;
-            match answer.messages.len() == count {
-                true => Ok(answer),
-                false => Err(Failure::internal(
+            let answer = self
+                .router
+                .counted_query(slot, query, self.deadline, self.count)
+                .await??;
+            if answer.messages.len() != count {
+                return Err(Failure::internal(
                     "the answer to a query lacks some messages",
-                )),
+                ));
             }
+            Ok(answer)
         };
-        self.gateway
+        self.router
             .ask_shards(chunk, slot_of, self.deadline, ask)
             .await
     }

@@ -1,0 +1,55 @@
+//! Repairs inboxes that refer to entries which their conversations have lost in a recovery.
+
+use std::collections::BTreeMap;
+
+use carillon_base::error::Failure;
+use carillon_core::command::RewindInbox;
+use carillon_core::{ConversationId, InboxSeq, Seq};
+use carillon_proto::internal::MessageRef;
+use carillon_routing::resolve::ResolvedMessages;
+
+use crate::unary::Call;
+
+impl Call {
+    /// Removes the entries from the user's inbox that their conversations have lost in a recovery.
+    /// Returns whether there are any, so that the caller must read again.
+    ///
+    /// `positions` are conversations, each with a `seq` from the inbox as of `inbox_head`. The
+    /// caller read `history_generation` before them.
+    pub(super) async fn rewind_inbox(
+        &self,
+        positions: Vec<(&str, u64)>,
+        (inbox_head, history_generation): (u64, &str),
+        resolved: &ResolvedMessages,
+    ) -> Result<bool, Failure> {
+        let is_beyond =
+            |(id, seq): &(&str, u64)| resolved.ends.get(*id).is_some_and(|end| end < seq);
+        let suspects = BTreeMap::from_iter(positions.into_iter().filter(is_beyond));
+        // The timelines of a standby may only be behind, also those read before its promotion.
+        if suspects.is_empty()
+            || self.gateway.router.is_standby()
+            || self.gateway.history_generation() != history_generation
+        {
+            return Ok(false);
+        }
+        // A preview may come from a replaced leader. The answer for a missing message never does.
+        let refs = suspects.iter().map(|(id, seq)| MessageRef {
+            conversation_id: (*id).to_owned(),
+            seq: *seq,
+        });
+        for (id, end) in self.reader().resolve(&Vec::from_iter(refs)).await?.ends {
+            let is_lost = suspects.get(&*id).is_some_and(|seq| end < *seq);
+            let Some(conversation) = ConversationId::copied(&id).ok().filter(|_| is_lost) else {
+                continue;
+            };
+            let command = RewindInbox {
+                user: self.user.clone(),
+                conversation,
+                end: Seq(end),
+                inbox_head: InboxSeq(inbox_head),
+            };
+            self.execute(&command).await?;
+        }
+        Ok(true)
+    }
+}
