@@ -13,13 +13,12 @@
 //! - [`live`]: passes what happens in the cluster to the streams.
 //! - [`accounts`]: profiles, and whether an account is banned or deleted.
 //! - [`session`]: the state and the wire format of a stream, and the table of all streams.
-//! - [`shards`]: sends commands and queries. [`scatter_gather`]: sends one query to many shards.
-//!   [`resolve`]: reads the messages that references point to.
+//! - [`shards`]: sends commands and queries.
 //! - [`admission`]: the guard in front of all services, and the limits of each caller.
 //! - [`features`]: what this cluster announces to clients. [`history`]: tells them that history was
 //!   rewound. [`metrics`].
 //!
-//! Background jobs, the internal service, the admin API and the node use this crate. Shards do not,
+//! The admin API and the node use this crate. Shards do not,
 //! and it does not use them: it reaches them through the router, and they reach the streams through
 //! the trait [`Sessions`].
 //!
@@ -36,8 +35,6 @@ mod history;
 mod intake;
 mod live;
 mod metrics;
-mod resolve;
-mod scatter_gather;
 mod service;
 mod session;
 mod shards;
@@ -72,7 +69,6 @@ pub use crate::features::Features;
 pub use crate::intake::Intake;
 use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
-pub use crate::resolve::{Reader, ResolvedMessages};
 pub use crate::service::{
     AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
 };
@@ -336,27 +332,6 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<Q::Answer, Failure> {
         self.shards.query(slot, query, deadline).await
-    }
-
-    /// Queries all shards that have some of `items`. Returns each answer with the positions of its
-    /// items.
-    async fn ask_shards<T: Clone, A, F: Future<Output = Result<A, Failure>>>(
-        &self,
-        items: &[T],
-        slot_of: impl Fn(&T) -> Slot,
-        deadline: Instant,
-        ask: impl Fn(Slot, Vec<T>) -> F,
-    ) -> Result<Vec<(Vec<usize>, A)>, Failure> {
-        self.shards.ask_shards(items, slot_of, deadline, ask).await
-    }
-
-    /// Queries every shard, each for its own slots.
-    pub async fn ask_all<A, F: Future<Output = Result<A, Failure>>>(
-        &self,
-        deadline: Instant,
-        ask: impl Fn(SlotRange) -> F,
-    ) -> Result<Vec<A>, Failure> {
-        self.shards.ask_all(deadline, ask).await
     }
 }
 

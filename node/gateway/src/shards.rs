@@ -6,7 +6,7 @@ use carillon_base::error::Failure;
 use carillon_core::command::RoutedCommand;
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::{internal, v1};
-use carillon_routing::query::{TypedQuery, typed_answer};
+use carillon_routing::query::TypedQuery;
 use carillon_routing::router::Router;
 use tokio::time::Instant;
 
@@ -36,9 +36,10 @@ impl Shards {
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, Failure> {
-        let answer = self.router.query_untyped(slot, query, deadline).await?;
-        work::add_query(&answer);
-        Ok(typed_answer::<Q>(answer)??)
+        let answer = self
+            .router
+            .counted_query(slot, query, deadline, work::add_query);
+        Ok(answer.await??)
     }
 
     /// Reads a conversation that the user may see.

@@ -29,12 +29,12 @@ use tokio::time::Instant;
 
 pub use crate::accounts::cache::ACCOUNT_CACHE_TTL;
 use crate::accounts::cache::{AccountCache, tags_of};
-use crate::scatter_gather::in_order;
 use crate::shards::Shards;
 use carillon_base::clock::now;
 use carillon_base::convert;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{USERS_MAX, text, time};
+use carillon_routing::scatter_gather::in_order;
 
 /// How long a call waits for the user's shard.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -129,6 +129,7 @@ impl Accounts {
         };
         let answers = self
             .shards
+            .router
             .ask_shards(users, UserId::slot, deadline, ask)
             .await?;
         let all = in_order(users.len(), answers);

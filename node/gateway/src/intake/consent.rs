@@ -102,6 +102,7 @@ impl Intake {
         let mut consent = Consent::default();
         for (_, answer) in self
             .shards
+            .router
             .ask_shards(users, UserId::slot, deadline, ask)
             .await?
         {

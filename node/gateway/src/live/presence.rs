@@ -20,6 +20,7 @@ use carillon_core::{ShardId, Slot, UserId};
 use carillon_proto::internal::{self, UserDevices};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
+use carillon_routing::scatter_gather::in_order;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use rand::Rng as _;
@@ -27,7 +28,6 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::live::Live;
-use crate::scatter_gather::in_order;
 use crate::session::Session;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
@@ -318,7 +318,10 @@ impl Live {
             let answer = self.shards.query(slot, query, deadline).await;
             answer.map(|answer| answer.users)
         };
-        let answers = self.shards.ask_shards(users, UserId::slot, deadline, ask);
+        let answers = self
+            .shards
+            .router
+            .ask_shards(users, UserId::slot, deadline, ask);
         let all = in_order(users.len(), answers.await?);
         all.ok_or_else(|| Failure::internal("the answer to a device query lacks some users"))
     }

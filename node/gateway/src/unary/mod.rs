@@ -1,5 +1,6 @@
 //! The unary calls of `carillon.v1.Chat`: their caller, their deadline, and access to the shards.
-//! The files below implement the calls, by subject.
+//! The files below implement the calls, by subject. A read of one shard needs no code here: see
+//! [`carillon_routing::query`].
 //!
 //! A call checks its whole request before it sends queries or commands.
 
@@ -19,6 +20,7 @@ mod members;
 mod messages;
 pub(crate) mod page_token;
 mod profiles;
+mod rewind;
 mod schedule;
 mod search;
 mod search_names;
@@ -27,6 +29,7 @@ mod state;
 mod support;
 mod sync;
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,12 +46,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Gateway;
 use crate::accounts::active_users::Activity;
+use crate::admission::work;
 use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
-use crate::resolve::Reader;
-pub(super) use crate::unary::page_token::{DeadLettersPageToken, invalid as invalid_page_token};
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{CALL_TIMEOUT_MAX, PAGE_ENTRIES_MAX, announced};
-use carillon_routing::query::TypedQuery;
+use carillon_base::limits::{CALL_TIMEOUT_MAX, announced};
+use carillon_routing::query::{CheckedRead, ClientRead, TypedQuery};
+use carillon_routing::resolve::Reader;
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.
@@ -150,10 +153,24 @@ impl Call {
         self.gateway.query(slot, query, self.deadline).await
     }
 
+    /// Passes a client's request to the one shard that answers it.
+    async fn read<R>(&self, request: R) -> Result<<ClientRead<R> as TypedQuery>::Answer, Failure>
+    where
+        R: Message + Debug + Default,
+        ClientRead<R>: CheckedRead,
+    {
+        let read = ClientRead {
+            user_id: self.user_id(),
+            request,
+        };
+        self.query(read.checked_slot()?, read).await
+    }
+
     /// A reader of messages for the caller.
     fn reader(&self) -> Reader<'_> {
         Reader {
-            gateway: &self.gateway,
+            router: &self.gateway.router,
+            count: work::add_query,
             user: &self.user,
             deadline: self.deadline,
         }
@@ -198,15 +215,6 @@ pub(super) fn parse_timeout(text: &str) -> Option<Duration> {
     })
 }
 
-/// The maximum number of entries on a page: `default` for 0, and never more than
-/// [`PAGE_ENTRIES_MAX`].
-pub(super) fn page_entries(requested: u32, default: u32) -> u32 {
-    match requested {
-        0 => default,
-        requested => requested.min(PAGE_ENTRIES_MAX),
-    }
-}
-
 /// Does a part of a call, unless a ban ends the call.
 async fn run<T>(
     activity: &mut Option<Activity>,
@@ -217,6 +225,19 @@ async fn run<T>(
         None => work.await,
     }
 }
+
+/// Defines the methods of [`Call`] that only pass their request to a shard.
+macro_rules! forward {
+    ($($name:ident($request:ident) -> $response:ident;)*) => {
+        impl Call {
+            $(async fn $name(self, request: v1::$request) -> Result<v1::$response, Failure> {
+                self.read(request).await
+            })*
+        }
+    };
+}
+
+carillon_routing::forwarded_reads!(forward);
 
 /// Answers a call with the result of the method of [`Call`] that has the same name.
 macro_rules! answer {

@@ -1,4 +1,4 @@
-//! `ScheduleMessage`, `ListScheduledMessages` and `CancelScheduledMessage`.
+//! `ScheduleMessage` and `CancelScheduledMessage`.
 //!
 //! Scheduled messages are stored in the user's shard; `carillon_shard::timers` sends them.
 
@@ -6,14 +6,11 @@ use carillon_core::ClientMessageId;
 use carillon_core::command::ChangeSchedule;
 use carillon_core::records::Side;
 use carillon_core::timers::ScheduleChange;
-use carillon_proto::internal;
 use carillon_proto::v1;
 
 use crate::intake::Draft;
-use crate::unary::page_token::ScheduledMessagesPageToken;
-use crate::unary::{Call, page_entries};
+use crate::unary::Call;
 use carillon_base::error::Failure;
-use carillon_base::limits::PAGE_ENTRIES_DEFAULT;
 
 impl Call {
     pub(super) async fn schedule_message(
@@ -47,24 +44,5 @@ impl Call {
         };
         self.execute(&command).await?;
         Ok(v1::CancelScheduledMessageResponse {})
-    }
-
-    pub(super) async fn list_scheduled_messages(
-        self,
-        request: v1::ListScheduledMessagesRequest,
-    ) -> Result<v1::ListScheduledMessagesResponse, Failure> {
-        let after = ScheduledMessagesPageToken::parse(&request.page_token)?;
-        let query = internal::ScheduledQuery {
-            user_id: self.user_id(),
-            after_client_message_id: after
-                .map_or_else(String::new, |after| after.0.as_str().to_owned()),
-            limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
-        };
-        let mut page = self.query(self.user.slot(), query).await?;
-        if !page.next_page_token.is_empty() {
-            let last = ClientMessageId::copied(&page.next_page_token)?;
-            page.next_page_token = ScheduledMessagesPageToken(last).token();
-        }
-        Ok(page)
     }
 }
