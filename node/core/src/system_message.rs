@@ -387,7 +387,7 @@ fn message(actor: Option<&UserId>, seq: Seq) -> BytesMut {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::GroupPermission;
+    use crate::settings::{GroupPermission, HistoryVisibility, JoinRule};
 
     fn user(id: &str) -> UserId {
         UserId::copied(id).expect("a valid user id")
@@ -477,6 +477,52 @@ mod tests {
         let links = [&requested, &accepted, &deleted(&al)]
             .map(|system_message| makes_contacts(system_message));
         assert_eq!(links, [Some(false), Some(true), None]);
+    }
+
+    #[test]
+    fn update_of_all_settings_keeps_its_field_order() {
+        let attribute = (
+            Text::parse("k").expect("a name"),
+            Text::parse("v").expect("a value"),
+        );
+        let change = SettingsChange {
+            name: Some(ConversationName::parse("n").expect("a name")),
+            avatar_url: Some(Text::parse("u").expect("a text")),
+            announcement: Some(Text::default()),
+            attributes: [attribute].into(),
+            send_permission: Some(GroupPermission::Admins),
+            add_members_permission: Some(GroupPermission::Admins),
+            history_visibility: Some(HistoryVisibility::FromStart),
+            large_group_threshold: Some(300),
+            join_rule: Some(JoinRule::Public),
+            retention_days: Some(0),
+            retention_entries: Some(5),
+        };
+        let wire = with_size(&updated(&user("al"), &change), Some(GroupSize::Small));
+        let expected: [&[u8]; 5] = [
+            b"\x22\x25\x0a\x02al\x12\x1f\x0a\x01n\x12\x01u\x1a\x00\x22\x06\x0a\x01k\x12\x01v",
+            &[0x28, 2, 0x30, 2, 0x38, HistoryVisibility::FromStart as u8],
+            // Field 9 comes before field 8.
+            &[0x48, JoinRule::Public as u8, 0x40, 0xac, 0x02],
+            b"\x50\x00\x58\x05",
+            b"\x60\x01",
+        ];
+        assert_eq!(wire[..], expected.concat());
+        let empty = updated(&user("al"), &SettingsChange::default());
+        assert_eq!(empty[..], *b"\x22\x06\x0a\x02al\x12\x00");
+    }
+
+    #[test]
+    fn invitations_match_protobuf() {
+        let (al, users) = (user("al"), vec![user("bo")]);
+        let begun = invitations_changed(&al, InvitationChange::Begin, &users);
+        assert_eq!(begun[..], *b"\x92\x01\x08\x0a\x02al\x12\x02bo");
+        let ended = invitations_changed(&al, InvitationChange::End, &users);
+        assert_eq!(ended[..], *b"\x9a\x01\x08\x0a\x02al\x12\x02bo");
+        assert_eq!(invitations(&ended), Some((InvitationChange::End, users)));
+        // The size follows the change, although its field number is smaller.
+        let sized = with_size(&begun, Some(GroupSize::Large));
+        assert_eq!(sized[..], [&begun[..], b"\x60\x02"].concat());
     }
 
     #[test]

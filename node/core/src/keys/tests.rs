@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::annotations::{Reaction, Revision};
-use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, UserId};
+use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, UserId};
 use crate::support::SupportState;
 use crate::timers::Timer;
 use crate::webhooks::{EventId, TimelineId};
@@ -23,18 +23,96 @@ fn within(range: &KeyRange, key: &Key) -> bool {
     range.from[..] <= key[..] && key[..] < range.to[..]
 }
 
+/// Checks the slot, the kind and the rest of a key. In `rest`, `#` stands for the seven zero bytes
+/// with which a small `u64` begins.
+#[track_caller]
+fn assert_layout(key: &[u8], slot: Slot, kind: u8, rest: &str) {
+    let rest = rest.replace('#', &"\0".repeat(7));
+    let expected = [&slot.0.to_be_bytes()[..], &[kind], rest.as_bytes()].concat();
+    assert_eq!(key, expected, "kind {kind}");
+    assert_eq!((slot_of(key), kind_of(key)), (Some(slot), Some(kind)));
+}
+
 #[test]
-fn keys_have_documented_layout() {
-    let conversation = group("team");
-    let slot = conversation.slot().0.to_be_bytes();
-    let keys = ConversationKeys::new(&conversation);
-    let expected = [&slot[..], &[MESSAGE], b"team\0", &7u64.to_be_bytes()].concat();
-    assert_eq!(keys.message(Seq(7))[..], expected);
-    let message = ClientMessageId::copied("m1").expect("valid");
-    let expected = [&slot[..], &[DEDUP], b"team\0al\0m1"].concat();
-    assert_eq!(keys.dedup(&user("al"), &message)[..], expected);
-    assert_eq!(slot_of(&expected), Some(conversation.slot()));
-    assert_eq!(kind_of(&expected), Some(DEDUP));
+fn conversation_keys_keep_their_stored_bytes() {
+    let (team, al, seq, at) = (group("team"), user("al"), Seq(7), TimestampMs(9));
+    let id = ClientMessageId::copied("m1").expect("valid");
+    let reaction = Reaction::parse("+1").expect("valid");
+    let keys = ConversationKeys::new(&team);
+    let check = |key: &[u8], kind, rest| assert_layout(key, team.slot(), kind, rest);
+    check(&keys.info(), 1, "team\0");
+    check(&keys.head(), 2, "team\0");
+    check(&keys.member(&al), 3, "team\0al");
+    check(&keys.message(seq), 4, "team\0#\x07");
+    check(&keys.dedup(&al, &id), 5, "team\0al\0m1");
+    check(&keys.outbox(), 6, "team\0");
+    check(&keys.edit_record(seq, 3), 7, "team\0#\x07\0\0\0\x03");
+    check(&keys.reader(&al), 8, "team\0al");
+    check(&keys.hidden(&al, 2), 9, "team\0al\0#\x02");
+    check(&keys.reaction(seq, &reaction, &al), 10, "team\0#\x07+1\0al");
+    check(&keys.own_reactions(seq, &al), 10, "team\0#\x07\0al");
+    check(&keys.pin(seq), 11, "team\0#\x07");
+    check(&keys.timeline_only(2), 12, "team\0#\x02");
+    check(&keys.timeline_only_sent(&al, 2), 13, "team\0al\0#\x02");
+    let mentions = |user| keys.timeline_only_mentions(user, 2);
+    check(&mentions(Some(&al)), 14, "team\0al\0#\x02");
+    check(&mentions(None), 14, "team\0\0#\x02");
+    check(&keys.relation(), 15, "team\0");
+    check(&keys.webhook(), 26, "team\0");
+    check(&keys.join_request(&al), 29, "team\0al");
+    check(&keys.awaiting_reader(seq), 30, "team\0#\x07");
+    check(&keys.expiring(at, seq), 32, "#\x09\x01team\0#\x07");
+    check(&keys.trimming(at), 32, "#\x09\x02team\0");
+    check(&keys.trimming(TimestampMs(-1)), 32, "#\0\x02team\0");
+    check(&keys.purging(at, seq), 32, "#\x09\x05team\0#\x07");
+    check(&keys.support(), 33, "team\0");
+    let queued = keys.queued(SupportState::Open, at, &al);
+    check(&queued, 34, "team\0\x02#\x09al");
+    let event = EventId::parse("message_created/team/7").expect("an event");
+    check(&dead_letter(at, &event), 37, "#\x09\x01team\0#\x07");
+    check(&keys.offloaded(seq), 38, "team\0#\x07");
+    check(&keys.annotations(seq), 39, "team\0#\x07");
+    check(&keys.revision(Revision(7)), 40, "team\0#\x07");
+    let deleted = keys.entry_class(EntryClass::Deleted, 2);
+    check(&deleted, 41, "team\0\x03#\x02");
+    check(&keys.invitation(&al), 43, "team\0al");
+    check(&keys.departure(&al), 44, "team\0al");
+    check(&keys.invite_code(), 45, "team\0");
+}
+
+#[test]
+fn user_keys_keep_their_stored_bytes() {
+    let (team, al, bo, at) = (group("team"), user("al"), user("bo"), TimestampMs(9));
+    let id = ClientMessageId::copied("m1").expect("valid");
+    let device = DeviceId::copied("d1").expect("valid");
+    let keys = UserKeys::new(&al);
+    let check = |key: &[u8], kind, rest| assert_layout(key, al.slot(), kind, rest);
+    let block = |kind| keys.block(kind, &team, 2);
+    check(&keys.inbox_head(), 16, "al\0");
+    check(&keys.inbox(InboxSeq(7)), 17, "al\0#\x07");
+    check(&keys.row(&team), 18, "al\0team");
+    check(&keys.cursor(&device), 19, "al\0d1");
+    check(&block(BlockKind::Discounted), 20, "al\0team\0#\x02");
+    check(&block(BlockKind::Mentioned), 21, "al\0team\0#\x02");
+    check(&keys.draft(&team), 22, "al\0team");
+    check(&keys.large(&team), 23, "al\0team");
+    check(&keys.contact(&bo), 24, "al\0bo");
+    check(&keys.device(&device), 25, "al\0d1");
+    check(&keys.webhook(), 27, "al\0");
+    check(&keys.user(), 28, "al\0");
+    check(&keys.scheduled(&id), 31, "al\0m1");
+    check(&keys.sending(at, &id), 32, "#\x09\x03al\0m1");
+    check(&keys.expiring(at, InboxSeq(7)), 32, "#\x09\x04al\0#\x07");
+    check(&keys.expired(), 35, "al\0");
+    check(&block(BlockKind::ExpiredUnread), 36, "al\0team\0#\x02");
+    let event = EventId::parse("message_missed/al/7").expect("an event");
+    check(&dead_letter(at, &event), 37, "#\x09\x02al\0#\x07");
+    check(&keys.settings(), 42, "al\0");
+    check(&keys.budget(), 46, "al\0");
+    check(&keys.contacted(&bo), 47, "al\0bo");
+    check(&keys.blocker(&bo), 48, "al\0bo");
+    check(&keys.blocked(), 49, "al\0");
+    check(&keys.upload_budget(), 50, "al\0");
 }
 
 #[test]
