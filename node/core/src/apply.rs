@@ -157,7 +157,7 @@ impl<'a> ApplyContext<'a> {
     }
 
     /// Sets a timer: writes `key`, which contains the time `at`.
-    fn set_timer(&mut self, view: &mut impl View, at: TimestampMs, key: &Key) {
+    fn set_timer(&mut self, view: &mut impl View, at: TimestampMs, key: &Key<()>) {
         view.put(key, b"");
         self.timer_set = Some(self.timer_set.map_or(at, |earlier| earlier.min(at)));
     }
@@ -183,7 +183,7 @@ impl<'a> ApplyContext<'a> {
 
     /// Encodes `record` and stores it under `key`.
     #[inline]
-    fn save(&mut self, view: &mut impl View, key: &[u8], record: &impl Record) {
+    fn save<R: Record>(&mut self, view: &mut impl View, key: &Key<R>, record: &R) {
         self.scratch.clear();
         record.encode(&mut self.scratch);
         view.put(key, &self.scratch);

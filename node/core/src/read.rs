@@ -61,17 +61,14 @@ pub use self::webhooks::{
     MissedMessage, MissedMessagesPage, missed, pending_webhook_entries, pending_webhook_timelines,
 };
 use crate::ids::{ConversationId, DeviceId, InboxSeq, Seq, SlotRange, UserId};
-use crate::keys::{
-    ConversationKeys, UserKeys, outbox_of_slot, parse_inbox, parse_member, parse_message,
-    parse_outbox,
-};
+use crate::keys::{ConversationKeys, UserKeys};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, ConversationRow, CursorRecord, EDITS_MAX,
-    EditRecord, ExpiredRecord, InboxEntry, MemberRecord, MessageRecord, OutboxRecord, Record,
+    ConversationHead, ConversationKind, ConversationRow, EDITS_MAX, EditRecord, InboxEntry,
+    MemberRecord, MessageRecord,
 };
 use crate::reply::ConversationSummary;
 use crate::settings::Role;
-use crate::view::{ReadView, intact, load};
+use crate::view::ReadView;
 
 /// An upper bound for the protobuf overhead of a message, in bytes: three numbers, and the tags and
 /// lengths of four texts, the content and the message itself.
@@ -123,7 +120,7 @@ pub fn messages_page(
     query: &MessagesQuery,
 ) -> MessagesPage {
     let keys = ConversationKeys::new(conversation);
-    let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+    let head = keys.head().get(view).unwrap_or_default();
     let mut page = MessagesPage {
         last_seq: head.last_seq,
         ..MessagesPage::default()
@@ -131,20 +128,20 @@ pub fn messages_page(
     let Some((first, last)) = bounds(query, head.last_seq) else {
         return page;
     };
-    let range = keys.messages(first, last);
+    let range = keys.messages().between(first, last);
     let backward = query.direction == Direction::Backward;
     let mut bytes = 0;
-    view.scan(&range.from, &range.to, backward, &mut |key, value| {
-        let seq = intact(key, parse_message(key));
-        let message_bytes = value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
+    range.reversed(backward).scan(view, |entry| {
+        let seq = entry.id();
+        let message_bytes =
+            entry.value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
         let full = page.messages.len() >= query.limit || bytes + message_bytes > query.bytes_max;
         if full && !page.messages.is_empty() {
             page.next_seq = seq;
             return ControlFlow::Break(());
         }
         bytes += message_bytes;
-        let message = intact(key, MessageRecord::decode_slice(value));
-        page.messages.push((seq, message));
+        page.messages.push((seq, entry.record()));
         ControlFlow::Continue(())
     });
     page
@@ -181,7 +178,8 @@ pub fn message(
     conversation: &ConversationId,
     seq: Seq,
 ) -> Option<MessageRecord> {
-    load(view, &ConversationKeys::new(conversation).message(seq))
+    let keys = ConversationKeys::new(conversation);
+    keys.messages().get(view, seq)
 }
 
 /// Reads several timeline entries, in the order of `references`; none for entries that do not
@@ -215,55 +213,37 @@ pub fn inbox_page(view: &impl ReadView, user: &UserId, after: InboxSeq, limit: u
         head: inbox_head(view, user),
         expired_through: expired_through(view, user),
     };
-    if after >= page.head || limit == 0 {
-        return page;
+    if after < page.head {
+        let after = after.max(page.expired_through);
+        page.entries = keys.inbox().after(Some(&after)).records(view, limit);
     }
-    let range = keys.inbox_after(after.max(page.expired_through));
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let inbox_seq = intact(key, parse_inbox(key));
-        let entry = intact(key, InboxEntry::decode_slice(value));
-        page.entries.push((inbox_seq, entry));
-        if page.entries.len() < limit {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    });
     page
 }
 
 /// The last entry of a user's inbox; 0 when it is empty.
 pub fn inbox_head(view: &impl ReadView, user: &UserId) -> InboxSeq {
-    let range = UserKeys::new(user).inbox_all();
-    let mut head = InboxSeq(0);
-    view.scan(&range.from, &range.to, true, &mut |key, _| {
-        head = intact(key, parse_inbox(key));
-        ControlFlow::Break(())
-    });
-    head
+    let inbox = UserKeys::new(user).inbox().all().reversed(true);
+    let last = inbox.find(view, |entry| Some(entry.id()));
+    last.unwrap_or_default()
 }
 
 /// The last expired entry of a user's inbox; 0: none.
 pub fn expired_through(view: &impl ReadView, user: &UserId) -> InboxSeq {
-    let record = load::<ExpiredRecord>(view, &UserKeys::new(user).expired());
+    let record = UserKeys::new(user).expired().get(view);
     record.map_or(InboxSeq(0), |record| record.through)
 }
 
 /// The last inbox entry that a device has acknowledged; 0: none.
 pub fn cursor(view: &impl ReadView, user: &UserId, device: &DeviceId) -> InboxSeq {
-    let key = UserKeys::new(user).cursor(device);
-    load::<CursorRecord>(view, &key).map_or(InboxSeq(0), |cursor| cursor.inbox_seq)
+    let key = UserKeys::new(user).cursors().key(device);
+    key.get(view).map_or(InboxSeq(0), |cursor| cursor.inbox_seq)
 }
 
 /// The last inbox entry that any of the user's devices has acknowledged.
 pub fn devices_have(view: &impl ReadView, user: &UserId) -> InboxSeq {
-    let range = UserKeys::new(user).cursors();
+    let cursors = UserKeys::new(user).cursors().all();
     let mut last = InboxSeq(0);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let cursor = intact(key, CursorRecord::decode_slice(value));
-        last = last.max(cursor.inbox_seq);
-        ControlFlow::Continue(())
-    });
+    cursors.for_each(view, |entry| last = last.max(entry.record().inbox_seq));
     last
 }
 
@@ -273,20 +253,20 @@ pub fn conversation(
     conversation: &ConversationId,
 ) -> Option<ConversationSummary> {
     let keys = ConversationKeys::new(conversation);
-    let info = load::<ConversationInfo>(view, &keys.info())?;
-    let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+    let info = keys.info().get(view)?;
+    let head = keys.head().get(view).unwrap_or_default();
     Some(ConversationSummary::new(conversation, info, &head))
 }
 
 /// The last entry of a conversation; 0 if it does not exist.
 pub fn timeline_end(view: &impl ReadView, conversation: &ConversationId) -> Seq {
-    let head = load::<ConversationHead>(view, &ConversationKeys::new(conversation).head());
+    let head = ConversationKeys::new(conversation).head().get(view);
     head.map_or(Seq(0), |head| head.last_seq)
 }
 
 /// The kind of a conversation; none if it does not exist.
 pub fn kind(view: &impl ReadView, conversation: &ConversationId) -> Option<ConversationKind> {
-    let info = load::<ConversationInfo>(view, &ConversationKeys::new(conversation).info());
+    let info = ConversationKeys::new(conversation).info().get(view);
     info.map(|info| info.kind)
 }
 
@@ -322,9 +302,9 @@ fn head_and_member(
     user: &UserId,
 ) -> Option<(ConversationHead, Option<MemberRecord>)> {
     let keys = ConversationKeys::new(conversation);
-    let member = || load::<MemberRecord>(view, &keys.member(user));
+    let member = || keys.members().get(view, user);
     let stored = member();
-    let head = load::<ConversationHead>(view, &keys.head())?;
+    let head = keys.head().get(view)?;
     // If the conversation was created after the first read, read the member again.
     let member = head.find_member(stored.or_else(member));
     let pair = conversation.support_pair();
@@ -344,7 +324,7 @@ pub fn visible_from(
     conversation: &ConversationId,
     member: &MemberRecord,
 ) -> Seq {
-    let head = load::<ConversationHead>(view, &ConversationKeys::new(conversation).head());
+    let head = ConversationKeys::new(conversation).head().get(view);
     first_visible(&head.unwrap_or_default(), member)
 }
 
@@ -367,7 +347,7 @@ pub fn edit_records(
     seq: Seq,
 ) -> Vec<EditRecord> {
     let keys = ConversationKeys::new(conversation);
-    let former = |edit| load(view, &keys.edit_record(seq, edit));
+    let former = |edit| keys.edit_records().get(view, (seq, edit));
     (0..EDITS_MAX).map_while(former).collect()
 }
 
@@ -387,27 +367,18 @@ pub fn members_page(
     after: Option<&UserId>,
     limit: usize,
 ) -> MembersPage {
-    let mut page = MembersPage::default();
-    let head = load::<ConversationHead>(view, &ConversationKeys::new(conversation).head());
+    let keys = ConversationKeys::new(conversation);
+    let head = keys.head().get(view);
     if head.is_none_or(|head| head.member_count == 0) {
-        return page;
+        return MembersPage::default();
     }
-    let mut more = false;
-    each_member(view, conversation, after, &mut |user, member| {
-        if !member.is_current() {
-            return ControlFlow::Continue(());
-        }
-        if page.members.len() >= limit {
-            more = true;
-            return ControlFlow::Break(());
-        }
-        page.members.push((user, member));
-        ControlFlow::Continue(())
+    let (members, more) = keys.members().after(after).page(view, limit, |entry| {
+        let member = entry.record();
+        member.is_current().then(|| (entry.id(), member))
     });
-    if more {
-        page.next = page.members.last().map(|(user, _)| user.clone());
-    }
-    page
+    let last = members.last().filter(|_| more);
+    let next = last.map(|(user, _)| user.clone());
+    MembersPage { members, next }
 }
 
 /// All members of a conversation by user id, including some who have left. Not for large groups.
@@ -415,31 +386,14 @@ pub fn members_all(
     view: &impl ReadView,
     conversation: &ConversationId,
 ) -> Vec<(UserId, MemberRecord)> {
-    let mut members = Vec::new();
-    each_member(view, conversation, None, &mut |user, member| {
-        members.push((user, member));
-        ControlFlow::Continue(())
-    });
-    members
-}
-
-fn each_member(
-    view: &impl ReadView,
-    conversation: &ConversationId,
-    after: Option<&UserId>,
-    f: &mut dyn FnMut(UserId, MemberRecord) -> ControlFlow<()>,
-) {
-    let range = ConversationKeys::new(conversation).members(after);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let user = intact(key, parse_member(key));
-        f(user, intact(key, MemberRecord::decode_slice(value)))
-    });
+    let members = ConversationKeys::new(conversation).members();
+    members.all().records(view, usize::MAX)
 }
 
 /// The last delivered entry of a conversation; none if all entries are delivered.
 pub fn outbox_marker(view: &impl ReadView, conversation: &ConversationId) -> Option<Seq> {
     let key = ConversationKeys::new(conversation).outbox();
-    load::<OutboxRecord>(view, &key).map(|marker| marker.delivered_through)
+    key.get(view).map(|marker| marker.delivered_through)
 }
 
 /// The conversations of a slot range with undelivered entries, each with its last delivered entry.
@@ -450,26 +404,11 @@ pub fn outbox_markers(
     after: Option<&ConversationId>,
     limit: usize,
 ) -> Vec<(ConversationId, Seq)> {
-    let mut markers = Vec::new();
-    let first = after.map_or(slots.first, ConversationId::slot);
-    for slot in used_slots(view, slots, first) {
-        if markers.len() >= limit {
-            break;
-        }
-        let after = after.filter(|_| slot == first);
-        let range = outbox_of_slot(slot, after);
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let conversation = intact(key, parse_outbox(key));
-            let marker = intact(key, OutboxRecord::decode_slice(value));
-            markers.push((conversation, marker.delivered_through));
-            if markers.len() < limit {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        });
-    }
-    markers
+    let markers = |slot| ConversationKeys::in_slot(slot, ConversationKeys::outbox);
+    let after = after.map(|after| (after.slot(), (after.clone(), ())));
+    slots::select(view, slots, markers, after, limit, |entry| {
+        (entry.id().0, entry.record().delivered_through)
+    })
 }
 
 /// A user's row of a conversation; none before the first delivery.
@@ -478,5 +417,5 @@ pub fn row(
     user: &UserId,
     conversation: &ConversationId,
 ) -> Option<ConversationRow> {
-    load(view, &UserKeys::new(user).row(conversation))
+    UserKeys::new(user).rows().get(view, conversation)
 }

@@ -45,53 +45,63 @@ pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::user_settings::UserSettings;
 
+/// A value of the state.
+pub trait Stored: Record {
+    /// The record has no strings. A read then decodes it in the store's memory, without a copy.
+    const IS_PLAIN: bool;
+}
+
 macro_rules! records {
-    ($($record:ident: $name:literal,)*) => {
-        $(impl Record for $record {
+    ($($record:ident: $name:literal $(, plain: $is_plain:literal)?;)*) => {$(
+        impl Record for $record {
             const NAME: &'static str = $name;
-        })*
-    };
+        }
+
+        impl Stored for $record {
+            const IS_PLAIN: bool = false $(|| $is_plain)?;
+        }
+    )*};
 }
 
 records! {
-    AnnotationRecord: "annotation",
-    BlockedUsers: "blocked users",
-    BlockerRecord: "blocker",
-    BudgetRecord: "budget of new contacts",
-    ContactRecord: "contact",
-    ContactedRecord: "contacted user",
-    ConversationHead: "conversation head",
-    ConversationInfo: "conversation info",
-    ConversationRow: "conversation row",
-    CursorRecord: "cursor",
-    DeadLetterRecord: "dead letter",
-    DedupRecord: "dedup record",
-    DepartureRecord: "departure",
-    DeviceRecord: "device",
-    DraftRecord: "draft",
-    EditRecord: "edit record",
-    ExpiredRecord: "inbox expiry position",
-    InboxEntry: "inbox entry",
-    InboxRecord: "inbox entry",
-    InvitationRecord: "invitation",
-    JoinRecord: "join request",
-    MemberRecord: "member",
-    MessageAnnotations: "annotations",
-    MessageRecord: "message",
-    OffloadedRangeRecord: "offloaded range",
-    OutboxRecord: "outbox marker",
-    OwnReactions: "own reactions",
-    ReaderRecord: "reader",
-    Relation: "relation",
-    RevisionRecord: "revision",
-    ScheduledRecord: "scheduled message",
-    SeqBlock: "message block",
-    ShardClock: "shard clock",
-    SupportRecord: "support",
-    UploadBudgetRecord: "budget of uploads",
-    UserRecord: "user",
-    UserSettings: "user settings",
-    WebhookRecord: "webhook marker",
+    AnnotationRecord: "annotation";
+    BlockedUsers: "blocked users";
+    BlockerRecord: "blocker", plain: true;
+    BudgetRecord: "budget of new contacts", plain: true;
+    ContactRecord: "contact";
+    ContactedRecord: "contacted user";
+    ConversationHead: "conversation head", plain: true;
+    ConversationInfo: "conversation info";
+    ConversationRow: "conversation row", plain: true;
+    CursorRecord: "cursor", plain: true;
+    DeadLetterRecord: "dead letter";
+    DedupRecord: "dedup record", plain: true;
+    DepartureRecord: "departure";
+    DeviceRecord: "device";
+    DraftRecord: "draft";
+    EditRecord: "edit record";
+    ExpiredRecord: "inbox expiry position";
+    InboxEntry: "inbox entry";
+    InboxRecord: "inbox entry";
+    InvitationRecord: "invitation";
+    JoinRecord: "join request";
+    MemberRecord: "member", plain: true;
+    MessageAnnotations: "annotations";
+    MessageRecord: "message";
+    OffloadedRangeRecord: "offloaded range", plain: true;
+    OutboxRecord: "outbox marker", plain: true;
+    OwnReactions: "own reactions";
+    ReaderRecord: "reader", plain: true;
+    Relation: "relation", plain: true;
+    RevisionRecord: "revision";
+    ScheduledRecord: "scheduled message";
+    SeqBlock: "message block", plain: true;
+    ShardClock: "shard clock";
+    SupportRecord: "support";
+    UploadBudgetRecord: "budget of uploads", plain: true;
+    UserRecord: "user";
+    UserSettings: "user settings";
+    WebhookRecord: "webhook marker", plain: true;
 }
 
 /// The generator of a shard's message ids. It is replicated state: the node stores it beside the

@@ -7,8 +7,6 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use carillon_codec::DecodeError;
 
-use crate::records::Record;
-
 /// The callback of a scan. It gets each key and value until it returns `Break`.
 pub type ScanCallback<'a> = &'a mut (dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a);
 
@@ -45,27 +43,7 @@ pub trait View: ReadView {
     fn cached_value(&self, key: &[u8]) -> Option<u64>;
 }
 
-/// The record under `key`.
-///
-/// # Panics
-/// When the record does not decode. The state is then damaged, and nothing computed from it can be
-/// trusted.
-#[inline]
-pub(crate) fn load<R: Record>(view: &(impl ReadView + ?Sized), key: &[u8]) -> Option<R> {
-    view.get(key).map(|value| intact(key, R::decode(&value)))
-}
-
-/// Like [`load`], for records without strings (strings would be copied).
-#[inline]
-pub(crate) fn load_plain<R: Record>(view: &(impl ReadView + ?Sized), key: &[u8]) -> Option<R> {
-    let mut record = None;
-    view.peek(key, &mut |value| {
-        record = Some(intact(key, R::decode_slice(value)));
-    });
-    record
-}
-
-/// The decoded record. Panics when decoding failed.
+/// The decoded record or id. Panics when decoding failed.
 #[inline]
 pub(crate) fn intact<T>(key: &[u8], decoded: Result<T, DecodeError>) -> T {
     match decoded {
@@ -75,7 +53,7 @@ pub(crate) fn intact<T>(key: &[u8], decoded: Result<T, DecodeError>) -> T {
 }
 
 #[cold]
-pub(crate) fn damaged(key: &[u8], error: &DecodeError) -> ! {
+fn damaged(key: &[u8], error: &DecodeError) -> ! {
     panic!(
         "the record under key {} is damaged: {error}; replace this replica with a copy of \
          another one",

@@ -143,7 +143,7 @@ mod tests {
             ..ConversationRow::default()
         };
         for number in 0..10_000 {
-            view.put(&keys.row(&group(number)), &unread(0).encoded());
+            view.put(&keys.rows().key(group(number)), &unread(0).encoded());
         }
         let lists = ConversationListCache::default();
         let count_in = |lists: &ConversationListCache, view: &MemoryView| {
@@ -161,17 +161,17 @@ mod tests {
         };
         let count = |view: &MemoryView| count_in(&lists, view);
         assert_eq!(count(&view), 0);
-        view.put(&keys.row(&group(3)), &unread(1).encoded());
+        view.put(&keys.rows().key(group(3)), &unread(1).encoded());
         view.put(
-            &keys.inbox(InboxSeq(1)),
+            &keys.inbox().key(InboxSeq(1)),
             &InboxEntry::ConversationState(group(3)).encoded(),
         );
         assert_eq!(count(&view), 1, "the inbox has the change");
-        view.put(&keys.row(&group(4)), &unread(1).encoded());
+        view.put(&keys.rows().key(group(4)), &unread(1).encoded());
         assert_eq!(count(&view), 1, "the inbox does not have the change");
         lists.end();
         assert_eq!(count(&view), 2);
-        view.put(&keys.row(&group(5)), &unread(1).encoded());
+        view.put(&keys.rows().key(group(5)), &unread(1).encoded());
         let other = lists.for_replica();
         assert_eq!(count_in(&other, &view), 3, "the list of another replica");
     }

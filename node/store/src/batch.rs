@@ -11,11 +11,10 @@ use carillon_codec::Record as _;
 use carillon_core::ids::{ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeState;
 use carillon_core::records::ShardClock;
-use carillon_core::{ReadView, View};
+use carillon_core::{ReadView, View, keys};
 use parking_lot::MutexGuard;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::cache;
 use crate::claims::Claims;
 use crate::error::StoreError;
 use crate::record::{self, ShardRecord};
@@ -244,7 +243,7 @@ impl ReadView for ShardBatch<'_> {
         if let Some(changed) = self.pending.overlay.get(hash, key) {
             return changed.into_iter().for_each(visit);
         }
-        if !cache::is_cached(key) {
+        if !keys::is_cached(key) {
             return self
                 .shared
                 .engine

@@ -6,7 +6,6 @@
 //! member? The cache is bounded in bytes and evicts records with the clock algorithm, so recently
 //! used records stay. Each `ShardStore` owns one cache, and one thread uses it at a time.
 
-use carillon_core::keys;
 use hashbrown::HashTable;
 
 use crate::cache_budget::CacheBudget;
@@ -14,23 +13,6 @@ use crate::cache_budget::CacheBudget;
 /// Memory of one record in addition to its key and value: its slot, its table entry and the two
 /// allocations.
 const RECORD_OVERHEAD_BYTES: usize = size_of::<Record>() + 8 + 32;
-
-/// Whether the cache holds records of this key's kind. It holds small records that are read
-/// repeatedly. Messages, inbox entries and deduplication records are written once and not cached.
-pub(crate) fn is_cached(key: &[u8]) -> bool {
-    matches!(
-        key.get(2).copied(),
-        Some(
-            keys::CONVERSATION_INFO
-                | keys::CONVERSATION_HEAD
-                | keys::MEMBER
-                | keys::READER
-                | keys::OUTBOX
-                | keys::CONVERSATION_ROW
-                | keys::CURSOR
-        )
-    )
-}
 
 /// Statistics of a shard's record cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

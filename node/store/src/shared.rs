@@ -15,10 +15,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::BytesMut;
 use carillon_core::ids::{ShardId, Slot, SlotRange};
+use carillon_core::keys;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{WriteBatch, WriteOptions};
 
-use crate::cache::{self, RecordCache};
+use crate::cache::RecordCache;
 use crate::cache_budget::CacheBudget;
 use crate::derived_cache::DerivedCache;
 use crate::engine::{self, Engine};
@@ -224,7 +225,7 @@ impl Shared {
 
         let cache = pending.cache.get_mut();
         for change in pending.overlay.changes() {
-            if cache::is_cached(change.key) {
+            if keys::is_cached(change.key) {
                 cache.put(change.hash, change.key, change.value);
             }
         }

@@ -7,9 +7,10 @@ use carillon_codec::{Decode, Encode, Reader};
 use carillon_control::map::{MetaCommand, MetaReply, MetaState, ShardMap};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, BatchReader};
+use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
 use carillon_core::records::*;
 use carillon_core::user_settings::UserSettings;
-use carillon_core::{Command, ConversationId, Reply, TimestampMs, UserId, keys, system_message};
+use carillon_core::{Command, ConversationId, Reply, Slot, TimestampMs, UserId, system_message};
 
 use crate::input::{from_hex, named, repository_file, split_name};
 
@@ -70,14 +71,20 @@ fn batch(bytes: &Bytes) -> bool {
 
 /// The keys that a scan over a whole shard parses.
 fn key(key: &Bytes) -> bool {
+    let slot = keys::slot_of(key).unwrap_or(Slot(0));
     let accepted = [
-        keys::parse_dead_letter(key).is_ok(),
-        keys::parse_head(key).is_ok(),
-        keys::parse_message_position(key).is_ok(),
-        keys::parse_outbox(key).is_ok(),
-        keys::parse_timer(key).is_ok(),
-        keys::parse_user(key).is_ok(),
-        keys::parse_webhook(key).is_ok(),
+        SlotKeys(slot).dead_letters().parse(key).is_ok(),
+        SlotKeys(slot).timers().parse(key).is_ok(),
+        ConversationKeys::in_slot(slot, ConversationKeys::head)
+            .parse(key)
+            .is_ok(),
+        ConversationKeys::in_slot(slot, ConversationKeys::messages)
+            .parse(key)
+            .is_ok(),
+        ConversationKeys::in_slot(slot, ConversationKeys::edit_records)
+            .parse(key)
+            .is_ok(),
+        UserKeys::in_slot(slot, UserKeys::user).parse(key).is_ok(),
     ];
     accepted.contains(&true)
 }
@@ -109,7 +116,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let added = system_message::members_added(&user, std::slice::from_ref(&user));
     seeds.extend([
         named("Batch", batch),
-        named("Key", &keys::ConversationKeys::new(&team).head()[..]),
+        named("Key", &ConversationKeys::new(&team).head()[..]),
         named("SystemMessage", added),
     ]);
     seeds

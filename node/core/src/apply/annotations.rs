@@ -3,7 +3,7 @@
 //! Each change gets a revision, but no timeline entry, so it costs the same in a group of any size.
 //! It does not read the message, which may be in the cold tier.
 //!
-//! Invariants: the reaction counts of a message, and the [`OwnReactions`] of its members, equal its
+//! Invariants: the reaction counts of a message, and the own reactions of its members, equal its
 //! reaction records; a deleted or trimmed message has no annotations, and a timer for the reaction
 //! records that remain; a conversation has at most [`PINS_MAX`] pins.
 
@@ -21,12 +21,10 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
-use crate::records::{
-    AnnotationRecord, ConversationHead, MessageAnnotations, OwnReactions, SeqBlock,
-};
+use crate::records::{AnnotationRecord, MessageAnnotations, SeqBlock};
 use crate::reply::MessageChanged;
 use crate::settings::Role;
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// The maximum number of reaction records that are deleted together with their message.
 const PURGED_AT_ONCE_MAX: usize = 32;
@@ -40,7 +38,7 @@ impl Apply for AnnotateMessage {
         cx: &mut ApplyContext<'_>,
     ) -> Result<MessageChanged, CommandError> {
         let keys = ConversationKeys::new(&self.conversation);
-        let head = load_plain::<ConversationHead>(view, &keys.head());
+        let head = keys.head().get(view);
         let mut head = head.ok_or(CommandError::ConversationNotFound)?;
         let member = current_member(view, &keys, &head, &self.actor)?;
         support::may_act(view, &self.conversation, &self.actor)?;
@@ -122,7 +120,7 @@ fn check_ordinary(
     seq: Seq,
 ) -> Result<(), CommandError> {
     let class = EntryClass::ALL.into_iter().find(|class| {
-        let block = load_plain::<SeqBlock>(view, &keys.entry_class(*class, SeqBlock::of(seq)));
+        let block = keys.entry_class(*class).get(view, SeqBlock::of(seq));
         block.is_some_and(|block| block.contains(seq))
     });
     match class {
@@ -142,8 +140,8 @@ fn react(
     reaction: &Reaction,
 ) -> Result<bool, CommandError> {
     let reactor = reactor_of(change);
-    let own_key = keys.own_reactions(change.seq, reactor);
-    let mut own: OwnReactions = load(view, &own_key).unwrap_or_default();
+    let own_key = keys.own_reactions(change.seq).key(reactor);
+    let mut own = own_key.get(view).unwrap_or_default();
     if own.reactions.contains(reaction) == change.is_set {
         return Ok(false);
     }
@@ -167,7 +165,7 @@ fn react(
         }
         (None, _) => reactions.push((reaction.clone(), 1)),
     }
-    let key = keys.reaction(change.seq, reaction, reactor);
+    let key = keys.reactions(change.seq, reaction).key(reactor);
     if change.is_set {
         let record = AnnotationRecord {
             by: change.actor.clone(),
@@ -198,18 +196,12 @@ fn pin(
     if std::mem::replace(&mut annotations.pinned, change.is_set) == change.is_set {
         return Ok(false);
     }
-    let key = keys.pin(change.seq);
+    let key = keys.pins().key(change.seq);
     if !change.is_set {
         view.delete(&key);
         return Ok(true);
     }
-    let mut pins = 0;
-    let range = keys.pins(Seq(u64::MAX));
-    view.scan(&range.from, &range.to, false, &mut |_, _| {
-        pins += 1;
-        ControlFlow::Continue(())
-    });
-    if pins >= PINS_MAX {
+    if keys.pins().all().count(view) >= PINS_MAX {
         return Err(CommandError::PinsLimit {
             max: PINS_MAX as u32,
         });
@@ -234,7 +226,7 @@ pub(super) fn erase_reactions(
     let mut annotations = annotations_of(view, &keys, seq);
     let mut is_changed = false;
     annotations.reactions.retain_mut(|(reaction, members)| {
-        let key = keys.reaction(seq, reaction, user);
+        let key = keys.reactions(seq, reaction).key(user);
         if view.get(&key).is_some() {
             view.delete(&key);
             *members -= 1;
@@ -242,8 +234,8 @@ pub(super) fn erase_reactions(
         }
         *members > 0
     });
-    if is_changed && let Some(mut head) = load_plain::<ConversationHead>(view, &keys.head()) {
-        view.delete(&keys.own_reactions(seq, user));
+    if is_changed && let Some(mut head) = keys.head().get(view) {
+        view.delete(&keys.own_reactions(seq).key(user));
         let revision = revise(view, cx, &keys, &mut head, seq, annotations);
         cx.save(view, &keys.head(), &head);
         cx.side_effect = Some(SideEffect::Revised {
@@ -263,10 +255,10 @@ pub(super) fn clear(
 ) -> Revision {
     let annotations = annotations_of(view, keys, seq);
     if annotations.revision > Revision(0) {
-        view.delete(&keys.annotations(seq));
+        view.delete(&keys.annotations().key(seq));
     }
     if annotations.pinned {
-        view.delete(&keys.pin(seq));
+        view.delete(&keys.pins().key(seq));
     }
     if !annotations.reactions.is_empty() {
         let from = keys.reactions_to(seq).from;

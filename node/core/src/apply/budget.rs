@@ -12,7 +12,7 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs};
 use crate::keys::UserKeys;
 use crate::records::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// Whether the period that began at `since` still lasts. The clock of a new leader may be behind
 /// that of the old one.
@@ -27,7 +27,7 @@ fn period_end(since: TimestampMs) -> TimestampMs {
 impl Apply for SpendUploadBudget {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let key = UserKeys::new(&self.user).upload_budget();
-        let before = load_plain::<UploadBudgetRecord>(view, &key);
+        let before = key.get(view);
         let before = before.filter(|budget| is_current(budget.since, cx.at));
         if before.is_some_and(|budget| budget.last_upload == self.upload) {
             return Ok(());
@@ -56,15 +56,15 @@ impl Apply for SpendContactBudget {
         let mut strangers = distinct(self.others);
         strangers.retain(|other| {
             // With a row, one of the two has sent the other a message or a contact request.
-            let row = keys.row(&ConversationId::direct(&self.user, other));
+            let row = keys.rows().key(ConversationId::direct(&self.user, other));
             *other != self.user
-                && view.get(&keys.contacted(other)).is_none()
+                && view.get(&keys.contacted().key(other)).is_none()
                 && view.get(&row).is_none()
         });
         if strangers.is_empty() {
             return Ok(());
         }
-        let budget = load_plain::<BudgetRecord>(view, &keys.budget());
+        let budget = keys.budget().get(view);
         let budget = budget.filter(|budget| is_current(budget.since, cx.at));
         let mut budget = budget.unwrap_or(BudgetRecord {
             since: cx.at,
@@ -79,7 +79,8 @@ impl Apply for SpendContactBudget {
         }
         cx.save(view, &keys.budget(), &budget);
         for other in &strangers {
-            cx.save(view, &keys.contacted(other), &ContactedRecord::default());
+            let key = keys.contacted().key(other);
+            cx.save(view, &key, &ContactedRecord::default());
         }
         Ok(())
     }
@@ -90,8 +91,8 @@ impl Apply for CountInvitations {
         let keys = UserKeys::new(&self.user);
         let mut changed = Vec::new();
         for user in self.invitees {
-            let key = keys.contacted(&user);
-            let mut record = load::<ContactedRecord>(view, &key).unwrap_or_default();
+            let key = keys.contacted().key(&user);
+            let mut record = key.get(view).unwrap_or_default();
             record.groups.retain(|recent| is_recent(recent.at, cx.at));
             if record
                 .groups

@@ -21,12 +21,10 @@ use crate::delivery::ContactLink;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
-use crate::records::{
-    BlockedUsers, BlockerRecord, ContactRecord, ConversationHead, InboxEntry, Relation, Side,
-};
+use crate::records::{ContactRecord, ConversationHead, InboxEntry, Relation, Side};
 use crate::reply::RelationChanged;
 use crate::system_message;
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// How a message to the other user of a direct conversation is handled.
 #[derive(Debug, Default)]
@@ -49,7 +47,7 @@ pub(super) fn recipient_policy(
         Some(who) if who.includes(is_contact) => Ok(()),
         Some(_) => Err(CommandError::NotAContact),
     };
-    let Some(mut relation) = load_plain::<Relation>(view, &keys.relation()) else {
+    let Some(mut relation) = keys.relation().get(view) else {
         return check_first(false).map(|()| RecipientPolicy::default());
     };
     let is_withheld = is_shadow_blocked(&relation, side)?;
@@ -90,7 +88,7 @@ pub(super) fn is_change_shadow_blocked(
     if !head.is_guarded {
         return Ok(false);
     }
-    let relation = load_plain::<Relation>(view, &keys.relation()).unwrap_or_default();
+    let relation = keys.relation().get(view).unwrap_or_default();
     let side = Side::of(conversation, actor).ok_or(CommandError::NotAMember)?;
     is_shadow_blocked(&relation, side)
 }
@@ -112,8 +110,8 @@ impl Apply for ChangeRelation {
             return Err(CommandError::UserNotAContact);
         }
         let keys = ConversationKeys::new(&conversation);
-        let head = load_plain::<ConversationHead>(view, &keys.head());
-        let before = load_plain::<Relation>(view, &keys.relation());
+        let head = keys.head().get(view);
+        let before = keys.relation().get(view);
         let before = before.unwrap_or_else(|| Relation {
             // A conversation without a relation began with a message.
             is_open: head.is_some(),
@@ -222,8 +220,8 @@ pub(super) fn on_system_message(
         return;
     };
     let other = if *user == first { second } else { first };
-    let key = keys.contact(&other);
-    let mut record = load::<ContactRecord>(view, &key).unwrap_or_default();
+    let key = keys.contacts().key(&other);
+    let mut record = key.get(view).unwrap_or_default();
     let state = match (contact_link.is_mutual, user == sender) {
         (true, _) => ContactState::Contact,
         (false, true) => ContactState::RequestSent,
@@ -245,8 +243,8 @@ impl Apply for UpdateContact {
             change,
         } = self;
         let keys = UserKeys::new(&user);
-        let key = keys.contact(&contact);
-        let before = load::<ContactRecord>(view, &key).unwrap_or_default();
+        let key = keys.contacts().key(&contact);
+        let before = key.get(view).unwrap_or_default();
         let mut record = before.clone();
         match change {
             ContactChange::Status(ContactStatus {
@@ -275,7 +273,7 @@ impl Apply for UpdateContact {
         }
         cx.save(view, &key, &record);
         if record.block_mode.is_some() != before.block_mode.is_some() {
-            let mut blocked = load::<BlockedUsers>(view, &keys.blocked()).unwrap_or_default();
+            let mut blocked = keys.blocked().get(view).unwrap_or_default();
             match record.block_mode {
                 Some(_) => blocked.add(&contact),
                 None => blocked.remove(&contact),
@@ -307,8 +305,8 @@ impl Apply for UpdateContact {
 
 impl Apply for UpdateBlocker {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.user).blocker(&self.blocker);
-        let stored = load_plain::<BlockerRecord>(view, &key);
+        let key = UserKeys::new(&self.user).blockers().key(&self.blocker);
+        let stored = key.get(view);
         if stored.is_none_or(|stored| stored.version < self.record.version) {
             cx.save(view, &key, &self.record);
         }

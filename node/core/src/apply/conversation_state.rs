@@ -16,7 +16,7 @@ use crate::keys::UserKeys;
 use crate::read;
 use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, Draft, DraftRecord, InboxEntry};
 use crate::reply::ReadMarked;
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// The user's row of a conversation that the user has not left. A conversation that was removed
 /// from the list still has one. A broadcast gets one with the first change.
@@ -25,7 +25,7 @@ fn row_of(
     keys: &UserKeys<'_>,
     conversation: &ConversationId,
 ) -> Result<ConversationRow, CommandError> {
-    let row = load_plain::<ConversationRow>(view, &keys.row(conversation));
+    let row = keys.rows().get(view, conversation);
     let row = row.or_else(|| {
         conversation.is_broadcast().then(|| ConversationRow {
             timeline_only_through: ALL_TIMELINE_ONLY,
@@ -74,11 +74,11 @@ impl Apply for UpdateConversationState {
         if let Some(notifications) = change.notifications {
             row.preferences.notifications = notifications;
         }
-        let draft_key = keys.draft(&conversation);
+        let draft_key = keys.drafts().key(&conversation);
         let stored_draft = before
             .preferences
             .has_draft
-            .then(|| load::<DraftRecord>(view, &draft_key))
+            .then(|| draft_key.get(view))
             .flatten();
         let is_other = |new: &Draft| match &stored_draft {
             Some(stored_draft) => stored_draft.draft != *new,
@@ -107,12 +107,12 @@ impl Apply for UpdateConversationState {
         row.preferences.has_draft = draft.is_some();
         if row.timeline_only_through == ALL_TIMELINE_ONLY {
             // The row may be new.
-            view.put(&keys.large(&conversation), b"");
+            view.put(&keys.large().key(&conversation), b"");
         }
         let entry = InboxEntry::ConversationState(conversation.clone());
         let inbox_seq = append_state_entry(view, cx, &keys, &user, &entry);
         row.changed = inbox_seq;
-        cx.save(view, &keys.row(&conversation), &row);
+        cx.save(view, &keys.rows().key(&conversation), &row);
         let state = Box::new(ConversationState {
             next_mention: read::next_mention(view, &user, &conversation, &row),
             row,
@@ -137,7 +137,7 @@ impl Apply for MarkRead {
         cx: &mut ApplyContext<'_>,
     ) -> Result<ReadMarked, CommandError> {
         let hides_receipts = read::user_settings(view, &self.user).hides_receipts;
-        let blocked = load(view, &UserKeys::new(&self.user).blocked()).unwrap_or_default();
+        let blocked = UserKeys::new(&self.user).blocked().get(view);
         let update = UpdateConversationState {
             user: self.user,
             conversation: self.conversation,
@@ -150,7 +150,7 @@ impl Apply for MarkRead {
         Ok(ReadMarked {
             state,
             hides_receipts,
-            blocked,
+            blocked: blocked.unwrap_or_default(),
         })
     }
 }
@@ -181,9 +181,9 @@ impl Apply for NotifyHidden {
             row.changed = inbox_seq;
             entries.push((inbox_seq, seq));
         }
-        cx.save(view, &keys.row(&conversation), &row);
+        cx.save(view, &keys.rows().key(&conversation), &row);
         let draft = row.preferences.has_draft;
-        let draft = draft.then(|| load::<DraftRecord>(view, &keys.draft(&conversation)));
+        let draft = draft.then(|| keys.drafts().get(view, &conversation));
         let state = Box::new(ConversationState {
             next_mention: read::next_mention(view, &user, &conversation, &row),
             row,

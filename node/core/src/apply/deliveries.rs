@@ -14,10 +14,10 @@ use crate::consent::InvitationChange;
 use crate::error::CommandError;
 use crate::ids::{InboxSeq, Seq};
 use crate::keys::{BlockKind, UserKeys};
-use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, InboxRecord, SKIP_STRIDES, Skips};
+use crate::records::{ALL_TIMELINE_ONLY, InboxRecord, SKIP_STRIDES, Skips};
 use crate::settings::GroupSize;
 use crate::user_settings::NotificationLevel;
-use crate::view::{View, load_plain};
+use crate::view::View;
 
 impl Apply for Deliver {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
@@ -37,8 +37,8 @@ impl Apply for Deliver {
         };
         for user in self.users {
             let keys = UserKeys::new(&user);
-            let row_key = keys.row(&record.conversation);
-            let mut row = load_plain::<ConversationRow>(view, &row_key).unwrap_or_default();
+            let row_key = keys.rows().key(&record.conversation);
+            let mut row = row_key.get(view).unwrap_or_default();
             if self.seq <= row.last_delivered {
                 if self.at <= row.newest_at {
                     continue;
@@ -88,7 +88,7 @@ impl Apply for Deliver {
                     GroupSize::Large => ALL_TIMELINE_ONLY,
                     GroupSize::Small => self.seq,
                 };
-                view.put(&keys.large(&record.conversation), b"");
+                view.put(&keys.large().key(&record.conversation), b"");
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
             row.left = is_outside;
@@ -108,7 +108,7 @@ impl Apply for Deliver {
                     }
                 }
             }
-            cx.save(view, &keys.inbox(inbox_seq), &record);
+            cx.save(view, &keys.inbox_messages().key(inbox_seq), &record);
             if let Some(contact_link) = self.delivery_info.contact_link {
                 let both = (&user, &self.sender);
                 contacts::on_system_message(

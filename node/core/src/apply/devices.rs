@@ -10,7 +10,7 @@ use crate::ids::{DeviceId, NodeId, UserId};
 use crate::keys::UserKeys;
 use crate::read;
 use crate::records::{DeviceRecord, UserRecord};
-use crate::view::{View, load};
+use crate::view::View;
 
 impl Apply for UpdateDevice {
     /// A removed device is stored again only when it connects.
@@ -28,8 +28,8 @@ impl Apply for UpdateDevice {
             return Ok(());
         }
         let keys = UserKeys::new(&user);
-        let key = keys.device(&device);
-        let known = load::<DeviceRecord>(view, &key);
+        let key = keys.devices().key(&device);
+        let known = key.get(view);
         let mut is_unchanged = false;
         let (mut record, disconnected) = match (device_event, known) {
             (
@@ -99,8 +99,8 @@ fn disconnect_others(
     if others.len() >= DEVICES_MAX {
         let oldest = others.iter().min_by_key(|(_, record)| record.seen_at);
         if let Some((oldest, _)) = oldest.cloned() {
-            view.delete(&keys.device(&oldest));
-            view.delete(&keys.cursor(&oldest));
+            view.delete(&keys.devices().key(&oldest));
+            view.delete(&keys.cursors().key(&oldest));
             others.retain(|(other, _)| *other != oldest);
         }
     }
@@ -113,7 +113,7 @@ fn disconnect_others(
         };
         if has_to_go && record.node != NodeId(0) {
             record.node = NodeId(0);
-            cx.save(view, &keys.device(&other), &record);
+            cx.save(view, &keys.devices().key(&other), &record);
             disconnected.push(other);
         }
     }
@@ -124,8 +124,8 @@ impl Apply for DeleteDevice {
     /// Also deletes the cursor of the device.
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = UserKeys::new(&self.user);
-        view.delete(&keys.device(&self.device));
-        view.delete(&keys.cursor(&self.device));
+        view.delete(&keys.devices().key(&self.device));
+        view.delete(&keys.cursors().key(&self.device));
         report_disconnected(cx, self.user, vec![self.device]);
         Ok(())
     }
@@ -142,7 +142,7 @@ pub(super) fn disconnect_all(
     for (device, mut record) in read::devices(view, &user) {
         if record.node != NodeId(0) {
             record.node = NodeId(0);
-            cx.save(view, &keys.device(&device), &record);
+            cx.save(view, &keys.devices().key(&device), &record);
         }
     }
     cx.side_effect = cx.with_deliveries.then(|| SideEffect::UserDisconnected {

@@ -11,16 +11,15 @@ use crate::consent::RecordOwner;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
-use crate::records::{DepartureRecord, InvitationRecord};
-use crate::view::{View, load};
+use crate::view::View;
 
 impl Apply for EraseConsentRecords {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         match &self.owner {
             RecordOwner::User(owner) => {
                 let keys = UserKeys::new(owner);
-                view.delete(&keys.contacted(&self.user));
-                view.delete(&keys.blocker(&self.user));
+                view.delete(&keys.contacted().key(&self.user));
+                view.delete(&keys.blockers().key(&self.user));
                 Ok(())
             }
             RecordOwner::Group { group, outsider } => {
@@ -40,13 +39,13 @@ fn erase_in_group(
 ) -> Result<(), CommandError> {
     let keys = ConversationKeys::new(group);
     let mut head = OpenGroup::find(view, group)?.head;
-    let invitation = load::<InvitationRecord>(view, &keys.invitation(outsider));
+    let invitation = keys.invitations().get(view, outsider);
     if let Some(mut invitation) = invitation.filter(|one| outsider == erased || one.names(erased)) {
         match &invitation.offer {
             // The invitation that the user sees is another member's, so it stays.
             Some(offer) if outsider != erased && offer.inviter != *erased => {
                 invitation.inviter = offer.inviter.clone();
-                cx.save(view, &keys.invitation(outsider), &invitation);
+                cx.save(view, &keys.invitations().key(outsider), &invitation);
             }
             _ => {
                 let users = std::slice::from_ref(outsider);
@@ -54,12 +53,12 @@ fn erase_in_group(
             }
         }
     }
-    let key = keys.departure(outsider);
+    let key = keys.departures().key(outsider);
     if outsider == erased {
         view.delete(&key);
         remove_request(view, &keys, &mut head, erased);
         cx.save(view, &keys.head(), &head);
-    } else if let Some(mut departure) = load::<DepartureRecord>(view, &key) {
+    } else if let Some(mut departure) = key.get(view) {
         departure.inviters.retain(|inviter| inviter.user != *erased);
         cx.save(view, &key, &departure);
     }

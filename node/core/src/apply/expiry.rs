@@ -9,16 +9,14 @@
 //! of the inbox. Unread messages among the expired entries stay marked in
 //! [`BlockKind::ExpiredUnread`], so the unread counts stay exact.
 
-use std::ops::ControlFlow;
-
 use super::ApplyContext;
 use super::inbox::{EXPIRED_TOGETHER, inbox_head};
 use super::unread::add;
 use crate::ids::{InboxSeq, TimestampMs, UserId};
-use crate::keys::{BlockKind, UserKeys, parse_inbox};
+use crate::keys::{BlockKind, UserKeys};
 use crate::read;
-use crate::records::{ConversationRow, ExpiredRecord, InboxEntry, Record as _, WebhookRecord};
-use crate::view::{View, intact, load_plain};
+use crate::records::{ExpiredRecord, InboxEntry};
+use crate::view::View;
 
 /// The delay before the next attempt to expire entries whose webhook events are unsent, in
 /// milliseconds.
@@ -35,24 +33,13 @@ pub(super) fn expire(
     let keys = UserKeys::new(user);
     view.delete(&keys.expiring(at, before));
     let end = before.min(inbox_head(view, &keys, user));
-    let unsent = load_plain::<WebhookRecord>(view, &keys.webhook());
+    let unsent = keys.webhook().get(view);
     let unsent = unsent.filter(|_| cx.batch.webhooks.missed);
     let sent_end = unsent.map_or(end, |known| end.min(InboxSeq(known.sent_through).next()));
     let mut through = read::expired_through(view, user);
-    let mut expired = Vec::new();
-    let range = keys.inbox_between(through.next(), sent_end);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        expired.push((
-            intact(key, parse_inbox(key)),
-            intact(key, InboxEntry::decode_slice(value)),
-        ));
-        match expired.len() as u64 {
-            EXPIRED_TOGETHER => ControlFlow::Break(()),
-            _ => ControlFlow::Continue(()),
-        }
-    });
-    for (inbox_seq, entry) in expired {
-        view.delete(&keys.inbox(inbox_seq));
+    let range = keys.inbox().range(through.next(), sent_end);
+    for (inbox_seq, entry) in range.records(view, EXPIRED_TOGETHER as usize) {
+        view.delete(&keys.inbox().key(inbox_seq));
         through = inbox_seq;
         let InboxEntry::Message(message) = entry else {
             continue;
@@ -60,7 +47,7 @@ pub(super) fn expire(
         if !message.counts() {
             continue;
         }
-        let row = load_plain::<ConversationRow>(view, &keys.row(&message.conversation));
+        let row = keys.rows().get(view, &message.conversation);
         if let Some(row) = row.filter(|row| message.seq > row.read_seq) {
             let (kind, conversation) = (BlockKind::ExpiredUnread, &message.conversation);
             add(view, cx, &keys, kind, conversation, &row, message.seq);

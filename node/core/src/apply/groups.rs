@@ -19,7 +19,7 @@ use crate::reply::{ConversationSummary, GroupChanged, GroupCreated};
 use crate::settings::{
     ATTRIBUTES_BYTES_MAX, GroupChange, Profile, Role, SettingsChange, attributes_bytes,
 };
-use crate::view::{View, load};
+use crate::view::View;
 use crate::{read, system_message};
 
 impl Apply for CreateGroup {
@@ -46,7 +46,7 @@ impl Apply for CreateGroup {
             return Err(CommandError::NotAGroup);
         }
         let keys = ConversationKeys::new(&conversation);
-        if let Some(info) = load::<ConversationInfo>(view, &keys.info()) {
+        if let Some(info) = keys.info().get(view) {
             let same_request = info.request_id.as_ref() == Some(&request_id)
                 && info.creator.as_ref() == Some(&creator);
             if !same_request {
@@ -89,7 +89,7 @@ impl Apply for CreateGroup {
                 Role::Member
             };
             let record = MemberRecord::joined(role, head.last_seq);
-            cx.save(view, &keys.member(member), &record);
+            cx.save(view, &keys.members().key(member), &record);
         }
         info.created_at = message.at;
         cx.save(view, &keys.info(), &info);
@@ -113,10 +113,10 @@ fn created_before(
     members: Vec<UserId>,
 ) -> GroupCreated {
     let keys = ConversationKeys::new(conversation);
-    let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+    let head = keys.head().get(view).unwrap_or_default();
     let is_member = current_member(view, &keys, &head, creator).is_ok();
     let mut invited = distinct(members);
-    invited.retain(|user| is_member && view.get(&keys.invitation(user)).is_some());
+    invited.retain(|user| is_member && view.get(&keys.invitations().key(user)).is_some());
     GroupCreated {
         summary: match is_member {
             true => ConversationSummary::new(conversation, info, &head),
@@ -225,12 +225,12 @@ fn change_role(
     if role == Role::Owner {
         let mut before = group.member(view, &keys, &actor)?;
         before.role = Role::Admin;
-        cx.save(view, &keys.member(&actor), &before);
+        cx.save(view, &keys.members().key(&actor), &before);
         // No member could unmute the owner.
         member.muted_until = None;
     }
     member.role = role;
-    cx.save(view, &keys.member(&user), &member);
+    cx.save(view, &keys.members().key(&user), &member);
     let entry = NewEntry::system_message(actor, |actor| {
         system_message::role_changed(actor, &user, role)
     });
@@ -251,7 +251,7 @@ fn mute(
     group.allows(Action::Mute(Role::Member))?;
     let keys = ConversationKeys::new(&conversation);
     let until = until.filter(|until| cx.at < *until);
-    let key = keys.member(&user);
+    let key = keys.members().key(&user);
     let (muted, record) = match group.member(view, &keys, &user) {
         Ok(member) => {
             group.allows(Action::Mute(member.role))?;
@@ -264,13 +264,13 @@ fn mute(
             (Some(muted), Some(record))
         }
         Err(_) if group.head.is_room => {
-            let visitor = group.head.find_member(load(view, &key));
+            let visitor = group.head.find_member(key.get(view));
             if visitor.is_none() && until.is_some() {
                 return Err(CommandError::UserNotAMember);
             }
             let muted = visitor.map(|visitor| visitor.muted_at(cx.at));
             // Unmuting a visitor also lifts a ban from the room.
-            let stored = load::<MemberRecord>(view, &key);
+            let stored = key.get(view);
             if stored.is_some_and(|stored| stored.is_ban()) {
                 group.head.lift_ban();
             }
@@ -300,7 +300,7 @@ fn was_deleted_by(
     actor: &UserId,
 ) -> Result<GroupChanged, CommandError> {
     let keys = ConversationKeys::new(conversation);
-    let member = load::<MemberRecord>(view, &keys.member(actor));
+    let member = keys.members().get(view, actor);
     let summary =
         read::conversation(view, conversation).ok_or(CommandError::ConversationNotFound)?;
     // No entry follows the system message of the deletion, with which all members left. Large
@@ -343,7 +343,7 @@ fn delete_group(
     for (user, mut member) in members {
         if member.is_current() {
             member.leave(left_seq);
-            cx.save(view, &keys.member(&user), &member);
+            cx.save(view, &keys.members().key(&user), &member);
             departed.push(user);
         }
     }

@@ -1,15 +1,13 @@
 //! Imports of messages that were sent in another system.
 
-use std::ops::ControlFlow;
-
 use super::timeline::{NewEntry, append, create_direct};
 use super::{Apply, ApplyContext, offloading};
 use crate::command::ImportMessage;
 use crate::error::CommandError;
 use crate::keys::ConversationKeys;
-use crate::records::{ConversationHead, MessageRecord, Record as _};
+use crate::records::{ConversationHead, MessageRecord};
 use crate::reply::MessageSent;
-use crate::view::{View, intact, load, load_plain};
+use crate::view::View;
 
 impl Apply for ImportMessage {
     /// The message counts as read for all members. Retries are recognised by its position.
@@ -20,7 +18,7 @@ impl Apply for ImportMessage {
     ) -> Result<MessageSent, CommandError> {
         let (conversation, seq) = (self.conversation, self.seq);
         let keys = ConversationKeys::new(&conversation);
-        let head = match load_plain::<ConversationHead>(view, &keys.head()) {
+        let head = match keys.head().get(view) {
             Some(head) => Some(head),
             None if conversation.is_direct() => None,
             None => return Err(CommandError::ConversationNotFound),
@@ -30,7 +28,7 @@ impl Apply for ImportMessage {
         let next = head.last_seq.next();
         if seq < next {
             offloading::check_not_offloaded(view, &keys, seq)?;
-            let existing = load::<MessageRecord>(view, &keys.message(seq));
+            let existing = keys.messages().get(view, seq);
             let is_same = |message: &MessageRecord| {
                 message.client_message_id.as_ref() == Some(&self.client_message_id)
             };
@@ -78,23 +76,14 @@ fn has_messages(view: &impl View, keys: &ConversationKeys<'_>, head: &Conversati
     if head.imported_through >= head.last_seq {
         return false;
     }
-    let written = keys.offloaded_from(head.imported_through.next());
-    let mut are_offloaded = false;
-    view.scan(&written.from, &written.to, false, &mut |_, _| {
-        are_offloaded = true;
-        ControlFlow::Break(())
-    });
-    if are_offloaded {
+    let first = head.imported_through.next();
+    let offloaded = keys.offloaded().starting_at(first);
+    if !offloaded.ids(view, 1).is_empty() {
         return true;
     }
-    let range = keys.messages(head.imported_through.next(), head.last_seq);
-    let mut has_messages = false;
-    view.scan(&range.from, &range.to, true, &mut |key, value| {
-        has_messages = intact(key, MessageRecord::decode_without_contents(value)).countable;
-        match has_messages {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
+    let range = keys.messages().between(first, head.last_seq).reversed(true);
+    let message = range.find(view, |entry| {
+        entry.record_without_contents().countable.then_some(())
     });
-    has_messages
+    message.is_some()
 }

@@ -9,7 +9,7 @@ use crate::ids::{InboxSeq, UserId};
 use crate::keys::UserKeys;
 use crate::read;
 use crate::records::{CursorRecord, InboxEntry};
-use crate::view::{View, load_plain};
+use crate::view::View;
 
 /// The maximum number of entries that one command expires.
 pub const EXPIRED_TOGETHER: u64 = 256;
@@ -31,7 +31,7 @@ pub(super) fn append_state_entry(
     entry: &InboxEntry,
 ) -> InboxSeq {
     let inbox_seq = inbox_head(view, keys, user).next();
-    cx.save(view, &keys.inbox(inbox_seq), entry);
+    cx.save(view, &keys.inbox().key(inbox_seq), entry);
     view.cache_value(&keys.inbox_head(), inbox_seq.0);
     plan_expiry(view, cx, keys, inbox_seq);
     inbox_seq
@@ -58,8 +58,8 @@ impl Apply for AckCursor {
         let moved = CursorRecord {
             inbox_seq: self.inbox_seq.min(inbox_head(view, &keys, &self.user)),
         };
-        let key = keys.cursor(&self.device);
-        let stored = load_plain::<CursorRecord>(view, &key);
+        let key = keys.cursors().key(&self.device);
+        let stored = key.get(view);
         if stored.is_none_or(|stored| stored.inbox_seq < moved.inbox_seq) {
             cx.save(view, &key, &moved);
         }

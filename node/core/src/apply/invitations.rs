@@ -23,7 +23,7 @@ use crate::read;
 use crate::records::{ConversationHead, DepartureRecord, InvitationRecord, Offer, RecentInviter};
 use crate::reply::ConversationSummary;
 use crate::system_message;
-use crate::view::{View, load};
+use crate::view::View;
 
 /// The users whom a member may only invite.
 #[derive(Default)]
@@ -60,7 +60,7 @@ impl NewInvitation {
             max,
             until: repeat_period_end(at),
         };
-        let known = load::<InvitationRecord>(view, &keys.invitation(user));
+        let known = keys.invitations().get(view, user);
         let mut departure = departure(view, keys, user);
         let inviters = &mut departure.inviters;
         inviters.retain(|inviter| is_recent(inviter.at, now));
@@ -154,7 +154,7 @@ impl Invitees {
             return self.all;
         }
         let keys = ConversationKeys::new(&summary.conversation);
-        let mut head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+        let mut head = keys.head().get(view).unwrap_or_default();
         let users: Vec<UserId> = self.new.iter().map(|new| new.user.clone()).collect();
         announce(
             view,
@@ -178,8 +178,8 @@ impl Invitees {
                     false => new.known.and_then(|known| known.offer),
                 },
             };
-            cx.save(view, &keys.invitation(&new.user), &record);
-            cx.save(view, &keys.departure(&new.user), &new.departure);
+            cx.save(view, &keys.invitations().key(&new.user), &record);
+            cx.save(view, &keys.departures().key(&new.user), &new.departure);
         }
         summary.last_seq = head.last_seq;
         self.all
@@ -188,8 +188,8 @@ impl Invitees {
 
 /// All users with a pending invitation, in byte order.
 pub(super) fn pending(view: &impl View, conversation: &ConversationId) -> Vec<UserId> {
-    let (invitations, _) = read::invitations(view, conversation, None, INVITATIONS_MAX as usize);
-    invitations.into_iter().map(|(user, _)| user).collect()
+    let invitations = ConversationKeys::new(conversation).invitations();
+    invitations.all().ids(view, INVITATIONS_MAX as usize)
 }
 
 /// Ends the invitations of users who stay outside the group.
@@ -205,7 +205,7 @@ pub(super) fn end(
         return;
     }
     for user in users {
-        view.delete(&keys.invitation(user));
+        view.delete(&keys.invitations().key(user));
     }
     announce(view, cx, keys, head, actor, (InvitationChange::End, users));
 }
@@ -223,7 +223,7 @@ pub(super) fn decline(
         has_left: true,
         ..departure(view, &keys, user)
     };
-    cx.save(view, &keys.departure(user), &departure);
+    cx.save(view, &keys.departures().key(user), &departure);
     end(
         view,
         cx,
@@ -268,14 +268,15 @@ pub(super) fn departure(
     keys: &ConversationKeys<'_>,
     user: &UserId,
 ) -> DepartureRecord {
-    load(view, &keys.departure(user)).unwrap_or_default()
+    keys.departures().get(view, user).unwrap_or_default()
 }
 
 /// Deletes the invitation and the departure record of a user who is now a member.
 pub(super) fn clear(view: &mut impl View, keys: &ConversationKeys<'_>, user: &UserId) {
-    for key in [keys.invitation(user), keys.departure(user)] {
-        if view.get(&key).is_some() {
-            view.delete(&key);
+    let (invitation, departure) = (keys.invitations().key(user), keys.departures().key(user));
+    for key in [&*invitation, &*departure] {
+        if view.get(key).is_some() {
+            view.delete(key);
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::permissions::Action;
 use crate::records::{ConversationHead, JoinRecord};
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::JoinRule;
-use crate::view::{View, load};
+use crate::view::View;
 use crate::{read, system_message};
 
 impl Apply for JoinGroup {
@@ -55,7 +55,7 @@ impl Apply for JoinGroup {
         if group.head.is_room || join_rule == JoinRule::Invite || group.head.member_count == 0 {
             return Err(CommandError::NotAMember);
         }
-        let known = load::<JoinRecord>(view, &keys.join_request(&user));
+        let known = keys.join_requests().get(view, &user);
         let rejected_until = known.and_then(|known| known.rejected_until);
         if let Some(until) = rejected_until.filter(|until| cx.at < *until) {
             return Err(CommandError::JoinRequestRejected { until });
@@ -83,8 +83,8 @@ fn request(
     request_message: RequestMessage,
 ) -> Result<(), CommandError> {
     let keys = ConversationKeys::new(&conversation);
-    let key = keys.join_request(&user);
-    let known = load::<JoinRecord>(view, &key);
+    let key = keys.join_requests().key(&user);
+    let known = key.get(view);
     if known.is_some_and(|known| known.rejected_until.is_none()) {
         return Ok(());
     }
@@ -124,8 +124,8 @@ impl Apply for RejectJoinRequests {
         group.allows(Action::Add)?;
         let mut rejected = Vec::new();
         for user in distinct(users) {
-            let key = keys.join_request(&user);
-            let record = load::<JoinRecord>(view, &key);
+            let key = keys.join_requests().key(&user);
+            let record = key.get(view);
             let Some(mut record) = record.filter(|record| record.rejected_until.is_none()) else {
                 continue;
             };

@@ -16,7 +16,7 @@ use crate::ids::{Seq, UserId};
 use crate::keys::{ConversationKeys, Key};
 use crate::records::{ConversationHead, MessageRecord, SeqBlock};
 use crate::settings::GroupSize;
-use crate::view::{View, load_plain};
+use crate::view::View;
 
 /// The hysteresis between the sizes: a large group becomes small again when it is this fraction
 /// (1/10) below the threshold. So it does not switch with every member who joins or leaves.
@@ -57,15 +57,11 @@ pub(super) fn index(
         return;
     }
     let block = SeqBlock::of(seq);
-    add(view, cx, &keys.timeline_only(block), seq);
-    add(
-        view,
-        cx,
-        &keys.timeline_only_sent(&message.sender, block),
-        seq,
-    );
+    add(view, cx, &keys.timeline_only().key(block), seq);
+    let sent = keys.timeline_only_sent(&message.sender).key(block);
+    add(view, cx, &sent, seq);
     let mut name =
-        |user: Option<&UserId>| add(view, cx, &keys.timeline_only_mentions(user, block), seq);
+        |user: Option<&UserId>| add(view, cx, &keys.timeline_only_mentions(user).key(block), seq);
     match Mentions::of(&message.content) {
         Mentions::Nobody => {}
         Mentions::Users(users) => users.iter().for_each(|user| name(Some(user))),
@@ -74,8 +70,8 @@ pub(super) fn index(
 }
 
 /// Adds an entry to the block under `key`.
-pub(super) fn add(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key, seq: Seq) {
-    let mut block = load_plain::<SeqBlock>(view, key).unwrap_or_default();
+pub(super) fn add(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key<SeqBlock>, seq: Seq) {
+    let mut block = key.get(view).unwrap_or_default();
     block.add(seq);
     cx.save(view, key, &block);
 }
@@ -87,12 +83,12 @@ pub(super) fn unindex(
     keys: &ConversationKeys<'_>,
     seq: Seq,
 ) -> bool {
-    remove(view, cx, &keys.timeline_only(SeqBlock::of(seq)), seq)
+    remove(view, cx, &keys.timeline_only().key(SeqBlock::of(seq)), seq)
 }
 
 /// Removes a message from a block; false when it is not there.
-fn remove(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key, seq: Seq) -> bool {
-    let block = load_plain::<SeqBlock>(view, key);
+fn remove(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key<SeqBlock>, seq: Seq) -> bool {
+    let block = key.get(view);
     let Some(mut block) = block.filter(|block| block.contains(seq)) else {
         return false;
     };
@@ -114,17 +110,13 @@ pub(super) fn trim(
     message: &MessageRecord,
 ) {
     let block = SeqBlock::of(seq);
-    if !remove(
-        view,
-        cx,
-        &keys.timeline_only_sent(&message.sender, block),
-        seq,
-    ) {
+    let sent = keys.timeline_only_sent(&message.sender).key(block);
+    if !remove(view, cx, &sent, seq) {
         return;
     }
     unindex(view, cx, keys, seq);
     let mut unname = |user: Option<&UserId>| {
-        remove(view, cx, &keys.timeline_only_mentions(user, block), seq);
+        remove(view, cx, &keys.timeline_only_mentions(user).key(block), seq);
     };
     match Mentions::of(&message.content) {
         Mentions::Nobody => {}

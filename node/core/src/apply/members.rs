@@ -21,13 +21,12 @@ use crate::keys::ConversationKeys;
 use crate::permissions::Action;
 use crate::read::{self, members_all};
 use crate::records::{
-    ConversationHead, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord,
-    MembershipPeriod, MessageRecord,
+    ConversationHead, DepartureRecord, JoinRecord, MemberRecord, MembershipPeriod,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupRules, GroupSize, JoinRule, Role};
 use crate::system_message;
-use crate::view::{View, load};
+use crate::view::View;
 
 /// The users in byte order, without duplicates.
 pub(super) fn distinct(mut users: Vec<UserId>) -> Vec<UserId> {
@@ -56,7 +55,7 @@ pub(super) fn remove_departed(
             .left_seq
             .is_some_and(|left| left <= delivered_through)
         {
-            view.delete(&keys.member(user));
+            view.delete(&keys.members().key(user));
         }
     }
 }
@@ -113,7 +112,7 @@ pub(super) fn add_users(
     let (mut added, mut records) = (Vec::new(), Vec::new());
     for user in distinct(members) {
         let mut record = MemberRecord::joined(Role::Member, joined_seq);
-        match load::<MemberRecord>(view, &keys.member(&user)) {
+        match keys.members().get(view, &user) {
             Some(member) if member.is_current() => continue,
             Some(before) if before.is_ban() => group.head.lift_ban(),
             Some(before) => record.earlier = undelivered_periods(&before, group.delivered_through),
@@ -144,7 +143,7 @@ pub(super) fn add_users(
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
     for (user, record) in added.iter().zip(&records) {
-        cx.save(view, &keys.member(user), record);
+        cx.save(view, &keys.members().key(user), record);
         remove_request(view, &keys, &mut group.head, user);
         invitations::clear(view, &keys, user);
     }
@@ -229,7 +228,7 @@ impl Apply for RemoveMembers {
                 _ if group.head.is_room && is_removed => visitors.push(user),
                 Some(until) if group.head.is_room => {
                     let record = MemberRecord::visitor_restriction(Some(until));
-                    cx.save(view, &keys.member(&user), &record);
+                    cx.save(view, &keys.members().key(&user), &record);
                 }
                 _ => group.remove_member(view, cx, &keys, &user, member),
             }
@@ -237,12 +236,12 @@ impl Apply for RemoveMembers {
         group.head.bans += count(visitors.len());
         for user in visitors {
             let record = MemberRecord::visitor_restriction(None);
-            cx.save(view, &keys.member(&user), &record);
+            cx.save(view, &keys.members().key(&user), &record);
         }
         if let Some((user, mut member)) = new_owner {
             member.role = Role::Owner;
             member.muted_until = None;
-            cx.save(view, &keys.member(&user), &member);
+            cx.save(view, &keys.members().key(&user), &member);
         }
         uninvited.extend(users);
         Ok(changed(
@@ -287,7 +286,7 @@ impl Removal {
                 continue;
             }
             if member.is_err()
-                && let Some(invitation) = load::<InvitationRecord>(view, &keys.invitation(&user))
+                && let Some(invitation) = keys.invitations().get(view, &user)
             {
                 removal.uninvited.push(user.clone());
                 // A moderator also bans an invited visitor of a room, below.
@@ -353,8 +352,8 @@ fn keep_out(
     }
     for (user, mut departure) in departed {
         departure.was_removed = true;
-        cx.save(view, &keys.departure(&user), &departure);
-        let known = load::<JoinRecord>(view, &keys.join_request(&user));
+        cx.save(view, &keys.departures().key(&user), &departure);
+        let known = keys.join_requests().get(view, &user);
         let until = known.and_then(|known| known.rejected_until);
         remove_request(view, keys, head, &user);
         reject_joins(
@@ -380,7 +379,7 @@ fn next_join(
     (user, member): (&UserId, &MemberRecord),
     now: TimestampMs,
 ) -> Option<TimestampMs> {
-    let entry = load::<MessageRecord>(view, &keys.message(member.joined_seq))?;
+    let entry = keys.messages().get(view, member.joined_seq)?;
     // The sender of the first entry has created the group.
     let has_joined = entry.sender == *user && member.joined_seq > Seq(1);
     let until = TimestampMs(entry.at.0 + JOIN_INTERVAL_MS);
@@ -402,7 +401,7 @@ fn record_departure(
         was_removed: is_removed,
         inviters: Vec::new(),
     };
-    cx.save(view, &keys.departure(user), &departure);
+    cx.save(view, &keys.departures().key(user), &departure);
     let until = removed_until(rules, cx.at).filter(|_| is_removed);
     let until = until.max(next_join(view, keys, (user, member), cx.at));
     reject_joins(view, cx, keys, user, until.max(member.muted_at(cx.at)));
@@ -424,7 +423,7 @@ fn reject_joins(
         request_message: RequestMessage::default(),
         rejected_until: Some(until),
     };
-    cx.save(view, &keys.join_request(user), &record);
+    cx.save(view, &keys.join_requests().key(user), &record);
 }
 
 /// Deletes the join request of a user. The caller saves `head`.
@@ -434,8 +433,8 @@ pub(super) fn remove_request(
     head: &mut ConversationHead,
     user: &UserId,
 ) {
-    let key = keys.join_request(user);
-    if let Some(record) = load::<JoinRecord>(view, &key) {
+    let key = keys.join_requests().key(user);
+    if let Some(record) = key.get(view) {
         head.join_requests -= u32::from(record.rejected_until.is_none());
         view.delete(&key);
     }

@@ -25,7 +25,7 @@ use crate::records::{
 use crate::reply::MessageChanged;
 use crate::settings::{HistoryVisibility, Role};
 use crate::system_message;
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// A message that a member wants to change.
 struct ChangeTarget {
@@ -43,7 +43,7 @@ impl ChangeTarget {
         change: &ChangeMessage,
     ) -> Result<ChangeTarget, CommandError> {
         let keys = ConversationKeys::new(&change.conversation);
-        let head = load_plain::<ConversationHead>(view, &keys.head());
+        let head = keys.head().get(view);
         let head = head.ok_or(CommandError::ConversationNotFound)?;
         let member = current_member(view, &keys, &head, &change.actor)?;
         support::may_act(view, &change.conversation, &change.actor)?;
@@ -105,7 +105,7 @@ fn append_change_message(
     system_message: NewEntry,
 ) {
     let keys = ConversationKeys::new(&conversation);
-    cx.save(view, &keys.message(seq), message);
+    cx.save(view, &keys.messages().key(seq), message);
     support::remove_departed_agent(view, cx, &conversation, head);
     let is_in_inboxes = is_deleted && !large::unindex(view, cx, &keys, seq) && !head.is_open();
     let entry = NewEntry {
@@ -163,8 +163,8 @@ fn remove_content(
     is_meant: &dyn Fn(&MessageRecord) -> bool,
 ) {
     let keys = ConversationKeys::new(&conversation);
-    let head = load_plain::<ConversationHead>(view, &keys.head());
-    let message = load::<MessageRecord>(view, &keys.message(seq));
+    let head = keys.head().get(view);
+    let message = keys.messages().get(view, seq);
     let message =
         message.filter(|message| is_meant(message) && message.changes().deleted.is_none());
     let (Some(mut head), Some(mut message)) = (head, message) else {
@@ -173,7 +173,7 @@ fn remove_content(
     clear_content(view, cx, &keys, &mut head, (seq, &mut message), None);
     if head.member_count == 0 {
         // No member is left to notify, and no entry may follow a group's deletion.
-        cx.save(view, &keys.message(seq), &message);
+        cx.save(view, &keys.messages().key(seq), &message);
         cx.save(view, &keys.head(), &head);
         return;
     }
@@ -194,12 +194,12 @@ fn clear_content(
     by: Option<UserId>,
 ) {
     if matches!(message.expires, Some(Expires::AfterRead(_))) {
-        view.delete(&keys.awaiting_reader(seq));
+        view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;
         message.expires = None;
     }
     for edit in 0..message.changes().edits {
-        view.delete(&keys.edit_record(seq, edit));
+        view.delete(&keys.edit_records().key((seq, edit)));
     }
     let before = annotations::clear(view, cx, keys, seq);
     classify(view, cx, keys, EntryClass::Deleted, seq);
@@ -286,6 +286,6 @@ fn edit(
     changes.edits += 1;
     changes.edited_at = cx.at;
     changes.revision = revise_record(view, cx, &keys, &mut target.head, change.seq);
-    cx.save(view, &keys.edit_record(change.seq, edits), &former);
+    cx.save(view, &keys.edit_records().key((change.seq, edits)), &former);
     Ok(true)
 }

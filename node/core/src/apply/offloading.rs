@@ -14,10 +14,8 @@ use crate::keys::ConversationKeys;
 use crate::offloading::MessageRangeValue;
 use crate::read::offloaded::{message_range, processed_through};
 use crate::read::offloaded_range_at;
-use crate::records::{
-    ConversationHead, EditRecord, MessageRecord, OffloadedRangeRecord, Record as _,
-};
-use crate::view::{View, intact, load_plain};
+use crate::records::{EditRecord, MessageRecord, OffloadedRangeRecord, Record as _};
+use crate::view::View;
 
 /// Returns an error when the message is in the cold tier and must be rehydrated first.
 pub(super) fn check_not_offloaded(
@@ -25,7 +23,7 @@ pub(super) fn check_not_offloaded(
     keys: &ConversationKeys<'_>,
     seq: Seq,
 ) -> Result<(), CommandError> {
-    if view.get(&keys.message(seq)).is_some() {
+    if view.get(&keys.messages().key(seq)).is_some() {
         return Ok(());
     }
     match offloaded_range_at(view, &keys.conversation(), seq) {
@@ -48,7 +46,7 @@ impl Apply for Offload {
             location,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let Some(mut head) = load_plain::<ConversationHead>(view, &keys.head()) else {
+        let Some(mut head) = keys.head().get(view) else {
             return Ok(());
         };
         let processed_through = processed_through(view, &keys, &head, cx.batch.webhooks.entries);
@@ -76,13 +74,14 @@ impl Apply for Offload {
         // same id.
         let (mut dedups, mut is_late) = (Vec::new(), true);
         let mut pruned_at = head.dedup_pruned_at;
-        let range = keys.messages(first.max(pruned_through.next()), last);
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let message = intact(key, MessageRecord::decode_without_contents(value));
+        let unpruned = first.max(pruned_through.next());
+        let range = keys.messages().between(unpruned, last);
+        range.scan(view, |entry| {
+            let message = entry.record_without_contents();
             is_late &= cx.at.0 - message.at.0 > DEDUP_WINDOW_MS;
             pruned_at = pruned_at.max(message.at);
             let id = message.client_message_id.as_ref();
-            dedups.extend(id.map(|id| keys.dedup(&message.sender, id)));
+            dedups.extend(id.map(|id| keys.dedups(&message.sender).key(id)));
             match is_late {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
@@ -94,8 +93,8 @@ impl Apply for Offload {
         dedups.iter().for_each(|key| view.delete(key));
         for value in &message_range.values {
             match value.part.checked_sub(1) {
-                None => view.delete(&keys.message(value.seq)),
-                Some(edit) => view.delete(&keys.edit_record(value.seq, edit)),
+                None => view.delete(&keys.messages().key(value.seq)),
+                Some(edit) => view.delete(&keys.edit_records().key((value.seq, edit))),
             }
         }
         let messages = message_range.values.iter().filter(|value| value.part == 0);
@@ -104,7 +103,7 @@ impl Apply for Offload {
             messages: messages.count() as u32,
             location,
         };
-        cx.save(view, &keys.offloaded(last), &record);
+        cx.save(view, &keys.offloaded().key(last), &record);
         if last > head.dedup_pruned_seq {
             head.dedup_pruned_seq = last;
             head.dedup_pruned_at = pruned_at;
@@ -122,7 +121,7 @@ impl Apply for Rehydrate {
             values,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let Some(record) = load_plain::<OffloadedRangeRecord>(view, &keys.offloaded(last)) else {
+        let Some(record) = keys.offloaded().get(view, last) else {
             return Ok(());
         };
         // The proposer has checked the values. Check them again, because a record that does not
@@ -139,11 +138,11 @@ impl Apply for Rehydrate {
         }
         for value in &values {
             match value.part.checked_sub(1) {
-                None => view.put(&keys.message(value.seq), &value.value),
-                Some(edit) => view.put(&keys.edit_record(value.seq, edit), &value.value),
+                None => view.put(&keys.messages().key(value.seq), &value.value),
+                Some(edit) => view.put(&keys.edit_records().key((value.seq, edit)), &value.value),
             }
         }
-        view.delete(&keys.offloaded(last));
+        view.delete(&keys.offloaded().key(last));
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use crate::records::{
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupSize, Role};
-use crate::view::{View, load};
+use crate::view::View;
 
 /// A group, and the role of the member who wants to change it.
 pub(super) struct OpenGroup {
@@ -44,10 +44,7 @@ impl OpenGroup {
         conversation: &ConversationId,
     ) -> Result<OpenGroup, CommandError> {
         let keys = ConversationKeys::new(conversation);
-        let (Some(info), Some(head)) = (
-            load::<ConversationInfo>(view, &keys.info()),
-            load::<ConversationHead>(view, &keys.head()),
-        ) else {
+        let (Some(info), Some(head)) = (keys.info().get(view), keys.head().get(view)) else {
             return Err(CommandError::ConversationNotFound);
         };
         Ok(OpenGroup {
@@ -65,7 +62,7 @@ impl OpenGroup {
         keys: &ConversationKeys<'_>,
         user: &UserId,
     ) -> Result<MemberRecord, CommandError> {
-        let member = load::<MemberRecord>(view, &keys.member(user));
+        let member = keys.members().get(view, user);
         let member = member.filter(|member| member.is_current() && self.head.member_count > 0);
         member.ok_or(CommandError::UserNotAMember)
     }
@@ -95,11 +92,11 @@ impl OpenGroup {
         mut member: MemberRecord,
     ) {
         if self.head.is_large && self.head.resized_seq <= self.delivered_through {
-            view.delete(&keys.member(user));
+            view.delete(&keys.members().key(user));
             return;
         }
         member.leave(self.head.last_seq);
-        cx.save(view, &keys.member(user), &member);
+        cx.save(view, &keys.members().key(user), &member);
     }
 
     /// Returns an error unless the actor's role allows the action.

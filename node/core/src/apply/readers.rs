@@ -3,19 +3,17 @@
 //!
 //! Invariant: a reader's positions never go back.
 
-use std::ops::ControlFlow;
-
 use super::revisions::revise_record;
 use super::timeline::{current_member, delivered_through};
 use super::{Apply, ApplyContext, HIDDEN_MAX, SideEffect};
 use crate::command::{HideMessages, UpdateReceipt};
 use crate::error::CommandError;
 use crate::ids::{Seq, UserId};
-use crate::keys::{ConversationKeys, parse_awaiting_reader};
-use crate::records::{ConversationHead, Expires, MessageRecord, ReaderRecord, SeqBlock};
+use crate::keys::ConversationKeys;
+use crate::records::{ConversationHead, Expires, ReaderRecord, SeqBlock};
 use crate::reply::MessagesHidden;
 use crate::timers::Expiry;
-use crate::view::{View, intact, load, load_plain};
+use crate::view::View;
 
 impl Apply for UpdateReceipt {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
@@ -26,7 +24,7 @@ impl Apply for UpdateReceipt {
             is_private,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let mut head = load_plain::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+        let mut head = keys.head().get(view).unwrap_or_default();
         let member = current_member(view, &keys, &head, &user)?;
         if head.is_open() {
             // Rooms and broadcasts store no read positions.
@@ -35,8 +33,8 @@ impl Apply for UpdateReceipt {
         if seq > head.last_seq {
             return Err(CommandError::SeqBeyondEnd { end: head.last_seq });
         }
-        let key = keys.reader(&user);
-        let mut reader = load_plain::<ReaderRecord>(view, &key).unwrap_or_default();
+        let key = keys.readers().key(&user);
+        let mut reader = key.get(view).unwrap_or_default();
         let first = reader.read_seq.max(reader.private_read_seq).next();
         // A member has not read the messages that they may not see.
         let first = first.max(member.sees_from(head.rules));
@@ -65,15 +63,10 @@ fn begin_expiry(
     reader: &UserId,
     (first, last): (Seq, Seq),
 ) {
-    let mut waiting = Vec::new();
-    let range = keys.awaiting_readers(first, last);
-    view.scan(&range.from, &range.to, false, &mut |key, _| {
-        waiting.push(intact(key, parse_awaiting_reader(key)));
-        ControlFlow::Continue(())
-    });
+    let waiting = keys.awaiting_readers().between(first, last);
     let before = head.awaiting_readers;
-    for seq in waiting {
-        let message = load::<MessageRecord>(view, &keys.message(seq));
+    for seq in waiting.ids(view, usize::MAX) {
+        let message = keys.messages().get(view, seq);
         let Some(mut message) = message.filter(|message| message.sender != *reader) else {
             continue;
         };
@@ -87,9 +80,9 @@ fn begin_expiry(
         let at = expiry.ends(cx.at);
         message.expires = Some(Expires::At(at));
         message.changes_mut().revision = revise_record(view, cx, keys, head, seq);
-        cx.save(view, &keys.message(seq), &message);
+        cx.save(view, &keys.messages().key(seq), &message);
         cx.set_timer(view, at, &keys.expiring(at, seq));
-        view.delete(&keys.awaiting_reader(seq));
+        view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;
     }
     if head.awaiting_readers != before {
@@ -115,7 +108,7 @@ impl Apply for HideMessages {
             through,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let head = load_plain::<ConversationHead>(view, &keys.head());
+        let head = keys.head().get(view);
         let head = head.ok_or(CommandError::ConversationNotFound)?;
         let member = current_member(view, &keys, &head, &user)?;
         if head.is_room && member.is_visitor() {
@@ -135,8 +128,8 @@ impl Apply for HideMessages {
         }
         seqs.sort_unstable();
         for seqs in seqs.chunk_by(|a, b| SeqBlock::of(*a) == SeqBlock::of(*b)) {
-            let key = keys.hidden(&user, SeqBlock::of(seqs[0]));
-            let mut block = load_plain::<SeqBlock>(view, &key).unwrap_or_default();
+            let key = keys.hidden(&user).key(SeqBlock::of(seqs[0]));
+            let mut block = key.get(view).unwrap_or_default();
             let before = block.clone();
             for seq in seqs {
                 block.add(*seq);
@@ -146,8 +139,8 @@ impl Apply for HideMessages {
             }
         }
         let through = through.min(head.last_seq);
-        let key = keys.reader(&user);
-        let before = load_plain::<ReaderRecord>(view, &key).unwrap_or_default();
+        let key = keys.readers().key(&user);
+        let before = key.get(view).unwrap_or_default();
         let reader = ReaderRecord {
             hidden_through: before.hidden_through.max(through),
             hides: before.hides || !seqs.is_empty(),

@@ -9,7 +9,7 @@ use crate::annotations::{REVISIONS_MAX, Revision};
 use crate::ids::Seq;
 use crate::keys::ConversationKeys;
 use crate::records::{ConversationHead, MessageAnnotations, RevisionRecord};
-use crate::view::{View, load};
+use crate::view::View;
 
 /// Gives a message the next revision in place of `before`. The caller saves `head`.
 pub(super) fn next_revision(
@@ -21,12 +21,13 @@ pub(super) fn next_revision(
     before: Revision,
 ) -> Revision {
     if before > Revision(0) && head.revision.0 - before.0 < REVISIONS_MAX {
-        view.delete(&keys.revision(before));
+        view.delete(&keys.revisions().key(before));
     }
     head.revision.0 += 1;
-    cx.save(view, &keys.revision(head.revision), &RevisionRecord { seq });
+    let key = keys.revisions().key(head.revision);
+    cx.save(view, &key, &RevisionRecord { seq });
     if let Some(oldest @ 1..) = head.revision.0.checked_sub(REVISIONS_MAX) {
-        let key = keys.revision(Revision(oldest));
+        let key = keys.revisions().key(Revision(oldest));
         if view.get(&key).is_some() {
             view.delete(&key);
         }
@@ -44,7 +45,7 @@ pub(super) fn revise(
     mut annotations: MessageAnnotations,
 ) -> Revision {
     annotations.revision = next_revision(view, cx, keys, head, seq, annotations.revision);
-    cx.save(view, &keys.annotations(seq), &annotations);
+    cx.save(view, &keys.annotations().key(seq), &annotations);
     annotations.revision
 }
 
@@ -70,5 +71,5 @@ pub(super) fn annotations_of(
     keys: &ConversationKeys<'_>,
     seq: Seq,
 ) -> MessageAnnotations {
-    load(view, &keys.annotations(seq)).unwrap_or_default()
+    keys.annotations().get(view, seq).unwrap_or_default()
 }

@@ -7,24 +7,20 @@
 //! Invariant: the inbox stays dense, and the row's counts match its entries. The effects of lost
 //! deletions and departures stay, because no entry records them.
 
-use std::ops::ControlFlow;
-
 use super::inbox::append_state_entry;
 use super::unread::{leave, read_through};
 use super::{Apply, ApplyContext};
 use crate::command::RewindInbox;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq, UserId};
-use crate::keys::{BlockKind, UserKeys, parse_block, parse_inbox};
-use crate::records::{
-    ConversationRow, InboxEntry, InboxRecord, Record as _, SKIP_STRIDES, SeqBlock,
-};
-use crate::view::{View, intact, load, load_plain};
+use crate::keys::{BlockKind, UserKeys};
+use crate::records::{ConversationRow, InboxEntry, SKIP_STRIDES, SeqBlock};
+use crate::view::View;
 
 impl Apply for RewindInbox {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.user).row(&self.conversation);
-        let row = load_plain::<ConversationRow>(view, &key).filter(|row| {
+        let key = UserKeys::new(&self.user).rows().key(&self.conversation);
+        let row = key.get(view).filter(|row| {
             row.version() <= self.inbox_head && row.last_delivered.max(row.read_seq) > self.end
         });
         if let Some(mut row) = row {
@@ -48,10 +44,10 @@ pub(super) fn rewind(
     let keys = UserKeys::new(user);
     let state_entry = InboxEntry::ConversationState(conversation.clone());
     let mut first_lost = None;
-    while let Some(lost) =
-        load::<InboxRecord>(view, &keys.inbox(row.last_inbox_seq)).filter(|last| last.seq > end)
+    while let Some(lost) = keys.inbox_messages().get(view, row.last_inbox_seq)
+        && lost.seq > end
     {
-        cx.save(view, &keys.inbox(row.last_inbox_seq), &state_entry);
+        cx.save(view, &keys.inbox().key(row.last_inbox_seq), &state_entry);
         for (level, stride) in SKIP_STRIDES.into_iter().enumerate() {
             if row.delivered.is_multiple_of(stride) {
                 row.skips[level] = lost.skips[level];
@@ -62,17 +58,13 @@ pub(super) fn rewind(
         first_lost = Some(std::mem::replace(&mut row.last_inbox_seq, lost.previous));
     }
     if let Some(first_lost) = first_lost.filter(|first| *first < row.changed) {
-        let mut hidden = Vec::new();
-        let range = keys.inbox_between(first_lost, row.changed.next());
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let entry = intact(key, InboxEntry::decode_slice(value));
-            if matches!(entry, InboxEntry::Hidden(of, seq) if of == *conversation && seq > end) {
-                hidden.push(intact(key, parse_inbox(key)));
-            }
-            ControlFlow::Continue(())
+        let range = keys.inbox().range(first_lost, row.changed.next());
+        let hidden = range.select(view, usize::MAX, |entry| match entry.record() {
+            InboxEntry::Hidden(of, seq) if of == *conversation && seq > end => Some(entry.id()),
+            _ => None,
         });
         for inbox_seq in hidden {
-            cx.save(view, &keys.inbox(inbox_seq), &state_entry);
+            cx.save(view, &keys.inbox().key(inbox_seq), &state_entry);
         }
     }
     for kind in [
@@ -106,17 +98,12 @@ fn truncate_blocks(
     conversation: &ConversationId,
     end: Seq,
 ) {
-    let mut blocks = Vec::new();
-    let range = keys.blocks(kind, conversation, SeqBlock::of(end));
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let number = intact(key, parse_block(key, kind));
-        blocks.push((number, intact(key, SeqBlock::decode_slice(value))));
-        ControlFlow::Continue(())
-    });
-    for (number, mut block) in blocks {
+    let first = SeqBlock::of(end);
+    let blocks = keys.blocks(kind, conversation).starting_at(first);
+    for (number, mut block) in blocks.records(view, usize::MAX) {
         for seq in block.seqs(number).into_iter().filter(|seq| *seq > end) {
             block.remove(seq);
         }
-        cx.save(view, &keys.block(kind, conversation, number), &block);
+        cx.save(view, &keys.blocks(kind, conversation).key(number), &block);
     }
 }

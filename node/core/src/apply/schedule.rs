@@ -6,8 +6,6 @@
 //!
 //! Invariant: a scheduled message has exactly one timer, at its time, unless it was rejected.
 
-use std::ops::ControlFlow;
-
 use super::{Apply, ApplyContext};
 use crate::command::ChangeSchedule;
 use crate::error::CommandError;
@@ -15,7 +13,7 @@ use crate::ids::{ClientMessageId, TimestampMs, UserId};
 use crate::keys::UserKeys;
 use crate::records::ScheduledRecord;
 use crate::timers::{SCHEDULED_MAX, ScheduleChange};
-use crate::view::{View, load};
+use crate::view::View;
 
 impl Apply for ChangeSchedule {
     fn apply(
@@ -25,8 +23,8 @@ impl Apply for ChangeSchedule {
     ) -> Result<Option<Box<ScheduledRecord>>, CommandError> {
         let ChangeSchedule { user, id, change } = self;
         let keys = UserKeys::new(&user);
-        let key = keys.scheduled(&id);
-        let known = load::<ScheduledRecord>(view, &key);
+        let key = keys.scheduled().key(&id);
+        let known = key.get(view);
         let is_being_sent = known.as_ref().is_some_and(|known| known.is_being_sent);
         let old_timer = known
             .as_ref()
@@ -40,7 +38,9 @@ impl Apply for ChangeSchedule {
             return Ok(Some(Box::new(known.clone())));
         }
         let now = match (change, known) {
-            (ScheduleChange::Set(_), None) if count(view, &keys) >= SCHEDULED_MAX => {
+            (ScheduleChange::Set(_), None)
+                if keys.scheduled().all().count(view) >= SCHEDULED_MAX =>
+            {
                 return Err(CommandError::ScheduledLimit {
                     max: SCHEDULED_MAX as u32,
                 });
@@ -78,16 +78,6 @@ impl Apply for ChangeSchedule {
     }
 }
 
-fn count(view: &impl View, keys: &UserKeys<'_>) -> usize {
-    let range = keys.scheduled_all(None);
-    let mut count = 0;
-    view.scan(&range.from, &range.to, false, &mut |_, _| {
-        count += 1;
-        ControlFlow::Continue(())
-    });
-    count
-}
-
 /// Marks a due message as being sent, and returns it for the leader.
 pub(super) fn begin(
     view: &mut impl View,
@@ -97,8 +87,8 @@ pub(super) fn begin(
     at: TimestampMs,
 ) -> Option<Box<ScheduledRecord>> {
     let keys = UserKeys::new(user);
-    let key = keys.scheduled(id);
-    let record = load::<ScheduledRecord>(view, &key);
+    let key = keys.scheduled().key(id);
+    let record = key.get(view);
     let is_due = |record: &ScheduledRecord| record.rejected.is_none() && record.scheduled.at == at;
     let mut record = record.filter(is_due)?;
     if !record.is_being_sent {

@@ -11,14 +11,11 @@ use crate::command::SendMessage;
 use crate::consent::Who;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, Key, parse_message};
-use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, DedupRecord, MessageRecord, Record as _,
-    Side,
-};
+use crate::keys::ConversationKeys;
+use crate::records::{ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Side};
 use crate::reply::MessageSent;
 use crate::timers::{AWAITING_READERS_MAX, Expiry};
-use crate::view::{View, intact, load_plain};
+use crate::view::View;
 
 impl Apply for SendMessage {
     fn apply(
@@ -36,8 +33,8 @@ impl Apply for SendMessage {
             first_attempt,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let dedup = keys.dedup(&sender, &client_message_id);
-        if let Some(first) = load_plain::<DedupRecord>(view, &dedup) {
+        let dedup = keys.dedups(&sender).key(&client_message_id);
+        if let Some(first) = dedup.get(view) {
             // Repeat the first reply, even if the sender has left since.
             return Ok(MessageSent {
                 seq: first.seq,
@@ -119,7 +116,7 @@ fn writable(
     sender: &UserId,
     can_message: Option<Who>,
 ) -> Result<(ConversationHead, RecipientPolicy), CommandError> {
-    let head = match load_plain::<ConversationHead>(view, &keys.head()) {
+    let head = match keys.head().get(view) {
         // The gateway has checked that the application backend sends it.
         Some(head) if head.is_broadcast => return Ok((head, RecipientPolicy::default())),
         Some(head) => {
@@ -168,20 +165,20 @@ fn is_past_window(head: &ConversationHead, first_attempt: TimestampMs, now: Time
 fn prune_dedup(view: &mut impl View, keys: &ConversationKeys<'_>, head: &mut ConversationHead) {
     let window_ms = head.rules.retention.dedup_window_ms();
     let retained_from = TimestampMs(head.last_at.0.saturating_sub(window_ms));
-    let range = keys.messages(head.dedup_pruned_seq.next(), head.last_seq.previous());
-    let mut stale: Vec<Key> = Vec::new();
+    let first = head.dedup_pruned_seq.next();
+    let range = keys.messages().between(first, head.last_seq.previous());
+    let mut stale = Vec::new();
     let (mut looked_at, mut pruned_seq) = (0, head.dedup_pruned_seq);
     let mut pruned_at = head.dedup_pruned_at;
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let seq = intact(key, parse_message(key));
-        let message = intact(key, MessageRecord::decode_without_contents(value));
+    range.scan(view, |entry| {
+        let (seq, message) = (entry.id(), entry.record_without_contents());
         if message.at >= retained_from {
             return ControlFlow::Break(());
         }
         // Imported messages have no dedup record. A newer message may have one with the same id.
         let has_dedup = seq > head.imported_through;
         if let Some(id) = message.client_message_id.as_ref().filter(|_| has_dedup) {
-            stale.push(keys.dedup(&message.sender, id));
+            stale.push(keys.dedups(&message.sender).key(id));
         }
         (pruned_seq, pruned_at) = (seq, message.at);
         looked_at += 1;

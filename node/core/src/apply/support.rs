@@ -21,13 +21,13 @@ use crate::records::{
 use crate::settings::{GroupRules, HistoryVisibility, Role};
 use crate::support::{SupportChange, SupportState};
 use crate::system_message;
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// A user's role in the team; none: not a member.
 fn role(view: &impl View, team: &ConversationId, user: &UserId) -> Option<Role> {
     let keys = ConversationKeys::new(team);
-    let head = load_plain::<ConversationHead>(view, &keys.head())?;
-    let member = head.find_member(load_plain(view, &keys.member(user)))?;
+    let head = keys.head().get(view)?;
+    let member = head.find_member(keys.members().get(view, user))?;
     Some(member.role)
 }
 
@@ -61,8 +61,8 @@ fn customer(view: &impl View, conversation: &ConversationId) -> Result<UserId, C
     let pair = conversation.support_pair();
     let (team, customer) = pair.ok_or(CommandError::ConversationNotFound)?;
     let keys = ConversationKeys::new(&team);
-    let info = load::<ConversationInfo>(view, &keys.info());
-    let head = load_plain::<ConversationHead>(view, &keys.head());
+    let info = keys.info().get(view);
+    let head = keys.head().get(view);
     let is_there = head.is_some_and(|head| head.member_count > 0);
     if !is_there || info.is_none_or(|info| info.kind != ConversationKind::SupportTeam) {
         return Err(CommandError::ConversationNotFound);
@@ -103,7 +103,7 @@ pub(super) fn written(
     };
     let keys = ConversationKeys::new(conversation);
     if is_new {
-        let team = load::<ConversationInfo>(view, &ConversationKeys::new(&team).info());
+        let team = ConversationKeys::new(&team).info().get(view);
         let info = ConversationInfo {
             name: team.map(|team| team.name).unwrap_or_default(),
             creator: Some(customer.clone()),
@@ -111,9 +111,9 @@ pub(super) fn written(
         };
         cx.save(view, &keys.info(), &info);
         let member = MemberRecord::joined(Role::Member, Seq(1));
-        cx.save(view, &keys.member(&customer), &member);
+        cx.save(view, &keys.members().key(&customer), &member);
     }
-    let known = load::<SupportRecord>(view, &keys.support());
+    let known = keys.support().get(view);
     let is_closed = |record: &SupportRecord| record.state == SupportState::Closed;
     if *sender == customer && known.as_ref().is_none_or(is_closed) {
         let record = SupportRecord {
@@ -137,11 +137,14 @@ fn save(
     let Some((team, customer)) = conversation.support_pair() else {
         return;
     };
-    let queue = ConversationKeys::new(&team);
+    let queued = |record: &SupportRecord| {
+        let queue = ConversationKeys::new(&team).queue(record.state);
+        queue.key((record.since, customer.clone()))
+    };
     if let Some(before) = before {
-        view.delete(&queue.queued(before.state, before.since, &customer));
+        view.delete(&queued(before));
     }
-    view.put(&queue.queued(record.state, record.since, &customer), b"");
+    view.put(&queued(record), b"");
     let keys = ConversationKeys::new(conversation);
     cx.save(view, &keys.support(), record);
 }
@@ -160,7 +163,7 @@ impl Apply for ChangeSupport {
         let keys = ConversationKeys::new(&conversation);
         let pair = conversation.support_pair();
         let (team, customer) = pair.ok_or(CommandError::ConversationNotFound)?;
-        let before = load::<SupportRecord>(view, &keys.support());
+        let before = keys.support().get(view);
         let before = before.ok_or(CommandError::ConversationNotFound)?;
         let role_here = role(view, &team, &actor);
         let is_customer = actor == customer;
@@ -211,7 +214,7 @@ impl Apply for ChangeSupport {
         if (record.state, &record.agent) == (before.state, &before.agent) {
             return Ok(Box::new(record));
         }
-        let mut head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+        let mut head = keys.head().get(view).unwrap_or_default();
         let agent = record.agent.as_ref();
         let new_agent = agent.map(|agent| arriving(view, &keys, &head, agent));
         let (new_agent, records) = (new_agent.transpose()?, (&before, &mut record));
@@ -238,7 +241,7 @@ fn arriving(
     agent: &UserId,
 ) -> Result<MemberRecord, CommandError> {
     let mut member = MemberRecord::joined(Role::Member, head.last_seq.next());
-    if let Some(before) = load::<MemberRecord>(view, &keys.member(agent)) {
+    if let Some(before) = keys.members().get(view, agent) {
         member.earlier = undelivered_periods(&before, delivered_through(view, keys, head));
     }
     match member.earlier.len() > EARLIER_PERIODS_MAX {
@@ -266,13 +269,13 @@ fn append_support_change(
     });
     let message = append(view, cx, &keys, head, entry);
     if let Some(agent) = &before.agent
-        && let Some(mut member) = load::<MemberRecord>(view, &keys.member(agent))
+        && let Some(mut member) = keys.members().get(view, agent)
     {
         member.leave(head.last_seq);
-        cx.save(view, &keys.member(agent), &member);
+        cx.save(view, &keys.members().key(agent), &member);
     }
     if let (Some(agent), Some(member)) = (&record.agent, new_agent) {
-        cx.save(view, &keys.member(agent), &member);
+        cx.save(view, &keys.members().key(agent), &member);
     }
     head.member_count = 1 + u32::from(record.agent.is_some());
     record.since = message.at;
@@ -293,7 +296,7 @@ pub(super) fn remove_departed_agent(
         return;
     };
     let keys = ConversationKeys::new(conversation);
-    let Some(before) = load::<SupportRecord>(view, &keys.support()) else {
+    let Some(before) = keys.support().get(view) else {
         return;
     };
     let agent = before.agent.clone();

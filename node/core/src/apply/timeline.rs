@@ -17,7 +17,7 @@ use crate::records::{
 use crate::settings::{GroupRules, Retention, Role};
 use crate::system_message;
 use crate::timers::Expiry;
-use crate::view::{View, load, load_plain};
+use crate::view::View;
 
 /// A new timeline entry.
 pub(super) struct NewEntry {
@@ -95,11 +95,11 @@ pub(super) fn append(
         None => {}
         Some(Expires::At(at)) => cx.set_timer(view, at, &keys.expiring(at, seq)),
         Some(Expires::AfterRead(_)) => {
-            view.put(&keys.awaiting_reader(seq), b"");
+            view.put(&keys.awaiting_readers().key(seq), b"");
             head.awaiting_readers += 1;
         }
     }
-    cx.save(view, &keys.message(seq), &message);
+    cx.save(view, &keys.messages().key(seq), &message);
     match (countable, message.is_unlisted) {
         (true, _) => head.last_message = LastMessage { seq, at },
         (false, true) => classify(view, cx, keys, EntryClass::Unlisted, seq),
@@ -139,7 +139,8 @@ pub(super) fn classify(
     class: EntryClass,
     seq: Seq,
 ) {
-    large::add(view, cx, &keys.entry_class(class, SeqBlock::of(seq)), seq);
+    let key = keys.entry_class(class).key(SeqBlock::of(seq));
+    large::add(view, cx, &key, seq);
 }
 
 /// Hides an entry of a direct conversation from its recipient, so that pages skip it.
@@ -154,18 +155,13 @@ fn withhold(
         return;
     };
     let recipient = if first == *sender { second } else { first };
-    large::add(view, cx, &keys.hidden(&recipient, SeqBlock::of(seq)), seq);
-    let key = keys.reader(&recipient);
-    let reader = load_plain::<ReaderRecord>(view, &key).unwrap_or_default();
+    let key = keys.hidden(&recipient).key(SeqBlock::of(seq));
+    large::add(view, cx, &key, seq);
+    let key = keys.readers().key(&recipient);
+    let mut reader = key.get(view).unwrap_or_default();
     if !reader.hides {
-        cx.save(
-            view,
-            &key,
-            &ReaderRecord {
-                hides: true,
-                ..reader
-            },
-        );
+        reader.hides = true;
+        cx.save(view, &key, &reader);
     }
 }
 
@@ -177,7 +173,7 @@ pub(super) fn current_member(
     head: &ConversationHead,
     user: &UserId,
 ) -> Result<MemberRecord, CommandError> {
-    let stored = load_plain::<MemberRecord>(view, &keys.member(user));
+    let stored = keys.members().get(view, user);
     head.find_member(stored).ok_or(CommandError::NotAMember)
 }
 
@@ -189,7 +185,7 @@ pub(super) fn visible_message(
     rules: GroupRules,
     seq: Seq,
 ) -> Result<MessageRecord, CommandError> {
-    let message = load::<MessageRecord>(view, &keys.message(seq));
+    let message = keys.messages().get(view, seq);
     if message.is_none() && seq >= member.sees_from(rules) {
         offloading::check_not_offloaded(view, keys, seq)?;
     }
@@ -230,9 +226,9 @@ pub(super) fn create_direct(
     let Some((first, second)) = conversation.direct_pair() else {
         return;
     };
-    cx.save(view, &keys.member(&first), &record);
+    cx.save(view, &keys.members().key(&first), &record);
     if second != first {
-        cx.save(view, &keys.member(&second), &record);
+        cx.save(view, &keys.members().key(&second), &record);
     }
 }
 
@@ -246,10 +242,10 @@ impl Apply for AdvanceOutbox {
             let keys = ConversationKeys::new(conversation);
             let key = keys.outbox();
             // Without a marker, everything is delivered. This is a late command of an old worker.
-            let Some(marker) = load_plain::<OutboxRecord>(view, &key) else {
+            let Some(marker) = key.get(view) else {
                 continue;
             };
-            let head = load_plain::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+            let head = keys.head().get(view).unwrap_or_default();
             if *through >= head.last_seq {
                 view.delete(&key);
             } else if *through > marker.delivered_through {
@@ -269,7 +265,7 @@ pub(super) fn delivered_through(
     keys: &ConversationKeys<'_>,
     head: &ConversationHead,
 ) -> Seq {
-    match load_plain::<OutboxRecord>(view, &keys.outbox()) {
+    match keys.outbox().get(view) {
         Some(marker) => marker.delivered_through,
         None => head.last_seq,
     }

@@ -14,11 +14,11 @@ use super::{ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, large, offloading, r
 use crate::annotations::Revision;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
-use crate::keys::{ConversationKeys, EntryClass, parse_message};
+use crate::keys::{ConversationKeys, EntryClass};
 use crate::read::offloaded::processed_through;
-use crate::records::{ConversationHead, Expires, MessageRecord, Record as _, SeqBlock};
+use crate::records::{ConversationHead, Expires, MessageRecord, SeqBlock};
 use crate::system_message;
-use crate::view::{View, intact, load_plain};
+use crate::view::View;
 
 /// The maximum number of entries that one command trims.
 const TRIM_ENTRIES_MAX: usize = 256;
@@ -30,7 +30,7 @@ pub(super) fn trim(
     at: TimestampMs,
 ) -> Result<(), CommandError> {
     let keys = ConversationKeys::new(&conversation);
-    let head = load_plain::<ConversationHead>(view, &keys.head());
+    let head = keys.head().get(view);
     let Some(mut head) = head.filter(|head| head.trim_at == at) else {
         view.delete(&keys.trimming(at));
         return Ok(());
@@ -50,15 +50,16 @@ pub(super) fn trim(
     };
     let mut trimmed: Vec<(Seq, MessageRecord)> = Vec::new();
     let (mut next_retained, mut is_offloaded) = (None, false);
-    let range = keys.messages(head.trimmed_through.next(), head.last_seq);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let seq = intact(key, parse_message(key));
+    let first = head.trimmed_through.next();
+    let range = keys.messages().between(first, head.last_seq);
+    range.scan(view, |entry| {
+        let seq = entry.id();
         let before = trimmed.last().map_or(head.trimmed_through, |(seq, _)| *seq);
         if seq != before.next() {
             is_offloaded = true;
             return ControlFlow::Break(());
         }
-        let message = intact(key, MessageRecord::decode_slice(value));
+        let message = entry.record();
         if trimmed.len() == TRIM_ENTRIES_MAX || !is_over(seq, message.at) {
             next_retained = Some((seq, message.at));
             return ControlFlow::Break(());
@@ -82,7 +83,7 @@ pub(super) fn trim(
         cx.save(view, &keys.head(), &head);
         return Ok(());
     };
-    let (first, through, last_at) = (head.trimmed_through.next(), *through, last.at);
+    let (through, last_at) = (*through, last.at);
     for (seq, message) in &trimmed {
         delete(view, cx, &keys, &mut head, *seq, message);
     }
@@ -120,26 +121,26 @@ fn delete(
     seq: Seq,
     message: &MessageRecord,
 ) {
-    view.delete(&keys.message(seq));
+    view.delete(&keys.messages().key(seq));
     // Older dedup records are already pruned, and imported messages have none. A newer message may
     // have one with the same id.
     let has_dedup = seq > head.dedup_pruned_seq.max(head.imported_through);
     if let Some(id) = message.client_message_id.as_ref().filter(|_| has_dedup) {
-        view.delete(&keys.dedup(&message.sender, id));
+        view.delete(&keys.dedups(&message.sender).key(id));
     }
     for edit in 0..message.changes().edits {
-        view.delete(&keys.edit_record(seq, edit));
+        view.delete(&keys.edit_records().key((seq, edit)));
     }
     if message.countable && head.revision > Revision(0) {
         annotations::clear(view, cx, keys, seq);
     }
     if SeqBlock::of(seq.next()) > SeqBlock::of(seq) {
         for class in EntryClass::ALL {
-            view.delete(&keys.entry_class(class, SeqBlock::of(seq)));
+            view.delete(&keys.entry_class(class).key(SeqBlock::of(seq)));
         }
     }
     if matches!(message.expires, Some(Expires::AfterRead(_))) {
-        view.delete(&keys.awaiting_reader(seq));
+        view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;
     }
     if message.countable {

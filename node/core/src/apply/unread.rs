@@ -2,16 +2,14 @@
 //!
 //! Invariant: `row.unread` and `row.mentions` are exact (see [`ConversationRow`]).
 
-use std::ops::ControlFlow;
-
 use super::ApplyContext;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq};
-use crate::keys::{BlockKind, UserKeys, parse_block};
+use crate::keys::{BlockKind, UserKeys};
 use crate::records::{
-    ConversationPreferences, ConversationRow, InboxRecord, Record as _, SKIP_STRIDES, SeqBlock,
+    ConversationPreferences, ConversationRow, InboxRecord, SKIP_STRIDES, SeqBlock,
 };
-use crate::view::{View, intact, load, load_plain};
+use crate::view::View;
 
 /// Records that all unread messages of the conversation are in the inbox.
 fn clear_timeline_only(
@@ -22,7 +20,7 @@ fn clear_timeline_only(
 ) {
     if row.timeline_only_through != Seq(0) {
         row.timeline_only_through = Seq(0);
-        view.delete(&keys.large(conversation));
+        view.delete(&keys.large().key(conversation));
     }
 }
 
@@ -50,7 +48,7 @@ pub(super) fn leave(
     row.unread = 0;
     row.mentions = 0;
     if row.preferences.has_draft {
-        view.delete(&keys.draft(conversation));
+        view.delete(&keys.drafts().key(conversation));
     }
     clear_timeline_only(view, keys, conversation, row);
     row.preferences = ConversationPreferences {
@@ -75,9 +73,9 @@ pub(super) fn discount(
     let counted = match last_through(view, keys, row, seq) {
         Position::At(entry) => entry.seq == seq && entry.counts(),
         Position::BeforeAll { .. } => {
-            let kind = BlockKind::ExpiredUnread;
-            let key = keys.block(kind, conversation, SeqBlock::of(seq));
-            let block = load_plain::<SeqBlock>(view, &key);
+            let block = keys
+                .expired_unread(conversation)
+                .get(view, SeqBlock::of(seq));
             block.is_some_and(|block| block.contains(seq))
         }
     };
@@ -100,8 +98,8 @@ pub(super) fn discount(
     if row.mentions == 0 {
         return;
     }
-    let key = keys.block(BlockKind::Mentioned, conversation, SeqBlock::of(seq));
-    let block = load_plain::<SeqBlock>(view, &key);
+    let key = keys.mentioned(conversation).key(SeqBlock::of(seq));
+    let block = key.get(view);
     if let Some(mut block) = block
         && block.remove(seq)
     {
@@ -121,22 +119,13 @@ pub(super) fn add(
     row: &ConversationRow,
     seq: Seq,
 ) -> bool {
-    let mut read = Vec::new();
-    let range = keys.blocks(kind, conversation, 0);
     let first_unread = SeqBlock::of(row.read_seq.next());
-    view.scan(&range.from, &range.to, false, &mut |key, _| {
-        let block = intact(key, parse_block(key, kind));
-        if block >= first_unread {
-            return ControlFlow::Break(());
-        }
-        read.push(block);
-        ControlFlow::Continue(())
-    });
-    for block in read {
-        view.delete(&keys.block(kind, conversation, block));
+    let read = keys.blocks(kind, conversation).range(0, first_unread);
+    for block in read.ids(view, usize::MAX) {
+        view.delete(&keys.blocks(kind, conversation).key(block));
     }
-    let key = keys.block(kind, conversation, SeqBlock::of(seq));
-    let mut block = load_plain::<SeqBlock>(view, &key).unwrap_or_default();
+    let key = keys.blocks(kind, conversation).key(SeqBlock::of(seq));
+    let mut block = key.get(view).unwrap_or_default();
     let is_new = block.add(seq);
     if is_new {
         cx.save(view, &key, &block);
@@ -153,13 +142,13 @@ fn count_after(
     seq: Seq,
 ) -> u32 {
     let first = seq.next();
-    let range = keys.blocks(kind, conversation, SeqBlock::of(first));
+    let first_block = SeqBlock::of(first);
+    let blocks = keys.blocks(kind, conversation).starting_at(first_block);
     let mut count = 0;
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let block = intact(key, SeqBlock::decode_slice(value));
-        let is_first = intact(key, parse_block(key, kind)) == SeqBlock::of(first);
-        count += block.count_from(if is_first { first } else { Seq(0) });
-        ControlFlow::Continue(())
+    blocks.for_each(view, |entry| {
+        let is_first = entry.id() == first_block;
+        let from = if is_first { first } else { Seq(0) };
+        count += entry.record().count_from(from);
     });
     count
 }
@@ -229,7 +218,7 @@ fn last_through(
 ) -> Position {
     let entry = |at: InboxSeq| match at {
         InboxSeq(0) => None,
-        at => load::<InboxRecord>(view, &keys.inbox(at)),
+        at => keys.inbox_messages().get(view, at),
     };
     let Some(mut after) = entry(row.last_inbox_seq) else {
         let counted = row.counted;

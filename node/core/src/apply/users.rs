@@ -1,18 +1,16 @@
 //! Changes of profiles, settings and accounts.
 
-use std::ops::ControlFlow;
-
 use super::{Apply, ApplyContext, devices};
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
 use crate::ids::{TimestampMs, UserId};
-use crate::keys::{UserKeys, parse_draft, parse_scheduled};
+use crate::keys::{UserErasure, UserKeys};
 use crate::read;
-use crate::records::{Record as _, ScheduledRecord, UserRecord};
+use crate::records::UserRecord;
 use crate::settings::{ATTRIBUTES_BYTES_MAX, attributes_bytes};
 use crate::user_settings::UserSettings;
 use crate::users::{Account, AccountChange};
-use crate::view::{View, intact};
+use crate::view::View;
 
 impl Apply for ChangeProfile {
     fn apply(
@@ -93,55 +91,48 @@ impl Apply for ChangeAccount {
     }
 }
 
-/// Erases a user's profile, settings, contacts, devices, drafts and scheduled messages. The
-/// conversation rows stay. They show only that the user was in these conversations, which the other
-/// members see, too.
+/// Applies the erasure rule of each kind of key to a user's own records, and disconnects the user.
 fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserRecord {
     let keys = UserKeys::new(&user);
-    let mut drafts = Vec::new();
-    let range = keys.drafts();
-    view.scan(&range.from, &range.to, false, &mut |key, _| {
-        drafts.push(intact(key, parse_draft(key)));
-        ControlFlow::Continue(())
-    });
-    for conversation in &drafts {
-        view.delete(&keys.draft(conversation));
-        if let Some(mut row) = read::row(view, &user, conversation) {
-            row.preferences.has_draft = false;
-            cx.save(view, &keys.row(conversation), &row);
+    for kind in UserKeys::KINDS {
+        match kind.erase {
+            UserErasure::Keep => {}
+            UserErasure::Delete => {
+                let all = keys.all_of(kind.number);
+                for key in all.select(view, usize::MAX, |entry| Some(entry.key.to_vec())) {
+                    view.delete(&key);
+                }
+            }
+            UserErasure::DeleteDrafts => delete_drafts(view, cx, &keys),
+            UserErasure::DeleteScheduled => delete_scheduled(view, &keys),
+            UserErasure::ClearProfile => clear_profile(view, cx, &user),
         }
     }
-    let mut deleted_keys: Vec<Vec<u8>> = Vec::new();
-    for range in [
-        keys.contacts(None),
-        keys.contacted_all(),
-        keys.blockers(),
-        keys.devices(),
-        keys.cursors(),
-    ] {
-        view.scan(&range.from, &range.to, false, &mut |key, _| {
-            deleted_keys.push(key.to_vec());
-            ControlFlow::Continue(())
-        });
+    let record = read::user(view, &user);
+    devices::disconnect_all(view, cx, user, &record);
+    record
+}
+
+fn delete_drafts(view: &mut impl View, cx: &mut ApplyContext<'_>, keys: &UserKeys<'_>) {
+    for conversation in keys.drafts().all().ids(view, usize::MAX) {
+        view.delete(&keys.drafts().key(&conversation));
+        let key = keys.rows().key(&conversation);
+        if let Some(mut row) = key.get(view) {
+            row.preferences.has_draft = false;
+            cx.save(view, &key, &row);
+        }
     }
-    let range = keys.scheduled_all(None);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let id = intact(key, parse_scheduled(key));
-        let record = intact(key, ScheduledRecord::decode_slice(value));
-        deleted_keys.push(keys.sending(record.scheduled.at, &id).to_vec());
-        deleted_keys.push(key.to_vec());
-        ControlFlow::Continue(())
-    });
-    deleted_keys.iter().for_each(|key| view.delete(key));
-    for key in [
-        keys.settings(),
-        keys.budget(),
-        keys.upload_budget(),
-        keys.blocked(),
-    ] {
-        view.delete(&key);
+}
+
+fn delete_scheduled(view: &mut impl View, keys: &UserKeys<'_>) {
+    for (id, record) in keys.scheduled().all().records(view, usize::MAX) {
+        view.delete(&keys.sending(record.scheduled.at, &id));
+        view.delete(&keys.scheduled().key(id));
     }
-    let before = read::user(view, &user);
+}
+
+fn clear_profile(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
+    let before = read::user(view, user);
     let account = match &before.account {
         account @ Account::Deleted { .. } => account.clone(),
         _ => Account::Deleted { at: cx.at },
@@ -152,9 +143,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
         changed_without_status_at: before.changed_without_status_at,
         ..UserRecord::default()
     };
-    let record = save(view, cx, &user, &before, record);
-    devices::disconnect_all(view, cx, user, &record);
-    record
+    save(view, cx, user, &before, record);
 }
 
 fn save(

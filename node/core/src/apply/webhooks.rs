@@ -7,25 +7,19 @@ use super::{Apply, ApplyContext, inbox};
 use crate::command::AdvanceWebhooks;
 use crate::error::CommandError;
 use crate::keys::{ConversationKeys, Key, UserKeys};
-use crate::records::{ConversationHead, WebhookRecord};
-use crate::view::{View, load_plain};
+use crate::records::WebhookRecord;
+use crate::view::View;
 use crate::webhooks::{TimelineId, WebhookPosition};
 
-/// Records that entries after `before` must be sent.
+/// Records that entries after `sent_through` must be sent.
 pub(super) fn mark_pending(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
-    key: &Key,
-    before: u64,
+    key: &Key<WebhookRecord>,
+    sent_through: u64,
 ) {
     if view.get(key).is_none() {
-        cx.save(
-            view,
-            key,
-            &WebhookRecord {
-                sent_through: before,
-            },
-        );
+        cx.save(view, key, &WebhookRecord { sent_through });
     }
 }
 
@@ -39,8 +33,7 @@ impl Apply for AdvanceWebhooks {
             let (key, end) = match timeline {
                 TimelineId::Conversation(conversation) => {
                     let keys = ConversationKeys::new(conversation);
-                    let head =
-                        load_plain::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+                    let head = keys.head().get(view).unwrap_or_default();
                     (keys.webhook(), head.last_seq.0)
                 }
                 TimelineId::Inbox(user) => {
@@ -49,19 +42,14 @@ impl Apply for AdvanceWebhooks {
                 }
             };
             // Without a record, everything was sent. This is a late command of an old leader.
-            let Some(known) = load_plain::<WebhookRecord>(view, &key) else {
+            let Some(known) = key.get(view) else {
                 continue;
             };
             if *through >= end {
                 view.delete(&key);
             } else if *through > known.sent_through {
-                cx.save(
-                    view,
-                    &key,
-                    &WebhookRecord {
-                        sent_through: *through,
-                    },
-                );
+                let sent_through = *through;
+                cx.save(view, &key, &WebhookRecord { sent_through });
             }
         }
         Ok(())

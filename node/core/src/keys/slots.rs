@@ -1,103 +1,89 @@
-//! Ranges of all keys of one kind in a slot.
+//! The keys that belong to a whole slot. They begin with a time instead of an owner's id.
 
-use super::conversations::ConversationKeys;
-use super::users::UserKeys;
-use super::{
-    BLOCKER, CONTACTED, CONVERSATION_HEAD, DEPARTURE, INVITATION, JOIN_REQUEST, Key, KeyRange,
-    OFFLOADED, OUTBOX, TIMER, USER, WEBHOOK, WEBHOOK_INBOX,
-};
-use crate::ids::{ConversationId, Slot, TimestampMs, UserId};
+use super::{KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
+use crate::ids::{Slot, TimestampMs};
+use crate::records::DeadLetterRecord;
 use crate::timers::Timer;
-use crate::webhooks::TimelineId;
+use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
 
-/// The timer keys of one slot, earliest first; only those after `last` if it is given.
-pub fn timers_of_slot(slot: Slot, last: Option<&(TimestampMs, Timer)>) -> KeyRange {
-    KeyRange {
-        from: match last {
-            None => Key::bare(slot, TIMER),
-            Some((at, Timer::Expire(of, seq))) => {
-                ConversationKeys::new(of).expiring(*at, *seq).successor()
-            }
-            Some((at, Timer::PurgeReactions(of, seq))) => {
-                ConversationKeys::new(of).purging(*at, *seq).successor()
-            }
-            Some((at, Timer::Trim(of))) => ConversationKeys::new(of).trimming(*at).successor(),
-            Some((at, Timer::Send(user, id))) => UserKeys::new(user).sending(*at, id).successor(),
-            Some((at, Timer::ExpireInbox(user, before))) => {
-                UserKeys::new(user).expiring(*at, *before).successor()
-            }
-        },
-        to: Key::bare(slot, TIMER).after_prefix(),
+/// The keys of one slot.
+pub struct SlotKeys(pub Slot);
+
+crate::kinds! {
+    SlotKeys, erase: SharedErasure;
+
+    /// The timers, earliest first. Those of scheduled messages are erased with their messages.
+    TIMER = 32: timers() -> Table<(TimestampMs, Timer), ()>, erase: Keep;
+    /// The dead letters, in the order of their rejection.
+    DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
+        erase: Keep;
+}
+
+impl SlotKeys {
+    fn prefix(&self, kind: u8) -> RawKey {
+        RawKey::new(self.0, kind)
+    }
+
+    /// The dead letters that were rejected at this time or later.
+    pub fn dead_letters_since(
+        &self,
+        at: TimestampMs,
+    ) -> KeyRange<(TimestampMs, EventId), DeadLetterRecord> {
+        let mut range = self.dead_letters().all();
+        range.from = range.from.with(&at);
+        range
     }
 }
 
-/// The keys of the webhook markers of one slot: conversations first, then inboxes. Only those after
-/// `after` if it is given.
-pub fn webhooks_of_slot(slot: Slot, after: Option<&TimelineId>) -> [KeyRange; 2] {
-    let all = |kind| KeyRange {
-        from: Key::bare(slot, kind),
-        to: Key::bare(slot, kind).after_prefix(),
-    };
-    let [mut conversations, mut inboxes] = [all(WEBHOOK), all(WEBHOOK_INBOX)];
-    match after {
-        None => {}
-        Some(TimelineId::Conversation(conversation)) => {
-            let last = ConversationKeys::new(conversation).webhook();
-            conversations.from = last.successor();
+impl Part for Timer {
+    fn write(&self, key: &mut RawKey) {
+        match self {
+            Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
+            Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
+            Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
+            Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
+            Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
         }
-        Some(TimelineId::Inbox(user)) => {
-            conversations.from = conversations.to.clone();
-            inboxes.from = UserKeys::new(user).webhook().successor();
+    }
+}
+
+impl ParsePart for Timer {
+    fn parse(bytes: &[u8]) -> Option<Timer> {
+        let (tag, rest) = bytes.split_first()?;
+        match *tag {
+            Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
+            Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
+            Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
+            Timer::EXPIRE_INBOX => {
+                ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))
+            }
+            Timer::PURGE_REACTIONS => {
+                ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))
+            }
+            _ => None,
         }
     }
-    [conversations, inboxes]
 }
 
-/// The keys of the conversation heads of one slot; only those after `after` if it is given.
-pub fn heads_of_slot(slot: Slot, after: Option<&ConversationId>) -> KeyRange {
-    KeyRange {
-        from: match after {
-            Some(of) => Key::new(slot, CONVERSATION_HEAD, of.as_bytes()).successor(),
-            None => Key::bare(slot, CONVERSATION_HEAD),
-        },
-        to: Key::bare(slot, CONVERSATION_HEAD).after_prefix(),
+impl Part for EventId {
+    fn write(&self, key: &mut RawKey) {
+        match &self.timeline {
+            TimelineId::Conversation(id) => (OF_CONVERSATION, (id, self.seq)).write(key),
+            TimelineId::Inbox(id) => (OF_INBOX, (id, self.seq)).write(key),
+        }
     }
 }
 
-/// The keys of the user records of one slot; only those after `after` if it is given.
-pub fn users_of_slot(slot: Slot, after: Option<&UserId>) -> KeyRange {
-    KeyRange {
-        from: match after {
-            Some(user) => UserKeys::new(user).user().successor(),
-            None => Key::bare(slot, USER),
-        },
-        to: Key::bare(slot, USER).after_prefix(),
+impl ParsePart for EventId {
+    fn parse(bytes: &[u8]) -> Option<EventId> {
+        let (tag, rest) = bytes.split_first()?;
+        let (timeline, seq) = match *tag {
+            OF_CONVERSATION => {
+                ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Conversation(id), seq))?
+            }
+            OF_INBOX => ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Inbox(id), seq))?,
+            _ => return None,
+        };
+        Some(EventId { timeline, seq })
     }
-}
-
-/// The keys of all offloaded ranges of one slot.
-pub fn offloaded_of_slot(slot: Slot) -> KeyRange {
-    KeyRange {
-        from: Key::bare(slot, OFFLOADED),
-        to: Key::bare(slot, OFFLOADED).after_prefix(),
-    }
-}
-
-/// The keys of the outbox markers of one slot; only those after `after` if it is given.
-pub fn outbox_of_slot(slot: Slot, after: Option<&ConversationId>) -> KeyRange {
-    KeyRange {
-        from: match after {
-            Some(conversation) => Key::new(slot, OUTBOX, conversation.as_bytes()).successor(),
-            None => Key::bare(slot, OUTBOX),
-        },
-        to: Key::bare(slot, OUTBOX).after_prefix(),
-    }
-}
-
-/// The keys of one slot that end with a user who does not own them, and serve consent.
-pub(crate) fn consent_records_of_slot(slot: Slot) -> [KeyRange; 5] {
-    [JOIN_REQUEST, INVITATION, DEPARTURE, CONTACTED, BLOCKER].map(|kind| KeyRange {
-        from: Key::bare(slot, kind),
-        to: Key::bare(slot, kind).after_prefix(),
-    })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::annotations::{Reaction, Revision};
+use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, UserId};
 use crate::support::SupportState;
 use crate::timers::Timer;
@@ -19,7 +19,7 @@ fn group(id: &str) -> ConversationId {
     ConversationId::copied(id).expect("a valid conversation id")
 }
 
-fn within(range: &KeyRange, key: &Key) -> bool {
+fn within<I, R>(range: &KeyRange<I, R>, key: &Key<R>) -> bool {
     range.from[..] <= key[..] && key[..] < range.to[..]
 }
 
@@ -42,41 +42,53 @@ fn conversation_keys_keep_their_stored_bytes() {
     let check = |key: &[u8], kind, rest| assert_layout(key, team.slot(), kind, rest);
     check(&keys.info(), 1, "team\0");
     check(&keys.head(), 2, "team\0");
-    check(&keys.member(&al), 3, "team\0al");
-    check(&keys.message(seq), 4, "team\0#\x07");
-    check(&keys.dedup(&al, &id), 5, "team\0al\0m1");
+    check(&keys.members().key(&al), 3, "team\0al");
+    check(&keys.messages().key(seq), 4, "team\0#\x07");
+    check(&keys.dedups(&al).key(&id), 5, "team\0al\0m1");
     check(&keys.outbox(), 6, "team\0");
-    check(&keys.edit_record(seq, 3), 7, "team\0#\x07\0\0\0\x03");
-    check(&keys.reader(&al), 8, "team\0al");
-    check(&keys.hidden(&al, 2), 9, "team\0al\0#\x02");
-    check(&keys.reaction(seq, &reaction, &al), 10, "team\0#\x07+1\0al");
-    check(&keys.own_reactions(seq, &al), 10, "team\0#\x07\0al");
-    check(&keys.pin(seq), 11, "team\0#\x07");
-    check(&keys.timeline_only(2), 12, "team\0#\x02");
-    check(&keys.timeline_only_sent(&al, 2), 13, "team\0al\0#\x02");
-    let mentions = |user| keys.timeline_only_mentions(user, 2);
+    check(
+        &keys.edit_records().key((seq, 3)),
+        7,
+        "team\0#\x07\0\0\0\x03",
+    );
+    check(&keys.readers().key(&al), 8, "team\0al");
+    check(&keys.hidden(&al).key(2), 9, "team\0al\0#\x02");
+    check(
+        &keys.reactions(seq, &reaction).key(&al),
+        10,
+        "team\0#\x07+1\0al",
+    );
+    check(&keys.own_reactions(seq).key(&al), 10, "team\0#\x07\0al");
+    check(&keys.pins().key(seq), 11, "team\0#\x07");
+    check(&keys.timeline_only().key(2), 12, "team\0#\x02");
+    check(&keys.timeline_only_sent(&al).key(2), 13, "team\0al\0#\x02");
+    let mentions = |user| keys.timeline_only_mentions(user).key(2);
     check(&mentions(Some(&al)), 14, "team\0al\0#\x02");
     check(&mentions(None), 14, "team\0\0#\x02");
     check(&keys.relation(), 15, "team\0");
     check(&keys.webhook(), 26, "team\0");
-    check(&keys.join_request(&al), 29, "team\0al");
-    check(&keys.awaiting_reader(seq), 30, "team\0#\x07");
+    check(&keys.join_requests().key(&al), 29, "team\0al");
+    check(&keys.awaiting_readers().key(seq), 30, "team\0#\x07");
     check(&keys.expiring(at, seq), 32, "#\x09\x01team\0#\x07");
     check(&keys.trimming(at), 32, "#\x09\x02team\0");
     check(&keys.trimming(TimestampMs(-1)), 32, "#\0\x02team\0");
     check(&keys.purging(at, seq), 32, "#\x09\x05team\0#\x07");
     check(&keys.support(), 33, "team\0");
-    let queued = keys.queued(SupportState::Open, at, &al);
+    let queued = keys.queue(SupportState::Open).key((at, al.clone()));
     check(&queued, 34, "team\0\x02#\x09al");
     let event = EventId::parse("message_created/team/7").expect("an event");
-    check(&dead_letter(at, &event), 37, "#\x09\x01team\0#\x07");
-    check(&keys.offloaded(seq), 38, "team\0#\x07");
-    check(&keys.annotations(seq), 39, "team\0#\x07");
-    check(&keys.revision(Revision(7)), 40, "team\0#\x07");
-    let deleted = keys.entry_class(EntryClass::Deleted, 2);
+    check(
+        &SlotKeys(team.slot()).dead_letters().key((at, event)),
+        37,
+        "#\x09\x01team\0#\x07",
+    );
+    check(&keys.offloaded().key(seq), 38, "team\0#\x07");
+    check(&keys.annotations().key(seq), 39, "team\0#\x07");
+    check(&keys.revisions().key(Revision(7)), 40, "team\0#\x07");
+    let deleted = keys.entry_class(EntryClass::Deleted).key(2);
     check(&deleted, 41, "team\0\x03#\x02");
-    check(&keys.invitation(&al), 43, "team\0al");
-    check(&keys.departure(&al), 44, "team\0al");
+    check(&keys.invitations().key(&al), 43, "team\0al");
+    check(&keys.departures().key(&al), 44, "team\0al");
     check(&keys.invite_code(), 45, "team\0");
 }
 
@@ -87,30 +99,34 @@ fn user_keys_keep_their_stored_bytes() {
     let device = DeviceId::copied("d1").expect("valid");
     let keys = UserKeys::new(&al);
     let check = |key: &[u8], kind, rest| assert_layout(key, al.slot(), kind, rest);
-    let block = |kind| keys.block(kind, &team, 2);
+    let block = |kind| keys.blocks(kind, &team).key(2);
     check(&keys.inbox_head(), 16, "al\0");
-    check(&keys.inbox(InboxSeq(7)), 17, "al\0#\x07");
-    check(&keys.row(&team), 18, "al\0team");
-    check(&keys.cursor(&device), 19, "al\0d1");
+    check(&keys.inbox().key(InboxSeq(7)), 17, "al\0#\x07");
+    check(&keys.rows().key(&team), 18, "al\0team");
+    check(&keys.cursors().key(&device), 19, "al\0d1");
     check(&block(BlockKind::Discounted), 20, "al\0team\0#\x02");
     check(&block(BlockKind::Mentioned), 21, "al\0team\0#\x02");
-    check(&keys.draft(&team), 22, "al\0team");
-    check(&keys.large(&team), 23, "al\0team");
-    check(&keys.contact(&bo), 24, "al\0bo");
-    check(&keys.device(&device), 25, "al\0d1");
+    check(&keys.drafts().key(&team), 22, "al\0team");
+    check(&keys.large().key(&team), 23, "al\0team");
+    check(&keys.contacts().key(&bo), 24, "al\0bo");
+    check(&keys.devices().key(&device), 25, "al\0d1");
     check(&keys.webhook(), 27, "al\0");
     check(&keys.user(), 28, "al\0");
-    check(&keys.scheduled(&id), 31, "al\0m1");
+    check(&keys.scheduled().key(&id), 31, "al\0m1");
     check(&keys.sending(at, &id), 32, "#\x09\x03al\0m1");
     check(&keys.expiring(at, InboxSeq(7)), 32, "#\x09\x04al\0#\x07");
     check(&keys.expired(), 35, "al\0");
     check(&block(BlockKind::ExpiredUnread), 36, "al\0team\0#\x02");
     let event = EventId::parse("message_missed/al/7").expect("an event");
-    check(&dead_letter(at, &event), 37, "#\x09\x02al\0#\x07");
+    check(
+        &SlotKeys(al.slot()).dead_letters().key((at, event)),
+        37,
+        "#\x09\x02al\0#\x07",
+    );
     check(&keys.settings(), 42, "al\0");
     check(&keys.budget(), 46, "al\0");
-    check(&keys.contacted(&bo), 47, "al\0bo");
-    check(&keys.blocker(&bo), 48, "al\0bo");
+    check(&keys.contacted().key(&bo), 47, "al\0bo");
+    check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");
     check(&keys.upload_budget(), 50, "al\0");
 }
@@ -121,11 +137,14 @@ fn longest_keys_fit() {
     let direct = ConversationId::direct(&a, &b);
     let message = ClientMessageId::copied(&"m".repeat(64)).expect("valid");
     let keys = ConversationKeys::new(&direct);
-    assert!(keys.dedup(&a, &message).len() <= KEY_BYTES_MAX);
+    assert!(keys.dedups(&a).key(&message).len() <= KEY_BYTES_MAX);
     let reaction = Reaction::parse("r".repeat(REACTION_BYTES_MAX)).expect("valid");
-    assert_eq!(keys.reaction(Seq(1), &reaction, &a).len(), KEY_BYTES_MAX);
-    assert!(UserKeys::new(&a).row(&direct).len() <= KEY_BYTES_MAX);
-    assert!(keys.members(Some(&b)).from.len() <= KEY_BYTES_MAX);
+    assert_eq!(
+        keys.reactions(Seq(1), &reaction).key(&a).len(),
+        KEY_BYTES_MAX
+    );
+    assert!(UserKeys::new(&a).rows().key(&direct).len() <= KEY_BYTES_MAX);
+    assert!(keys.members().after(Some(&b)).from.len() <= KEY_BYTES_MAX);
 }
 
 #[test]
@@ -136,10 +155,12 @@ fn long_keys_have_same_layout_and_order() {
         let keys = ConversationKeys::new(&direct);
         let slot = direct.slot().0.to_be_bytes();
         let expected = [&slot[..], &[MEMBER], direct.as_bytes(), &[0], b.as_bytes()].concat();
-        assert_eq!(keys.member(&b)[..], expected);
-        assert!(within(&keys.members(None), &keys.member(&b)));
-        let after = keys.members(Some(&a));
-        assert!(!within(&after, &keys.member(&a)) && within(&after, &keys.member(&b)));
+        assert_eq!(keys.members().key(&b)[..], expected);
+        assert!(within(&keys.members().all(), &keys.members().key(&b)));
+        let after = keys.members().after(Some(&a));
+        assert!(
+            !within(&after, &keys.members().key(&a)) && within(&after, &keys.members().key(&b))
+        );
     }
 }
 
@@ -148,76 +169,134 @@ fn key_ranges_contain_exactly_their_keys() {
     let (team, team2) = (group("team"), group("team2"));
     let keys = ConversationKeys::new(&team);
     let (al, bo) = (user("al"), user("bo"));
-    let all = keys.members(None);
-    assert!(within(&all, &keys.member(&al)) && within(&all, &keys.member(&bo)));
-    assert!(!within(&all, &ConversationKeys::new(&team2).member(&al)));
-    let after = keys.members(Some(&al));
-    assert!(!within(&after, &keys.member(&al)) && within(&after, &keys.member(&bo)));
-    assert!(within(&after, &keys.member(&user("al-"))));
+    let all = keys.members().all();
+    assert!(within(&all, &keys.members().key(&al)) && within(&all, &keys.members().key(&bo)));
+    assert!(!within(
+        &all,
+        &ConversationKeys::new(&team2).members().key(&al)
+    ));
+    let after = keys.members().after(Some(&al));
+    assert!(!within(&after, &keys.members().key(&al)) && within(&after, &keys.members().key(&bo)));
+    assert!(within(&after, &keys.members().key(&user("al-"))));
 
-    let range = keys.messages(Seq(2), Seq(3));
-    let inside = [1, 2, 3, 4].map(|seq| within(&range, &keys.message(Seq(seq))));
+    let range = keys.messages().between(Seq(2), Seq(3));
+    let inside = [1, 2, 3, 4].map(|seq| within(&range, &keys.messages().key(Seq(seq))));
     assert_eq!(inside, [false, true, true, false]);
-    let open = keys.messages(Seq(2), Seq(u64::MAX));
-    assert!(within(&open, &keys.message(Seq(u64::MAX))));
+    let open = keys.messages().between(Seq(2), Seq(u64::MAX));
+    assert!(within(&open, &keys.messages().key(Seq(u64::MAX))));
 
-    let range = keys.revisions_after(Revision(255));
+    let range = keys.revisions().after(Some(&Revision(255)));
     let revisions = [254, 255, 256, u64::MAX].map(Revision);
-    let inside = revisions.map(|revision| within(&range, &keys.revision(revision)));
+    let inside = revisions.map(|revision| within(&range, &keys.revisions().key(revision)));
     assert_eq!(inside, [false, false, true, true]);
-    let other = ConversationKeys::new(&team2).revision(Revision(256));
+    let other = ConversationKeys::new(&team2).revisions().key(Revision(256));
     assert!(!within(&range, &other));
 
     let user_keys = UserKeys::new(&al);
-    let range = user_keys.inbox_after(InboxSeq(2));
-    let inside = [1, 2, 3].map(|seq| within(&range, &user_keys.inbox(InboxSeq(seq))));
+    let range = user_keys.inbox().after(Some(&InboxSeq(2)));
+    let inside = [1, 2, 3].map(|seq| within(&range, &user_keys.inbox().key(InboxSeq(seq))));
     assert_eq!(inside, [false, false, true]);
 
-    let range = outbox_of_slot(team.slot(), None);
-    assert!(within(&range, &keys.outbox()));
-    let range = outbox_of_slot(team.slot(), Some(&team));
-    assert!(!within(&range, &keys.outbox()));
+    let markers = || ConversationKeys::in_slot(team.slot(), ConversationKeys::outbox);
+    assert!(within(&markers().all(), &keys.outbox()));
+    assert!(!within(
+        &markers().after(Some(&(team.clone(), ()))),
+        &keys.outbox()
+    ));
+}
+
+#[test]
+fn range_ends_after_a_number_whose_last_byte_overflows() {
+    let (team, al) = (group("team"), user("al"));
+    let keys = ConversationKeys::new(&team);
+    let range = keys.reactions_to(Seq(255));
+    let inside = [254, 255, 256].map(|seq| {
+        let key = keys.own_reactions(Seq(seq)).key(&al);
+        (&range.from[..]..&range.to[..]).contains(&&key[..])
+    });
+    assert_eq!(inside, [false, true, false]);
+}
+
+#[test]
+fn only_small_and_often_read_kinds_are_cached() {
+    let cached = Vec::from_iter((0..=u8::MAX).filter(|kind| is_cached(&[0, 0, *kind])));
+    let expected = [
+        CONVERSATION_INFO,
+        CONVERSATION_HEAD,
+        MEMBER,
+        OUTBOX,
+        READER,
+        CONVERSATION_ROW,
+        CURSOR,
+    ];
+    assert_eq!(cached, expected);
+    assert!(!is_cached(&[0, 0]));
+}
+
+#[test]
+fn dead_letter_keys_are_ordered_by_time() {
+    for id in ["message_created/direct:ann,bob/7", "message_missed/bob/256"] {
+        let event = EventId::parse(id).expect("an event");
+        let keys = SlotKeys(event.timeline.slot());
+        let key_at = |at| keys.dead_letters().key((TimestampMs(at), event.clone()));
+        let (table, key) = (keys.dead_letters(), key_at(9));
+        assert_eq!(table.parse(&key), Ok((TimestampMs(9), event.clone())));
+        assert!((0..key.len()).all(|end| table.parse(&key[..end]).is_err()));
+        let is_since = |at| within(&keys.dead_letters_since(TimestampMs(at)), &key);
+        assert_eq!([0, 9, 10].map(is_since), [true, true, false]);
+        assert!(key[..] < key_at(256)[..]);
+    }
 }
 
 #[test]
 fn key_parsers_invert_key_builders() {
     let (team, al) = (group("direct:al,bo"), user("al"));
     let keys = ConversationKeys::new(&team);
-    assert_eq!(parse_message(&keys.message(Seq(9))), Ok(Seq(9)));
-    for key in [
-        keys.message(Seq(9)),
-        keys.edit_record(Seq(9), 3),
-        keys.offloaded(Seq(9)),
-    ] {
-        assert_eq!(parse_message_position(&key), Ok((team.clone(), Seq(9))));
-    }
-    assert!(parse_message_position(&keys.head()).is_err());
-    assert_eq!(parse_revision(&keys.revision(Revision(9))), Ok(Revision(9)));
-    assert!(parse_revision(&keys.annotations(Seq(9))).is_err());
-    assert_eq!(parse_head(&keys.head()), Ok(team.clone()));
-    assert_eq!(parse_user(&UserKeys::new(&al).user()), Ok(al.clone()));
-    assert_eq!(parse_member(&keys.member(&al)), Ok(al.clone()));
-    assert_eq!(parse_outbox(&keys.outbox()), Ok(team.clone()));
     let user_keys = UserKeys::new(&al);
-    let entry = user_keys.inbox(InboxSeq(5));
-    assert_eq!(parse_inbox(&entry), Ok(InboxSeq(5)));
-    let row = user_keys.row(&team);
-    assert_eq!(parse_row(&row), Ok(team.as_bytes()));
-    assert!(parse_inbox(&row).is_err());
-    let timeline = TimelineId::Conversation(team.clone());
-    assert_eq!(parse_webhook(&keys.webhook()), Ok(timeline));
-    let timeline = TimelineId::Inbox(al.clone());
-    assert_eq!(parse_webhook(&user_keys.webhook()), Ok(timeline));
-    assert!(parse_webhook(&row).is_err());
+    let (message, row) = (keys.messages().key(Seq(9)), user_keys.rows().key(&team));
+    assert_eq!(keys.messages().parse(&message), Ok(Seq(9)));
+    let messages = ConversationKeys::in_slot(team.slot(), ConversationKeys::messages);
+    assert_eq!(messages.parse(&message), Ok((team.clone(), Seq(9))));
+    assert!(messages.parse(&keys.head()).is_err());
+    let edits = ConversationKeys::in_slot(team.slot(), ConversationKeys::edit_records);
+    assert_eq!(
+        edits.parse(&keys.edit_records().key((Seq(9), 3))),
+        Ok((team.clone(), (Seq(9), 3)))
+    );
+    assert_eq!(
+        keys.revisions().parse(&keys.revisions().key(Revision(9))),
+        Ok(Revision(9))
+    );
+    assert!(
+        keys.revisions()
+            .parse(&keys.annotations().key(Seq(9)))
+            .is_err()
+    );
+    let heads = ConversationKeys::in_slot(team.slot(), ConversationKeys::head);
+    assert_eq!(heads.parse(&keys.head()), Ok((team.clone(), ())));
+    assert!(heads.parse(&[&keys.head()[..], b"x"].concat()).is_err());
+    let users = UserKeys::in_slot(al.slot(), UserKeys::user);
+    assert_eq!(users.parse(&user_keys.user()), Ok((al.clone(), ())));
+    assert_eq!(
+        keys.members().parse(&keys.members().key(&al)),
+        Ok(al.clone())
+    );
+    assert_eq!(
+        user_keys.inbox().parse(&user_keys.inbox().key(InboxSeq(5))),
+        Ok(InboxSeq(5))
+    );
+    assert_eq!(user_keys.rows().parse(&row), Ok(team.clone()));
+    assert!(user_keys.inbox().parse(&row).is_err());
     let (at, id) = (
         TimestampMs(7),
         ClientMessageId::copied("m1").expect("valid"),
     );
-    let queued = keys.queued(SupportState::Waiting, at, &al);
-    assert_eq!(parse_queued(&queued), Ok((at, al.clone())));
-    let queue = |state, after| within(&keys.queue(state, after), &queued);
-    assert!(queue(SupportState::Waiting, None) && !queue(SupportState::Open, None));
-    assert!(!queue(SupportState::Waiting, Some(&(at, al.clone()))));
+    let (waiting, position) = (|| keys.queue(SupportState::Waiting), (at, al.clone()));
+    let queued = waiting().key(&position);
+    assert_eq!(waiting().parse(&queued).as_ref(), Ok(&position));
+    assert!(within(&waiting().all(), &queued));
+    assert!(!within(&keys.queue(SupportState::Open).all(), &queued));
+    assert!(!within(&waiting().after(Some(&position)), &queued));
     let timers = [
         (
             keys.expiring(at, Seq(9)),
@@ -238,14 +317,19 @@ fn key_parsers_invert_key_builders() {
         ),
     ];
     for (key, timer) in timers {
-        assert!(within(&timers_of_slot(timer.slot(), None), &key));
-        assert_eq!(parse_timer(&key), Ok((at, timer)));
-        assert!((0..ID_AT + 11).all(|end| parse_timer(&key[..end]).is_err()));
+        let slot_keys = SlotKeys(timer.slot());
+        let (timers, position) = (slot_keys.timers(), (at, timer));
+        assert!(within(&slot_keys.timers().all(), &key));
+        assert_eq!(slot_keys.timers().key(&position)[..], key[..]);
+        assert_eq!(timers.parse(&key), Ok(position));
+        assert!((0..14).all(|end| timers.parse(&key[..end]).is_err()));
     }
-    assert_eq!(parse_scheduled(&user_keys.scheduled(&id)), Ok(id));
-    assert_eq!(parse_join_request(&keys.join_request(&al)), Ok(al.clone()));
-    assert!(parse_message(&[]).is_err());
-    assert!(parse_member(&[0, 0, MEMBER, b'a']).is_err());
+    assert_eq!(
+        user_keys.scheduled().parse(&user_keys.scheduled().key(&id)),
+        Ok(id)
+    );
+    assert!(keys.messages().parse(&[]).is_err());
+    assert!(keys.members().parse(&[0, 0, MEMBER, b'a']).is_err());
 }
 
 /// Short ids of characters that separate parts elsewhere. Keys without a proper separator would
@@ -265,21 +349,23 @@ proptest! {
         let is_same = pair(&a, &b) == pair(&c, &d);
         prop_assert_eq!(first == second, is_same);
 
-        let row = UserKeys::new(&a).row(&first);
-        prop_assert_eq!(row[..] == UserKeys::new(&c).row(&second)[..], is_same && a == c);
-        prop_assert_eq!(parse_row(&row), Ok(first.as_bytes()));
+        let row = UserKeys::new(&a).rows().key(&first);
+        prop_assert_eq!(row[..] == UserKeys::new(&c).rows().key(&second)[..], is_same && a == c);
+        prop_assert_eq!(UserKeys::new(&a).rows().parse(&row), Ok(first.clone()));
 
         let keys = ConversationKeys::new(&first);
-        let member = keys.member(&a);
-        let other = ConversationKeys::new(&second).member(&c);
+        let member = keys.members().key(&a);
+        let other = ConversationKeys::new(&second).members().key(&c);
         prop_assert_eq!(member[..] == other[..], is_same && a == c);
-        prop_assert_eq!(member[..].cmp(&keys.member(&c)[..]), a.cmp(&c));
-        prop_assert_eq!(parse_member(&member), Ok(a.clone()));
+        prop_assert_eq!(member[..].cmp(&keys.members().key(&c)[..]), a.cmp(&c));
+        prop_assert_eq!(keys.members().parse(&member), Ok(a.clone()));
 
         for timeline in [TimelineId::Conversation(first), TimelineId::Inbox(a)] {
             let (at, event) = (TimestampMs(7), EventId { timeline, seq: 9 });
             prop_assert_eq!(EventId::parse(&event.to_string()), Some(event.clone()));
-            prop_assert_eq!(parse_dead_letter(&dead_letter(at, &event)), Ok((at, event)));
+            let keys = SlotKeys(event.slot());
+            let key = keys.dead_letters().key((at, event.clone()));
+            prop_assert_eq!(keys.dead_letters().parse(&key), Ok((at, event)));
         }
     }
 }

@@ -1,15 +1,11 @@
 //! Queries on the data beside a conversation's messages: hidden messages, read positions, reactions
 //! and pins.
 
-use std::ops::ControlFlow;
-
 use crate::annotations::Reaction;
 use crate::ids::{ConversationId, Seq, UserId};
-use crate::keys::{ConversationKeys, parse_pin};
-use crate::records::{
-    AnnotationRecord, MessageAnnotations, OwnReactions, ReaderRecord, Record as _, SeqBlock,
-};
-use crate::view::{ReadView, intact, load};
+use crate::keys::ConversationKeys;
+use crate::records::{AnnotationRecord, MessageAnnotations, ReaderRecord, SeqBlock};
+use crate::view::ReadView;
 
 /// The messages that a reader has hidden.
 pub struct HiddenMessages<'a, V> {
@@ -24,12 +20,12 @@ pub struct HiddenMessages<'a, V> {
 impl<'a, V: ReadView> HiddenMessages<'a, V> {
     /// The hidden messages of a user, who may have left the conversation.
     pub fn of(view: &'a V, conversation: &ConversationId, user: &UserId) -> Self {
-        let key = ConversationKeys::new(conversation).reader(user);
+        let key = ConversationKeys::new(conversation).readers().key(user);
         HiddenMessages {
             view,
             conversation: conversation.clone(),
             user: user.clone(),
-            reader: load(view, &key).unwrap_or_default(),
+            reader: key.get(view).unwrap_or_default(),
             block: None,
         }
     }
@@ -41,8 +37,8 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
 
     /// The individually hidden entries of a block.
     pub(super) fn block(&self, number: u64) -> Option<SeqBlock> {
-        let key = ConversationKeys::new(&self.conversation).hidden(&self.user, number);
-        self.reader.hides.then(|| load(self.view, &key)).flatten()
+        let blocks = ConversationKeys::new(&self.conversation).hidden(&self.user);
+        self.reader.hides.then(|| blocks.get(self.view, number))?
     }
 
     /// Whether the entry is hidden.
@@ -57,8 +53,8 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
         let block = match &mut self.block {
             Some((cached_number, block)) if *cached_number == number => block,
             other => {
-                let key = ConversationKeys::new(&self.conversation).hidden(&self.user, number);
-                let block = load(self.view, &key).unwrap_or_default();
+                let blocks = ConversationKeys::new(&self.conversation).hidden(&self.user);
+                let block = blocks.get(self.view, number).unwrap_or_default();
                 &mut other.insert((number, block)).1
             }
         };
@@ -68,8 +64,8 @@ impl<'a, V: ReadView> HiddenMessages<'a, V> {
 
 /// The read position of a member that the other members see.
 pub fn receipt(view: &impl ReadView, conversation: &ConversationId, user: &UserId) -> Seq {
-    let key = ConversationKeys::new(conversation).reader(user);
-    load::<ReaderRecord>(view, &key).map_or(Seq(0), |reader| reader.read_seq)
+    let key = ConversationKeys::new(conversation).readers().key(user);
+    key.get(view).map_or(Seq(0), |reader| reader.read_seq)
 }
 
 /// The annotations of a message; none if it has never changed, or is deleted.
@@ -78,7 +74,8 @@ pub fn annotations(
     conversation: &ConversationId,
     seq: Seq,
 ) -> Option<MessageAnnotations> {
-    load(view, &ConversationKeys::new(conversation).annotations(seq))
+    let keys = ConversationKeys::new(conversation);
+    keys.annotations().get(view, seq)
 }
 
 /// The reactions of a user to a message. Those to a deleted message may remain for a while.
@@ -88,10 +85,8 @@ pub fn own_reactions(
     seq: Seq,
     user: &UserId,
 ) -> Vec<Reaction> {
-    let key = ConversationKeys::new(conversation).own_reactions(seq, user);
-    load::<OwnReactions>(view, &key)
-        .unwrap_or_default()
-        .reactions
+    let own = ConversationKeys::new(conversation).own_reactions(seq);
+    own.get(view, user).unwrap_or_default().reactions
 }
 
 /// Reads at most `limit` members with this reaction to a message, by user id, after `after`. The
@@ -104,27 +99,13 @@ pub fn reactions_page(
     after: Option<&UserId>,
     limit: usize,
 ) -> (Vec<AnnotationRecord>, bool) {
-    let range = ConversationKeys::new(conversation).reactions(seq, reaction, after);
-    let (mut records, mut more) = (Vec::new(), false);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        more = records.len() >= limit;
-        if more {
-            return ControlFlow::Break(());
-        }
-        records.push(intact(key, AnnotationRecord::decode_slice(value)));
-        ControlFlow::Continue(())
-    });
-    (records, more)
+    let members = ConversationKeys::new(conversation).reactions(seq, reaction);
+    let range = members.after(after);
+    range.page(view, limit, |entry| Some(entry.record()))
 }
 
 /// The pinned messages of a conversation, newest message first.
 pub fn pins(view: &impl ReadView, conversation: &ConversationId) -> Vec<(Seq, AnnotationRecord)> {
-    let range = ConversationKeys::new(conversation).pins(Seq(u64::MAX));
-    let mut pins = Vec::new();
-    view.scan(&range.from, &range.to, true, &mut |key, value| {
-        let seq = intact(key, parse_pin(key));
-        pins.push((seq, intact(key, AnnotationRecord::decode_slice(value))));
-        ControlFlow::Continue(())
-    });
-    pins
+    let pins = ConversationKeys::new(conversation).pins().all();
+    pins.reversed(true).records(view, usize::MAX)
 }

@@ -1,16 +1,12 @@
 //! Queries on consent, invitations and the users who block a user.
 
-use std::ops::ControlFlow;
-
 use super::{contact, user_settings};
 use crate::consent::{Admission, InviteCode, RecordOwner, Who};
 use crate::contacts::ContactState;
 use crate::ids::{ConversationId, Slot, UserId};
-use crate::keys::{self, ConversationKeys, UserKeys, parse_blocker, parse_invitation};
-use crate::records::{
-    BlockerRecord, DepartureRecord, InvitationRecord, JoinRecord, MemberRecord, Offer, Record as _,
-};
-use crate::view::{ReadView, intact, load};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::records::{InvitationRecord, Offer};
+use crate::view::ReadView;
 
 /// The answer of `user` when `actor` wants to add them to a group. `default` applies if the user
 /// has not chosen `can_add`.
@@ -33,15 +29,16 @@ pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: W
 /// to join.
 pub fn needs_consent(view: &impl ReadView, group: &ConversationId, user: &UserId) -> bool {
     let keys = ConversationKeys::new(group);
-    let member = load::<MemberRecord>(view, &keys.member(user));
-    let request = || load::<JoinRecord>(view, &keys.join_request(user));
+    let member = keys.members().get(view, user);
+    let request = || keys.join_requests().get(view, user);
     !member.is_some_and(|member| member.is_current())
         && request().is_none_or(|request| request.rejected_until.is_some())
 }
 
 /// The invitation to a group that a user can accept.
 pub fn offer(view: &impl ReadView, group: &ConversationId, user: &UserId) -> Option<Offer> {
-    load::<InvitationRecord>(view, &ConversationKeys::new(group).invitation(user))?.offer
+    let keys = ConversationKeys::new(group);
+    keys.invitations().get(view, user)?.offer
 }
 
 /// Reads at most `limit` pending invitations of a group by user id, after `after`. The flag says
@@ -52,18 +49,8 @@ pub fn invitations(
     after: Option<&UserId>,
     limit: usize,
 ) -> (Vec<(UserId, InvitationRecord)>, bool) {
-    let range = ConversationKeys::new(group).invitations(after);
-    let (mut page, mut more) = (Vec::new(), false);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        more = page.len() >= limit;
-        if more {
-            return ControlFlow::Break(());
-        }
-        let record = intact(key, InvitationRecord::decode_slice(value));
-        page.push((intact(key, parse_invitation(key)), record));
-        ControlFlow::Continue(())
-    });
-    (page, more)
+    let range = ConversationKeys::new(group).invitations().after(after);
+    range.page(view, limit, |entry| Some((entry.id(), entry.record())))
 }
 
 /// The invite code of a group, if it has one.
@@ -73,18 +60,11 @@ pub fn invite_code(view: &impl ReadView, group: &ConversationId) -> Option<Invit
 
 /// The users who block a user, in byte order; none if there are more than `limit`.
 pub fn blockers(view: &impl ReadView, user: &UserId, limit: usize) -> Option<Vec<UserId>> {
-    let range = UserKeys::new(user).blockers();
-    let mut blockers = Vec::new();
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        if intact(key, BlockerRecord::decode_slice(value)).is_blocking {
-            blockers.push(intact(key, parse_blocker(key)));
-        }
-        match blockers.len() > limit {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
+    let range = UserKeys::new(user).blockers().all();
+    let (blockers, more) = range.page(view, limit, |entry| {
+        entry.record().is_blocking.then(|| entry.id())
     });
-    (blockers.len() <= limit).then_some(blockers)
+    (!more).then_some(blockers)
 }
 
 /// Finds the owners of at most `limit` consent records in a slot that name `user`. There is no
@@ -95,28 +75,27 @@ pub fn record_owners(
     user: &UserId,
     limit: usize,
 ) -> Vec<RecordOwner> {
-    let mut owners = Vec::new();
-    for range in keys::consent_records_of_slot(slot) {
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            if owners.len() >= limit {
-                return ControlFlow::Break(());
-            }
-            let (owner, named) = intact(key, keys::parse_consent_record(key));
-            let is_inviter = match keys::kind_of(key) {
-                Some(keys::INVITATION) => {
-                    intact(key, InvitationRecord::decode_slice(value)).names(user)
-                }
-                Some(keys::DEPARTURE) => {
-                    let inviters = intact(key, DepartureRecord::decode_slice(value)).inviters;
-                    inviters.iter().any(|inviter| inviter.user == *user)
-                }
-                _ => false,
-            };
-            if is_inviter || named == *user {
-                owners.push(owner);
-            }
-            ControlFlow::Continue(())
-        });
-    }
+    let in_group = |(group, outsider): (ConversationId, UserId), is_inviter: bool| {
+        (is_inviter || outsider == *user).then_some(RecordOwner::Group { group, outsider })
+    };
+    let of_user =
+        |(owner, other): (UserId, UserId)| (other == *user).then_some(RecordOwner::User(owner));
+
+    let requests = ConversationKeys::in_slot(slot, ConversationKeys::join_requests).all();
+    let mut owners = requests.select(view, limit, |entry| in_group(entry.id(), false));
+    let invitations = ConversationKeys::in_slot(slot, ConversationKeys::invitations).all();
+    owners.extend(invitations.select(view, limit - owners.len(), |entry| {
+        in_group(entry.id(), entry.record().names(user))
+    }));
+    let departures = ConversationKeys::in_slot(slot, ConversationKeys::departures).all();
+    owners.extend(departures.select(view, limit - owners.len(), |entry| {
+        let inviters = entry.record().inviters;
+        let is_inviter = inviters.iter().any(|inviter| inviter.user == *user);
+        in_group(entry.id(), is_inviter)
+    }));
+    let contacted = UserKeys::in_slot(slot, UserKeys::contacted).all();
+    owners.extend(contacted.select(view, limit - owners.len(), |entry| of_user(entry.id())));
+    let blockers = UserKeys::in_slot(slot, UserKeys::blockers).all();
+    owners.extend(blockers.select(view, limit - owners.len(), |entry| of_user(entry.id())));
     owners
 }

@@ -1,16 +1,14 @@
 //! Queries on relations between users and on contact lists.
 
-use std::ops::ControlFlow;
-
 use crate::contacts::ContactState;
 use crate::ids::{ConversationId, UserId};
-use crate::keys::{ConversationKeys, UserKeys, parse_contact};
-use crate::records::{ContactRecord, Record as _, Relation};
-use crate::view::{ReadView, intact, load};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::records::{ContactRecord, Relation};
+use crate::view::ReadView;
 
 /// The relation between the two users of a direct conversation; none if they have none.
 pub fn relation(view: &impl ReadView, conversation: &ConversationId) -> Option<Relation> {
-    load(view, &ConversationKeys::new(conversation).relation())
+    ConversationKeys::new(conversation).relation().get(view)
 }
 
 /// A filter for pages of a contact list.
@@ -43,24 +41,15 @@ pub fn contacts_page(
     after: Option<&UserId>,
     limit: usize,
 ) -> (Vec<(UserId, ContactRecord)>, bool) {
-    let range = UserKeys::new(user).contacts(after);
-    let (mut contacts, mut more) = (Vec::new(), false);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let record = intact(key, ContactRecord::decode_slice(value));
-        if !filter.includes(&record) {
-            return ControlFlow::Continue(());
-        }
-        more = contacts.len() >= limit;
-        if more {
-            return ControlFlow::Break(());
-        }
-        contacts.push((intact(key, parse_contact(key)), record));
-        ControlFlow::Continue(())
-    });
-    (contacts, more)
+    let range = UserKeys::new(user).contacts().after(after);
+    range.page(view, limit, |entry| {
+        let record = entry.record();
+        filter.includes(&record).then(|| (entry.id(), record))
+    })
 }
 
 /// A user's contact record of another user; the default if there is none.
 pub fn contact(view: &impl ReadView, user: &UserId, other: &UserId) -> ContactRecord {
-    load(view, &UserKeys::new(user).contact(other)).unwrap_or_default()
+    let keys = UserKeys::new(user);
+    keys.contacts().get(view, other).unwrap_or_default()
 }

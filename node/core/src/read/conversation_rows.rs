@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::ops::ControlFlow;
 
 use super::{LargeGroupSummaries, UserRows, devices_have, row, user_settings};
 use crate::conversation_state::ConversationState;
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
-use crate::keys::{self, BlockKind, UserKeys, parse_block, parse_row};
-use crate::records::{ConversationRow, InboxRecord, Record as _, SeqBlock};
+use crate::keys::UserKeys;
+use crate::records::{ConversationRow, SeqBlock};
 use crate::user_settings::NotificationLevel;
-use crate::view::{ReadView, intact, load};
+use crate::view::ReadView;
 
 /// A position in a conversation list: the last row of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,17 +108,7 @@ pub fn rows_page(view: &impl ReadView, user: &UserId, query: &RowsQuery<'_>) -> 
 
 /// At most `limit` conversations that the user is or was in.
 pub fn row_ids(view: &impl ReadView, user: &UserId, limit: usize) -> Vec<ConversationId> {
-    let range = UserKeys::new(user).rows();
-    let mut found = Vec::new();
-    view.scan(&range.from, &range.to, false, &mut |key, _| {
-        if found.len() >= limit {
-            return ControlFlow::Break(());
-        }
-        let conversation = keys::conversation(intact(key, parse_row(key)));
-        found.push(intact(key, conversation));
-        ControlFlow::Continue(())
-    });
-    found
+    UserKeys::new(user).rows().all().ids(view, limit)
 }
 
 /// Like [`rows_page`], but with rows that were already read.
@@ -215,8 +204,8 @@ pub fn row_state(
     conversation: &ConversationId,
 ) -> Option<ConversationState> {
     let row = row(view, user, conversation)?;
-    let draft_key = UserKeys::new(user).draft(conversation);
-    let draft = row.preferences.has_draft.then(|| load(view, &draft_key));
+    let draft_key = UserKeys::new(user).drafts().key(conversation);
+    let draft = row.preferences.has_draft.then(|| draft_key.get(view));
     Some(ConversationState {
         next_mention: next_mention(view, user, conversation, &row),
         row,
@@ -231,24 +220,14 @@ pub fn next_mention(
     conversation: &ConversationId,
     row: &ConversationRow,
 ) -> Seq {
-    let mut next = Seq(0);
     if row.mentions == 0 {
-        return next;
+        return Seq(0);
     }
-    let (kind, first) = (BlockKind::Mentioned, row.read_seq.next());
-    let range = UserKeys::new(user).blocks(kind, conversation, SeqBlock::of(first));
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let number = intact(key, parse_block(key, kind));
-        let block = intact(key, SeqBlock::decode_slice(value));
-        match block.first_from(number, first) {
-            Some(seq) => {
-                next = seq;
-                ControlFlow::Break(())
-            }
-            None => ControlFlow::Continue(()),
-        }
-    });
-    next
+    let first = row.read_seq.next();
+    let blocks = UserKeys::new(user).mentioned(conversation);
+    let blocks = blocks.starting_at(SeqBlock::of(first));
+    let next = blocks.find(view, |entry| entry.record().first_from(entry.id(), first));
+    next.unwrap_or_default()
 }
 
 /// The last entry of a conversation that a device of the user has acknowledged in the inbox.
@@ -259,7 +238,7 @@ pub fn delivered_through(
 ) -> Seq {
     let (keys, cursor) = (UserKeys::new(user), devices_have(view, user));
     let row = row(view, user, conversation).unwrap_or_default();
-    let entry = |at| load::<InboxRecord>(view, &keys.inbox(at));
+    let entry = |at: InboxSeq| keys.inbox_messages().get(view, at);
     // Find the oldest entry after the cursor: along the skip links, then entry by entry.
     let (mut at, mut skips) = (row.last_inbox_seq, row.skips);
     for level in (0..skips.len()).rev() {

@@ -5,9 +5,8 @@ use std::ops::ControlFlow;
 
 use super::used_slots;
 use crate::ids::{SlotRange, TimestampMs};
-use crate::keys::{dead_letters_of_slot, parse_dead_letter};
-use crate::records::{DeadLetterRecord, Record as _};
-use crate::view::{ReadView, intact};
+use crate::keys::SlotKeys;
+use crate::view::ReadView;
 use crate::webhooks::{DeadLetter, EventId};
 
 /// Reads at most `limit` dead letters of a slot range after `after`, in the order of their
@@ -21,13 +20,12 @@ pub fn dead_letters(
     let from = after.map_or(TimestampMs(0), |(at, _)| *at);
     let mut first = BTreeSet::new();
     for slot in used_slots(view, slots, slots.first) {
-        let range = dead_letters_of_slot(slot, from);
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let position = intact(key, parse_dead_letter(key));
+        SlotKeys(slot).dead_letters_since(from).scan(view, |entry| {
+            let position = entry.id();
             if after.is_some_and(|after| position <= *after) {
                 return ControlFlow::Continue(());
             }
-            let status = intact(key, DeadLetterRecord::decode_slice(value)).status;
+            let status = entry.record().status;
             let (at, id) = position;
             first.insert(DeadLetter { at, id, status });
             if first.len() <= limit {

@@ -5,15 +5,12 @@
 //! messages cost nothing, and each channel reads only one message more than it shows.
 
 use std::collections::BinaryHeap;
-use std::ops::ControlFlow;
 
 use super::{HiddenMessages, Membership, membership, message, visible_from};
 use crate::ids::{ConversationId, MessageId, Seq, UserId};
-use crate::keys::{ConversationKeys, parse_timeline_only};
-use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, MessageRecord, Record as _, SeqBlock,
-};
-use crate::view::{ReadView, intact, load};
+use crate::keys::ConversationKeys;
+use crate::records::{ConversationKind, MessageRecord, SeqBlock};
+use crate::view::ReadView;
 
 /// A query for one page of a feed.
 #[derive(Clone, Copy, Debug)]
@@ -92,8 +89,8 @@ impl<'a, V: ReadView> BackwardIterator<'a, V> {
     /// None if the conversation is of another kind, or the reader is not in it.
     fn of(view: &'a V, id: &'a ConversationId, query: &FeedQuery<'_>) -> Option<Self> {
         let keys = ConversationKeys::new(id);
-        let info = load::<ConversationInfo>(view, &keys.info())?;
-        let head = load::<ConversationHead>(view, &keys.head())?;
+        let info = keys.info().get(view)?;
+        let head = keys.head().get(view)?;
         let Membership::Member(member) = membership(view, id, query.user) else {
             return None;
         };
@@ -146,15 +143,9 @@ impl<'a, V: ReadView> BackwardIterator<'a, V> {
 
     /// Reads the previous block; none if there is no more.
     fn read_block(&mut self) -> Option<()> {
-        let range = ConversationKeys::new(self.id).timeline_only_before(self.blocks_from);
-        let mut found = None;
-        self.view
-            .scan(&range.from, &range.to, true, &mut |key, value| {
-                let number = intact(key, parse_timeline_only(key));
-                found = Some((number, intact(key, SeqBlock::decode_slice(value))));
-                ControlFlow::Break(())
-            });
-        let (number, block) = found?;
+        let blocks = ConversationKeys::new(self.id).timeline_only();
+        let earlier = blocks.range(0, self.blocks_from).reversed(true);
+        let (number, block) = earlier.records(self.view, 1).pop()?;
         self.blocks_from = number;
         self.seqs = block.seqs(number);
         Some(())

@@ -2,18 +2,14 @@
 //! large groups are in no inbox.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
-use super::{each_member, message, offer, row};
+use super::{message, offer, row};
 use crate::consent::InvitationChange;
 use crate::ids::{ConversationId, Seq, UserId};
-use crate::keys::{ConversationKeys, Key, UserKeys, parse_large, parse_timeline_only};
-use crate::records::{
-    ConversationHead, ConversationRow, LastMessage, MemberRecord, MessageRecord, ReaderRecord,
-    Record as _, SeqBlock,
-};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::records::{ConversationRow, LastMessage, MemberRecord, MessageRecord, SeqBlock};
 use crate::system_message::{self, AffectedUsers};
-use crate::view::{ReadView, intact, load};
+use crate::view::ReadView;
 
 /// The users who get the entry `seq` in their inboxes, each with whether the entry removes them
 /// from the conversation.
@@ -53,7 +49,7 @@ fn receiving_members(
     entry: Option<MessageRecord>,
 ) -> Vec<(UserId, bool)> {
     let keys = ConversationKeys::new(conversation);
-    let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+    let head = keys.head().get(view).unwrap_or_default();
     if let Some(entry) = entry.as_ref().filter(|entry| entry.is_withheld) {
         return vec![(entry.sender.clone(), false)];
     }
@@ -90,7 +86,7 @@ fn receiving_members(
         AffectedUsers::Users(users) if head.is_room => {
             // Skip visitors: a room is in the conversation lists of its members only.
             let is_member = |user: &UserId| {
-                let member = load::<MemberRecord>(view, &keys.member(user));
+                let member = keys.members().get(view, user);
                 member.is_some_and(|member| member.is_current())
             };
             all(users.into_iter().filter(is_member).collect(), false)
@@ -108,12 +104,10 @@ fn each(
     conversation: &ConversationId,
     chosen: impl Fn(&MemberRecord) -> Option<bool>,
 ) -> Vec<(UserId, bool)> {
-    let mut users = Vec::new();
-    each_member(view, conversation, None, &mut |user, member| {
-        users.extend(chosen(&member).map(|leaves| (user, leaves)));
-        ControlFlow::Continue(())
-    });
-    users
+    let members = ConversationKeys::new(conversation).members().all();
+    members.select(view, usize::MAX, |entry| {
+        chosen(&entry.record()).map(|leaves| (entry.id(), leaves))
+    })
 }
 
 /// The state of a large group for one of its members, which the member's own shard does not know.
@@ -148,8 +142,8 @@ pub fn large_group_summary(
     read_seq: Seq,
 ) -> Option<LargeGroupSummary> {
     let keys = ConversationKeys::new(conversation);
-    let member = load::<MemberRecord>(view, &keys.member(user));
-    let head = load::<ConversationHead>(view, &keys.head())?;
+    let member = keys.members().get(view, user);
+    let head = keys.head().get(view)?;
     let member = head.find_member(member)?;
     let mut large_group_summary = LargeGroupSummary {
         is_large: head.is_large,
@@ -158,17 +152,15 @@ pub fn large_group_summary(
         notifies_all: head.is_channel || head.is_broadcast,
         ..LargeGroupSummary::default()
     };
-    let reader = load::<ReaderRecord>(view, &keys.reader(user)).unwrap_or_default();
+    let reader = keys.readers().get(view, user).unwrap_or_default();
     let read = read_seq.max(member.joined_seq).max(reader.hidden_through);
     let read = read.max(head.trimmed_through).max(head.imported_through);
     let first = read.next();
-    let range = keys.timeline_only_from(SeqBlock::of(first));
-    let block = |key: Key| load::<SeqBlock>(view, &key);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let number = intact(key, parse_timeline_only(key));
-        let mut unread = intact(key, SeqBlock::decode_slice(value));
-        let own = block(keys.timeline_only_sent(user, number));
-        let hidden = reader.hides.then(|| block(keys.hidden(user, number)));
+    let blocks = keys.timeline_only().starting_at(SeqBlock::of(first));
+    blocks.for_each(view, |entry| {
+        let (number, mut unread) = (entry.id(), entry.record());
+        let own = keys.timeline_only_sent(user).get(view, number);
+        let hidden = reader.hides.then(|| keys.hidden(user).get(view, number));
         for excluded in [own, hidden.flatten()].into_iter().flatten() {
             unread.subtract(&excluded);
         }
@@ -179,7 +171,7 @@ pub fn large_group_summary(
         large_group_summary.unread += unread.count_from(from);
         let mut named = SeqBlock::default();
         for user in [Some(user), None] {
-            if let Some(naming) = block(keys.timeline_only_mentions(user, number)) {
+            if let Some(naming) = keys.timeline_only_mentions(user).get(view, number) {
                 named.unite(&naming);
             }
         }
@@ -188,7 +180,6 @@ pub fn large_group_summary(
         if large_group_summary.next_mention == Seq(0) {
             large_group_summary.next_mention = named.first_from(number, first).unwrap_or_default();
         }
-        ControlFlow::Continue(())
     });
     Some(large_group_summary)
 }
@@ -222,15 +213,7 @@ pub fn large_rows(
     user: &UserId,
     limit: usize,
 ) -> Vec<(ConversationId, ConversationRow)> {
-    let range = UserKeys::new(user).large_all();
-    let mut groups = Vec::new();
-    view.scan(&range.from, &range.to, false, &mut |key, _| {
-        if groups.len() >= limit {
-            return ControlFlow::Break(());
-        }
-        groups.push(intact(key, parse_large(key)));
-        ControlFlow::Continue(())
-    });
+    let groups = UserKeys::new(user).large().all().ids(view, limit);
     let rows = groups.into_iter();
     rows.filter_map(|group| row(view, user, &group).map(|row| (group, row)))
         .collect()

@@ -6,21 +6,17 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::used_slots;
+use super::{slots, used_slots};
 use crate::ids::{ConversationId, MessageId, Seq, SlotRange, TimestampMs, UserId};
-use crate::keys::{
-    ConversationKeys, EDIT_RECORD, MESSAGE, heads_of_slot, kind_of, offloaded_of_slot, parse_head,
-    parse_message, parse_message_position,
-};
+use crate::keys::{ConversationKeys, EDIT_RECORD, KeyRange, MESSAGE, kind_of, slot_of};
 use crate::offloading::{
     MESSAGE_RANGE_BYTES, MESSAGE_RANGE_MESSAGES_MAX, MessageRange, MessageRangeValue,
     OffloadedRange, SegmentId,
 };
 use crate::records::{
-    ConversationHead, Deletion, MessageChanges, MessageRecord, OffloadedRangeRecord, OutboxRecord,
-    Record as _, WebhookRecord,
+    ConversationHead, Deletion, MessageChanges, MessageRecord, OffloadedRangeRecord, Record as _,
 };
-use crate::view::{ReadView, ScanCallback, intact, load_plain};
+use crate::view::{ReadView, ScanCallback, intact};
 
 /// The last entry through which all entries were delivered and, if webhooks are enabled, sent to
 /// the webhook.
@@ -30,11 +26,11 @@ pub(crate) fn processed_through(
     head: &ConversationHead,
     webhooks_enabled: bool,
 ) -> Seq {
-    let webhook = load_plain::<WebhookRecord>(view, &keys.webhook());
+    let webhook = keys.webhook().get(view);
     // When webhooks are disabled, unsent events hold nothing up.
     let webhook = webhook.filter(|_| webhooks_enabled);
     let webhook = webhook.map_or(head.last_seq, |webhook| Seq(webhook.sent_through));
-    let delivered = load_plain::<OutboxRecord>(view, &keys.outbox());
+    let delivered = keys.outbox().get(view);
     webhook.min(delivered.map_or(head.last_seq, |marker| marker.delivered_through))
 }
 
@@ -45,22 +41,9 @@ pub fn conversations(
     after: Option<&ConversationId>,
     limit: usize,
 ) -> Vec<ConversationId> {
-    let mut found = Vec::new();
-    let first = after.map_or(slots.first, ConversationId::slot);
-    for slot in used_slots(view, slots, first) {
-        if found.len() >= limit {
-            break;
-        }
-        let range = heads_of_slot(slot, after.filter(|_| slot == first));
-        view.scan(&range.from, &range.to, false, &mut |key, _| {
-            found.push(intact(key, parse_head(key)));
-            match found.len() < limit {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
-            }
-        });
-    }
-    found
+    let heads = |slot| ConversationKeys::in_slot(slot, ConversationKeys::head);
+    let after = after.map(|after| (after.slot(), (after.clone(), ())));
+    slots::select(view, slots, heads, after, limit, |entry| entry.id().0)
 }
 
 /// Passes each offloaded range of a slot range to `visit`, with its number of messages.
@@ -70,12 +53,11 @@ pub fn each_offloaded(
     visit: &mut dyn FnMut(OffloadedRange, u32),
 ) {
     for slot in used_slots(view, slots, slots.first) {
-        let range = offloaded_of_slot(slot);
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let record = intact(key, OffloadedRangeRecord::decode_slice(value));
+        let ranges = ConversationKeys::in_slot(slot, ConversationKeys::offloaded);
+        ranges.all().for_each(view, |entry| {
+            let ((conversation, last), record) = (entry.id(), entry.record());
             let messages = record.messages;
-            visit(offloaded(key, record), messages);
-            ControlFlow::Continue(())
+            visit(offloaded(conversation, last, record), messages);
         });
     }
 }
@@ -88,15 +70,13 @@ pub fn offloaded_to(
     (first, last): (Seq, Seq),
     segment: SegmentId,
 ) -> u64 {
-    let keys = ConversationKeys::new(conversation);
-    let (from, to) = (keys.offloaded(first), keys.offloaded(last.next()));
+    let ranges = ConversationKeys::new(conversation).offloaded();
     let mut messages = 0;
-    view.scan(&from, &to, false, &mut |key, value| {
-        let record = intact(key, OffloadedRangeRecord::decode_slice(value));
+    ranges.between(first, last).for_each(view, |entry| {
+        let record = entry.record();
         if record.location.segment == segment {
             messages += u64::from(record.messages);
         }
-        ControlFlow::Continue(())
     });
     messages
 }
@@ -104,13 +84,16 @@ pub fn offloaded_to(
 /// The last trimmed entry of a conversation; 0: none.
 pub fn trimmed_through(view: &impl ReadView, conversation: &ConversationId) -> Seq {
     let keys = ConversationKeys::new(conversation);
-    let head = load_plain::<ConversationHead>(view, &keys.head());
+    let head = keys.head().get(view);
     head.map_or(Seq(0), |head| head.trimmed_through)
 }
 
 /// Combines a key and its record.
-fn offloaded(key: &[u8], record: OffloadedRangeRecord) -> OffloadedRange {
-    let (conversation, last) = intact(key, parse_message_position(key));
+fn offloaded(
+    conversation: ConversationId,
+    last: Seq,
+    record: OffloadedRangeRecord,
+) -> OffloadedRange {
     OffloadedRange {
         conversation,
         first: record.first,
@@ -139,7 +122,7 @@ pub fn next_offloadable(
     which: &OffloadCriteria,
 ) -> Option<MessageRange> {
     let keys = ConversationKeys::new(conversation);
-    let head = load_plain::<ConversationHead>(view, &keys.head())?;
+    let head = keys.head().get(view)?;
     if head.rules.retention.entries > 0 {
         // The conversation keeps only a few entries, and will soon trim these.
         return None;
@@ -188,10 +171,9 @@ fn run(
 ) -> Option<(Seq, Seq)> {
     let mut found: Option<(Seq, Seq)> = None;
     let (mut bytes, mut messages) = (0, 0);
-    let range = keys.messages(from, end.max(from.previous()));
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let seq = intact(key, parse_message(key));
-        let message = intact(key, MessageRecord::decode_without_contents(value));
+    let range = keys.messages().between(from, end.max(from.previous()));
+    range.scan(view, |entry| {
+        let (seq, message) = (entry.id(), entry.record_without_contents());
         if message.at >= before && found.is_none() && seq <= imported_through {
             // The system message that created the group is newer than the imported messages after
             // it. Skip it.
@@ -203,7 +185,7 @@ fn run(
             return ControlFlow::Break(());
         }
         found = Some((found.map_or(seq, |(first, _)| first), seq));
-        bytes += value.len();
+        bytes += entry.value.len();
         messages += 1;
         ControlFlow::Continue(())
     });
@@ -219,13 +201,12 @@ pub(crate) fn message_range(
 ) -> MessageRange {
     let mut values = Vec::new();
     let mut edited = Vec::new();
-    let range = keys.messages(first, last);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let seq = intact(key, parse_message(key));
-        let message = intact(key, MessageRecord::decode_slice(value));
+    let range = keys.messages().between(first, last);
+    range.for_each(view, |entry| {
+        let (seq, message) = (entry.id(), entry.record());
         let changes = message.changes();
         if message.expires.is_some() && changes.deleted.is_none() {
-            return ControlFlow::Continue(());
+            return;
         }
         if changes.edits > 0 && changes.deleted.is_none() {
             edited.push((seq, changes.edits));
@@ -233,13 +214,12 @@ pub(crate) fn message_range(
         values.push(MessageRangeValue {
             seq,
             part: 0,
-            value: Bytes::copy_from_slice(value),
+            value: Bytes::copy_from_slice(entry.value),
         });
-        ControlFlow::Continue(())
     });
     for (seq, edits) in edited {
         for edit in 0..edits {
-            if let Some(value) = view.get(&keys.edit_record(seq, edit)) {
+            if let Some(value) = view.get(&keys.edit_records().key((seq, edit))) {
                 values.push(MessageRangeValue {
                     seq,
                     part: edit + 1,
@@ -328,23 +308,37 @@ fn one_of(
     reverse: bool,
 ) -> Option<OffloadedRange> {
     let keys = ConversationKeys::new(conversation);
-    let look = |from: &[u8], to: &[u8], reverse| {
-        let mut found = None;
-        view.scan(from, to, reverse, &mut |key, value| {
-            let record = intact(key, OffloadedRangeRecord::decode_slice(value));
-            found = Some(offloaded(key, record));
-            ControlFlow::Break(())
-        });
-        found
+    let look = |range: KeyRange<Seq, OffloadedRangeRecord>| {
+        range.find(view, |entry| {
+            Some(offloaded(conversation.clone(), entry.id(), entry.record()))
+        })
     };
     // Look for the range that contains `end`, or else the next one after it.
     let end = if reverse { last } else { first };
-    let range = keys.offloaded_from(end);
-    let found = look(&range.from, &range.to, false).filter(|one| one.first <= last);
+    let found = look(keys.offloaded().starting_at(end)).filter(|range| range.first <= last);
     if found.is_some() || !reverse {
         return found;
     }
-    look(&keys.offloaded(first), &keys.offloaded(last), true)
+    look(keys.offloaded().range(first, last).reversed(true))
+}
+
+/// The conversation, the message and the [`MessageRangeValue::part`] in the key of a message or of
+/// a former content; none for other keys.
+fn position(key: &[u8]) -> Option<(ConversationId, Seq, u32)> {
+    let slot = slot_of(key)?;
+    match kind_of(key)? {
+        MESSAGE => {
+            let messages = ConversationKeys::in_slot(slot, ConversationKeys::messages);
+            let (conversation, seq) = intact(key, messages.parse(key));
+            Some((conversation, seq, 0))
+        }
+        EDIT_RECORD => {
+            let edits = ConversationKeys::in_slot(slot, ConversationKeys::edit_records);
+            let (conversation, (seq, edit)) = intact(key, edits.parse(key));
+            Some((conversation, seq, edit + 1))
+        }
+        _ => None,
+    }
 }
 
 /// The ranges that were rehydrated for one query.
@@ -399,10 +393,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
     /// Reads a value that is not in the state.
     #[cold]
     fn cold(&self, key: &[u8]) -> Option<Bytes> {
-        let Some(MESSAGE | EDIT_RECORD) = kind_of(key) else {
-            return None;
-        };
-        let (conversation, seq) = intact(key, parse_message_position(key));
+        let (conversation, seq, part) = position(key)?;
         let Some(message_range) = offloaded_range_at(self.hot, &conversation, seq) else {
             // The range may have been rehydrated into the state since.
             return self.hot.get(key);
@@ -411,14 +402,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
             self.add_missing(message_range);
             return None;
         };
-        let keys = ConversationKeys::new(&conversation);
-        let is_it = |value: &&MessageRangeValue| {
-            value.seq == seq
-                && match value.part.checked_sub(1) {
-                    None => keys.message(seq)[..] == *key,
-                    Some(edit) => keys.edit_record(seq, edit)[..] == *key,
-                }
-        };
+        let is_it = |value: &&MessageRangeValue| (value.seq, value.part) == (seq, part);
         values.iter().find(is_it).map(|value| value.value.clone())
     }
 
@@ -456,7 +440,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
             } else {
                 included.next()
             } {
-                f(&keys.message(value.seq), &value.value)?;
+                f(&keys.messages().key(value.seq), &value.value)?;
             }
             match reverse {
                 true => last = message_range.first.previous(),
@@ -470,35 +454,29 @@ impl<'a, V: ReadView> TieredView<'a, V> {
     /// not in the state was offloaded or trimmed.
     fn scan_messages(
         &self,
-        from: &[u8],
-        to: &[u8],
+        conversation: &ConversationId,
+        (mut first, mut last): (Seq, Seq),
         reverse: bool,
         f: ScanCallback<'_>,
     ) -> ControlFlow<()> {
-        let (conversation, mut first) = intact(from, parse_message_position(from));
-        let mut last = match to.len() == from.len() {
-            true => intact(to, parse_message_position(to)).1.previous(),
-            false => Seq(u64::MAX),
-        };
-        let keys = ConversationKeys::new(&conversation);
+        let keys = ConversationKeys::new(conversation);
         let mut last_empty_gap = None;
         while first <= last {
-            let range = keys.messages(first, last);
+            let range = keys.messages().between(first, last);
             let (mut beyond, mut flow) = (None, ControlFlow::Continue(()));
-            self.hot
-                .scan(&range.from, &range.to, reverse, &mut |key, value| {
-                    let seq = intact(key, parse_message(key));
-                    if seq != if reverse { last } else { first } {
-                        beyond = Some(seq);
-                        return ControlFlow::Break(());
-                    }
-                    match reverse {
-                        true => last = seq.previous(),
-                        false => first = seq.next(),
-                    }
-                    flow = f(key, value);
-                    flow
-                });
+            range.reversed(reverse).scan(self.hot, |entry| {
+                let seq = entry.id();
+                if seq != if reverse { last } else { first } {
+                    beyond = Some(seq);
+                    return ControlFlow::Break(());
+                }
+                match reverse {
+                    true => last = seq.previous(),
+                    false => first = seq.next(),
+                }
+                flow = f(entry.key, entry.value);
+                flow
+            });
             flow?;
             if first > last {
                 break;
@@ -508,7 +486,7 @@ impl<'a, V: ReadView> TieredView<'a, V> {
                 (Some(seq), false) => (first, seq.previous()),
                 (Some(seq), true) => (seq.next(), last),
             };
-            let is_any = self.scan_cold(&conversation, gap, reverse, f);
+            let is_any = self.scan_cold(conversation, gap, reverse, f);
             let ControlFlow::Continue(is_any) = is_any else {
                 return ControlFlow::Break(());
             };
@@ -544,10 +522,17 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
-        match kind_of(from) {
-            // The result only says whether the callback stopped the scan.
-            Some(MESSAGE) => _ = self.scan_messages(from, to, reverse, f),
-            _ => self.hot.scan(from, to, reverse, f),
-        }
+        let start = match kind_of(from) {
+            Some(MESSAGE) => position(from),
+            _ => None,
+        };
+        let Some((conversation, first, _)) = start else {
+            return self.hot.scan(from, to, reverse, f);
+        };
+        // The end of an open range is shorter than a key.
+        let end = (to.len() == from.len()).then(|| position(to)).flatten();
+        let last = end.map_or(Seq(u64::MAX), |(_, end, _)| end.previous());
+        // The result only says whether the callback stopped the scan.
+        _ = self.scan_messages(&conversation, (first, last), reverse, f);
     }
 }

@@ -10,12 +10,10 @@ use super::{
 };
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, UserId};
-use crate::keys::{ConversationKeys, EntryClass, parse_message, parse_revision};
-use crate::records::{
-    ConversationHead, MemberRecord, MessageRecord, Record, RevisionRecord, SEQ_BLOCK, SeqBlock,
-};
+use crate::keys::{ConversationKeys, EntryClass};
+use crate::records::{ConversationHead, MemberRecord, MessageRecord, Record, SEQ_BLOCK, SeqBlock};
 use crate::reply::ConversationSummary;
-use crate::view::{ReadView, intact, load, load_plain};
+use crate::view::{ReadView, intact};
 
 /// The minimum number of consecutive entries for which a scan is cheaper than single reads.
 const SCAN_ENTRIES_MIN: usize = 8;
@@ -123,7 +121,8 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
 
     /// The summary of the conversation, as of [`Self::last_seq`].
     pub fn summary(&self) -> Option<ConversationSummary> {
-        let info = load(self.view, &ConversationKeys::new(self.conversation).info())?;
+        let keys = ConversationKeys::new(self.conversation);
+        let info = keys.info().get(self.view)?;
         Some(ConversationSummary::new(
             self.conversation,
             info,
@@ -247,7 +246,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         let in_block = |number: u64| {
             let mut left_out = self.hidden.block(number).unwrap_or_default();
             for class in skipped {
-                if let Some(block) = load_plain(self.view, &keys.entry_class(*class, number)) {
+                if let Some(block) = keys.entry_class(*class).get(self.view, number) {
                     left_out.unite(&block);
                 }
             }
@@ -269,7 +268,8 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
 }
 
 fn head(view: &impl ReadView, conversation: &ConversationId) -> ConversationHead {
-    load_plain(view, &ConversationKeys::new(conversation).head()).unwrap_or_default()
+    let keys = ConversationKeys::new(conversation);
+    keys.head().get(view).unwrap_or_default()
 }
 
 /// The last revision of a conversation.
@@ -289,8 +289,7 @@ pub fn entries(
     let seqs = &seqs[..seqs.len().min(limit.messages)];
     let (mut messages, mut bytes, mut next) = (Vec::with_capacity(seqs.len()), 0, None);
     for run in seqs.chunk_by(|a, b| a.0.abs_diff(b.0) == 1) {
-        let mut add = |key: &[u8], value: &[u8]| {
-            let seq = intact(key, parse_message(key));
+        let mut add = |seq: Seq, key: &[u8], value: &[u8]| {
             bytes += value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
             if bytes > limit.bytes && !messages.is_empty() {
                 next = Some(seq);
@@ -301,13 +300,14 @@ pub fn entries(
         };
         let (one, other) = (run[0], run[run.len() - 1]);
         if run.len() >= SCAN_ENTRIES_MIN {
-            let range = keys.messages(one.min(other), one.max(other));
-            view.scan(&range.from, &range.to, one > other, &mut add);
+            let range = keys.messages().between(one.min(other), one.max(other));
+            let range = range.reversed(one > other);
+            range.scan(view, |entry| add(entry.id(), entry.key, entry.value));
         } else {
             _ = run.iter().try_for_each(|seq| {
-                let key = keys.message(*seq);
+                let key = keys.messages().key(*seq);
                 view.get(&key)
-                    .map_or(ControlFlow::Continue(()), |value| add(&key, &value))
+                    .map_or(ControlFlow::Continue(()), |value| add(*seq, &key, &value))
             });
         }
         if next.is_some() {
@@ -335,10 +335,9 @@ pub fn changes(
     // changes meanwhile moves beyond it.
     let (mut seqs, mut revisions) = (Vec::new(), Vec::new());
     if after < last {
-        let range = ConversationKeys::new(conversation).revisions_after(after);
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let revision = intact(key, parse_revision(key));
-            let seq = intact(key, RevisionRecord::decode_slice(value)).seq;
+        let index = ConversationKeys::new(conversation).revisions();
+        index.after(Some(&after)).scan(view, |entry| {
+            let (revision, seq) = (entry.id(), entry.record().seq);
             last = last.max(revision);
             if is_included(seq) {
                 seqs.push(seq);

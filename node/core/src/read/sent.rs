@@ -6,9 +6,9 @@ use super::offloaded::conversations;
 use super::{annotations, own_reactions};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
-use crate::keys::{ConversationKeys, parse_message};
-use crate::records::{ConversationHead, MessageRecord, Record as _};
-use crate::view::{ReadView, intact, load};
+use crate::keys::ConversationKeys;
+use crate::records::MessageRecord;
+use crate::view::ReadView;
 
 /// The maximum number of conversations that one page reads.
 const CONVERSATIONS_MAX: usize = 256;
@@ -54,22 +54,22 @@ pub fn messages_by_sender(
         let pair = conversation.direct_pair();
         let may_have = pair.is_none_or(|(one, other)| one == *sender || other == *sender);
         let keys = ConversationKeys::new(&conversation);
-        let head = load::<ConversationHead>(view, &keys.head()).unwrap_or_default();
+        let head = keys.head().get(view).unwrap_or_default();
         if may_have && next <= head.last_seq {
-            let range = keys.messages(next, head.last_seq);
+            let range = keys.messages().between(next, head.last_seq);
             let mut is_full = false;
-            view.scan(&range.from, &range.to, false, &mut |key, value| {
+            range.scan(view, |entry| {
                 is_full = page.entries >= ENTRIES_MAX || bytes >= BYTES_MAX;
-                let seq = intact(key, parse_message(key));
+                let seq = entry.id();
                 if is_full {
                     next = seq;
                     return ControlFlow::Break(());
                 }
                 page.entries += 1;
-                bytes += value.len();
+                bytes += entry.value.len();
                 next = seq.next();
-                if intact(key, MessageRecord::decode_without_contents(value)).sender == *sender {
-                    let message = intact(key, MessageRecord::decode_slice(value));
+                if entry.record_without_contents().sender == *sender {
+                    let message = entry.record();
                     if message.countable && message.changes().deleted.is_none() {
                         page.messages.push((conversation.clone(), seq, message));
                     }

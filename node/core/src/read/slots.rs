@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use crate::ids::{Slot, SlotRange};
-use crate::keys::slot_of;
+use crate::keys::{Entry, ParsePart, Table, slot_of};
 use crate::view::ReadView;
 
 /// After two neighbours with keys, this many slots count as used without a check. So a full shard pays
@@ -30,6 +30,29 @@ pub fn used_slots(
         next += 1;
         slots.contains(slot).then_some(slot)
     })
+}
+
+/// Converts the first `limit` entries of a table that each slot has, ordered by slot and id. Starts
+/// after the id `after` in its slot.
+pub(super) fn select<I: ParsePart, R, T>(
+    view: &impl ReadView,
+    slots: SlotRange,
+    table: impl Fn(Slot) -> Table<I, R>,
+    after: Option<(Slot, I)>,
+    limit: usize,
+    convert: impl Fn(Entry<'_, I, R>) -> T,
+) -> Vec<T> {
+    let (first, after) = after.unzip();
+    let first = first.unwrap_or(slots.first);
+    let mut found = Vec::new();
+    for slot in used_slots(view, slots, first) {
+        let range = table(slot).after(after.as_ref().filter(|_| slot == first));
+        found.extend(range.select(view, limit - found.len(), |entry| Some(convert(entry))));
+        if found.len() == limit {
+            break;
+        }
+    }
+    found
 }
 
 fn first_used(view: &impl ReadView, first: Slot, last: Slot) -> Option<Slot> {

@@ -1,16 +1,14 @@
 //! Queries on support conversations.
 
-use std::ops::ControlFlow;
-
 use crate::ids::{ConversationId, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, parse_queued};
+use crate::keys::ConversationKeys;
 use crate::records::SupportRecord;
 use crate::support::SupportState;
-use crate::view::{ReadView, intact, load};
+use crate::view::ReadView;
 
 /// The support record of a conversation; none if it is not a support conversation.
 pub fn support(view: &impl ReadView, conversation: &ConversationId) -> Option<SupportRecord> {
-    load(view, &ConversationKeys::new(conversation).support())
+    ConversationKeys::new(conversation).support().get(view)
 }
 
 /// A page of a team's customers in one state.
@@ -30,16 +28,8 @@ pub fn support_page(
     after: Option<&(TimestampMs, UserId)>,
     limit: usize,
 ) -> SupportPage {
-    let range = ConversationKeys::new(team).queue(state, after);
-    let (mut found, mut more) = (Vec::new(), false);
-    view.scan(&range.from, &range.to, false, &mut |key, _| {
-        more = found.len() >= limit;
-        if more {
-            return ControlFlow::Break(());
-        }
-        found.push(intact(key, parse_queued(key)));
-        ControlFlow::Continue(())
-    });
+    let queue = ConversationKeys::new(team).queue(state).after(after);
+    let (found, more) = queue.page(view, limit, |entry| Some(entry.id()));
     let next = found.last().filter(|_| more).cloned();
     let customers = found.into_iter().filter_map(|(_, customer)| {
         // The record may have changed since the scan.

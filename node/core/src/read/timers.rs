@@ -4,12 +4,10 @@ use std::ops::ControlFlow;
 
 use super::used_slots;
 use crate::ids::{ClientMessageId, ConversationId, SlotRange, TimestampMs, UserId};
-use crate::keys::{
-    ConversationKeys, UserKeys, parse_join_request, parse_scheduled, parse_timer, timers_of_slot,
-};
-use crate::records::{JoinRecord, Record as _, ScheduledRecord};
+use crate::keys::{ConversationKeys, SlotKeys, UserKeys};
+use crate::records::{JoinRecord, ScheduledRecord};
 use crate::timers::Timer;
-use crate::view::{ReadView, intact};
+use crate::view::ReadView;
 
 /// The due timers of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,9 +34,9 @@ pub fn due_timers(
             due.next = Some(now);
             break;
         }
-        let range = timers_of_slot(slot, last.filter(|_| slot == first));
-        view.scan(&range.from, &range.to, false, &mut |key, _| {
-            let (at, timer) = intact(key, parse_timer(key));
+        let last = last.filter(|_| slot == first);
+        SlotKeys(slot).timers().after(last).scan(view, |entry| {
+            let (at, timer) = entry.id();
             if at > now || due.timers.len() >= limit {
                 due.next = Some(due.next.map_or(at, |next| next.min(at)));
                 return ControlFlow::Break(());
@@ -63,19 +61,18 @@ pub fn scheduled(
     Vec<(ClientMessageId, ScheduledRecord)>,
     Option<ClientMessageId>,
 ) {
-    let range = UserKeys::new(user).scheduled_all(after);
+    let range = UserKeys::new(user).scheduled().after(after);
     let (mut page, mut next) = (Vec::<(ClientMessageId, ScheduledRecord)>::new(), None);
     let mut bytes = 0;
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        bytes += value.len();
+    range.scan(view, |entry| {
+        bytes += entry.value.len();
         if (page.len() == limit || bytes > bytes_max)
             && let Some((last, _)) = page.last()
         {
             next = Some(last.clone());
             return ControlFlow::Break(());
         }
-        let record = intact(key, ScheduledRecord::decode_slice(value));
-        page.push((intact(key, parse_scheduled(key)), record));
+        page.push((entry.id(), entry.record()));
         ControlFlow::Continue(())
     });
     (page, next)
@@ -89,19 +86,12 @@ pub fn join_requests(
     after: Option<&UserId>,
     limit: usize,
 ) -> (Vec<(UserId, JoinRecord)>, Option<UserId>) {
-    let range = ConversationKeys::new(conversation).join_requests(after);
-    let (mut page, mut next) = (Vec::<(UserId, JoinRecord)>::new(), None);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let record = intact(key, JoinRecord::decode_slice(value));
-        if record.rejected_until.is_some() {
-            return ControlFlow::Continue(());
-        }
-        if page.len() >= limit {
-            next = page.last().map(|(user, _)| user.clone());
-            return ControlFlow::Break(());
-        }
-        page.push((intact(key, parse_join_request(key)), record));
-        ControlFlow::Continue(())
+    let requests = ConversationKeys::new(conversation).join_requests();
+    let (page, more) = requests.after(after).page(view, limit, |entry| {
+        let record = entry.record();
+        let is_pending = record.rejected_until.is_none();
+        is_pending.then(|| (entry.id(), record))
     });
+    let next = page.last().filter(|_| more).map(|(user, _)| user.clone());
     (page, next)
 }

@@ -7,13 +7,12 @@
 //! [`RowFilter::ChangedAfter`](super::RowFilter) relies on this, too.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use super::{inbox_head, inbox_page, row};
 use crate::ids::{ConversationId, InboxSeq, UserId};
-use crate::keys::{self, UserKeys, parse_row};
-use crate::records::{ConversationRow, InboxEntry, Record as _};
-use crate::view::{ReadView, intact};
+use crate::keys::UserKeys;
+use crate::records::{ConversationRow, InboxEntry};
+use crate::view::ReadView;
 
 /// With more new entries than this, all rows are read again.
 const ENTRIES_SINCE_MAX: usize = 256;
@@ -31,16 +30,7 @@ impl UserRows {
     /// Reads all rows.
     pub fn read(view: &impl ReadView, user: &UserId) -> Self {
         let version = inbox_head(view, user);
-        let mut rows = Vec::new();
-        let range = UserKeys::new(user).rows();
-        view.scan(&range.from, &range.to, false, &mut |key, value| {
-            let id = keys::conversation(intact(key, parse_row(key)));
-            rows.push((
-                intact(key, id),
-                intact(key, ConversationRow::decode_slice(value)),
-            ));
-            ControlFlow::Continue(())
-        });
+        let rows = UserKeys::new(user).rows().all().records(view, usize::MAX);
         UserRows { version, rows }
     }
 

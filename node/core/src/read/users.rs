@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 
 use crate::ids::{Slot, UserId};
-use crate::keys::{UserKeys, parse_user, users_of_slot};
-use crate::records::{Record as _, UserRecord};
+use crate::keys::UserKeys;
+use crate::records::UserRecord;
 use crate::user_settings::UserSettings;
-use crate::view::{ReadView, intact, load};
+use crate::view::ReadView;
 
 /// The record of a user; the default if there is none.
 pub fn user(view: &(impl ReadView + ?Sized), user: &UserId) -> UserRecord {
-    load(view, &UserKeys::new(user).user()).unwrap_or_default()
+    UserKeys::new(user).user().get(view).unwrap_or_default()
 }
 
 /// Passes the user records of a slot to `visit`, by user id, after `after`, until it returns
@@ -21,14 +21,12 @@ pub fn each_user(
     after: Option<&UserId>,
     visit: &mut dyn FnMut(UserId, UserRecord) -> ControlFlow<()>,
 ) {
-    let range = users_of_slot(slot, after);
-    view.scan(&range.from, &range.to, false, &mut |key, value| {
-        let record = intact(key, UserRecord::decode_slice(value));
-        visit(intact(key, parse_user(key)), record)
-    });
+    let after = after.map(|user| (user.clone(), ()));
+    let users = UserKeys::in_slot(slot, UserKeys::user).after(after.as_ref());
+    users.scan(view, |entry| visit(entry.id().0, entry.record()));
 }
 
 /// The settings of a user; the default if there are none.
 pub fn user_settings(view: &impl ReadView, user: &UserId) -> UserSettings {
-    load(view, &UserKeys::new(user).settings()).unwrap_or_default()
+    UserKeys::new(user).settings().get(view).unwrap_or_default()
 }

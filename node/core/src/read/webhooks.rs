@@ -1,15 +1,14 @@
 //! Queries on webhook events that were not sent yet.
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 
 use super::{devices_have, inbox_page, messages_page, used_slots, user_settings};
 use crate::ids::{ConversationId, InboxSeq, Seq, SlotRange, TimestampMs, UserId};
-use crate::keys::{self, BlockKind, ConversationKeys, UserKeys};
+use crate::keys::{BlockKind, ConversationKeys, UserKeys};
 use crate::read::{Direction, MessagesPage, MessagesQuery};
-use crate::records::{ConversationRow, InboxEntry, Record as _, SeqBlock, WebhookRecord};
+use crate::records::{ConversationRow, InboxEntry, SeqBlock};
 use crate::user_settings::{NotificationLevel, UserSettings};
-use crate::view::{ReadView, intact, load};
+use crate::view::ReadView;
 use crate::webhooks::TimelineId;
 
 /// At most `limit` timelines of a slot range with unsent events, after `after`. Ordered by slot,
@@ -24,15 +23,21 @@ pub fn pending_webhook_timelines(
     let first = after.map_or(slots.first, TimelineId::slot);
     for slot in used_slots(view, slots, first) {
         let after = after.filter(|_| slot == first);
-        for range in keys::webhooks_of_slot(slot, after) {
-            view.scan(&range.from, &range.to, false, &mut |key, _| {
-                if found.len() >= limit {
-                    return ControlFlow::Break(());
-                }
-                found.push(intact(key, keys::parse_webhook(key)));
-                ControlFlow::Continue(())
-            });
+        let (after_conversation, after_user) = match after {
+            None => (None, None),
+            Some(TimelineId::Conversation(id)) => (Some((id.clone(), ())), None),
+            Some(TimelineId::Inbox(id)) => (None, Some((id.clone(), ()))),
+        };
+        if after_user.is_none() {
+            let markers = ConversationKeys::in_slot(slot, ConversationKeys::webhook);
+            let range = markers.after(after_conversation.as_ref());
+            let ids = range.ids(view, limit - found.len());
+            found.extend(ids.into_iter().map(|(id, ())| TimelineId::Conversation(id)));
         }
+        let markers = UserKeys::in_slot(slot, UserKeys::webhook);
+        let range = markers.after(after_user.as_ref());
+        let ids = range.ids(view, limit - found.len());
+        found.extend(ids.into_iter().map(|(id, ())| TimelineId::Inbox(id)));
         if found.len() >= limit {
             break;
         }
@@ -48,7 +53,7 @@ pub fn pending_webhook_entries(
     bytes_max: usize,
 ) -> Option<MessagesPage> {
     let key = ConversationKeys::new(conversation).webhook();
-    let record = load::<WebhookRecord>(view, &key)?;
+    let record = key.get(view)?;
     let query = MessagesQuery {
         from: Seq(record.sent_through).next(),
         to: Seq(0),
@@ -96,7 +101,7 @@ pub fn missed(
     entries_max: usize,
 ) -> Option<MissedMessagesPage> {
     let keys = UserKeys::new(user);
-    let record = load::<WebhookRecord>(view, &keys.webhook())?;
+    let record = keys.webhook().get(view)?;
     let after = devices_have(view, user).max(InboxSeq(record.sent_through));
     let page = inbox_page(view, user, after, entries_max);
     let mut missed = MissedMessagesPage {
@@ -114,14 +119,13 @@ pub fn missed(
         if !entry.countable || entry.sender_is_self {
             continue;
         }
-        let row = rows
-            .entry(entry.conversation.clone())
-            .or_insert_with(|| load(view, &keys.row(&entry.conversation)).unwrap_or_default());
         let (conversation, seq) = (entry.conversation, entry.seq);
+        let read_row = || keys.rows().get(view, &conversation).unwrap_or_default();
+        let row = rows.entry(conversation.clone()).or_insert_with(read_row);
         let is_among = |kind| {
-            let key = keys.block(kind, &conversation, SeqBlock::of(seq));
-            view.get(&key)
-                .is_some_and(|block| intact(&key, SeqBlock::decode(&block)).contains(seq))
+            let blocks = keys.blocks(kind, &conversation);
+            let block = blocks.get(view, SeqBlock::of(seq));
+            block.is_some_and(|block| block.contains(seq))
         };
         let is_unread = !row.left && seq > row.read_seq && !is_among(BlockKind::Discounted);
         if !is_unread {

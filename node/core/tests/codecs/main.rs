@@ -10,6 +10,7 @@ use carillon_core::annotations::Revision;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::*;
 use carillon_core::consent::Who;
+use carillon_core::keys::ParsePart as _;
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::offloading::{SegmentId, SegmentLocation};
 use carillon_core::records::*;
@@ -365,16 +366,13 @@ proptest! {
             let _ = JoinRecord::decode(&versioned);
             let _ = ShardClock::decode(&versioned);
         }
-        let _ = keys::parse_message(&bytes);
-        let _ = keys::parse_inbox(&bytes);
-        let _ = keys::parse_member(&bytes);
-        let _ = keys::parse_contact(&bytes);
-        let _ = keys::parse_revision(&bytes);
-        let _ = keys::parse_row(&bytes);
-        let _ = keys::parse_outbox(&bytes);
-        let _ = keys::parse_timer(&bytes);
-        let timer = [&[0, 0, keys::TIMER][..], &bytes].concat();
-        let _ = keys::parse_timer(&timer);
+        let _ = Seq::parse(&bytes);
+        let _ = <(ConversationId, ())>::parse(&bytes);
+        let _ = <(ConversationId, (Seq, u32))>::parse(&bytes);
+        let _ = <(UserId, UserId)>::parse(&bytes);
+        let timers = keys::SlotKeys(Slot(0)).timers();
+        let _ = timers.parse(&bytes);
+        let _ = timers.parse(&[&[0, 0, keys::TIMER][..], &bytes].concat());
     }
 
     /// A batch with one changed byte decodes to an error or to other commands.

@@ -1,7 +1,5 @@
 //! Offloading of old messages to the cold tier, and rehydration when a command changes them.
 
-use std::ops::ControlFlow;
-
 use bytes::Bytes;
 use carillon_core::command::{
     ChangeGroup, ChangeMessage, ImportMessage, Offload, Rehydrate, RunTimer, SendMessage,
@@ -346,13 +344,8 @@ fn offloaded_messages_are_rehydrated_before_trimming() {
     let system_message = left.last().copied().unwrap_or_default();
     assert!(left[0] > KEPT, "{left:?}");
     assert_eq!(left, (left[0]..=system_message).collect::<Vec<_>>());
-    let mut messages = 0;
-    let keys = keys::ConversationKeys::new(&conversation("team")).offloaded_from(Seq(0));
-    chat.view.scan(&keys.from, &keys.to, false, &mut |_, _| {
-        messages += 1;
-        ControlFlow::Continue(())
-    });
-    assert_eq!(messages, 0);
+    let offloaded = keys::ConversationKeys::new(&conversation("team")).offloaded();
+    assert_eq!(offloaded.all().count(&chat.view), 0);
 }
 
 #[test]

@@ -482,7 +482,8 @@ fn dead_letters_contain_current_messages() {
     ];
     for (at, id) in (1..).zip(ids) {
         let event = EventId::parse(id).expect("an event");
-        let key = keys::dead_letter(TimestampMs(at), &event);
+        let letters = keys::SlotKeys(event.slot()).dead_letters();
+        let key = letters.key((TimestampMs(at), event));
         view.put(&key, &DeadLetterRecord { status: 422 }.encoded());
     }
     let page = |after_id: &str, after_rejected_at_ms, limit| {
