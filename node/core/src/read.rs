@@ -13,10 +13,15 @@ mod contacts;
 mod conversation_rows;
 mod dead_letters;
 mod devices;
+mod erasure;
 mod feed;
+mod invitations;
+mod joining;
 mod large;
-pub(crate) mod offloaded;
+pub(crate) mod offloading;
 mod pages;
+mod readers;
+mod schedule;
 mod sent;
 mod slots;
 mod support;
@@ -27,12 +32,8 @@ mod webhooks;
 
 use std::ops::ControlFlow;
 
-pub use self::annotations::{
-    HiddenMessages, annotations, own_reactions, pins, reactions_page, receipt,
-};
-pub use self::consent::{
-    admission, blockers, invitations, invite_code, needs_consent, offer, record_owners,
-};
+pub use self::annotations::{annotations, own_reactions, pins, reactions_page};
+pub use self::consent::{admission, blockers, needs_consent};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
     RowCursor, RowFilter, RowsPage, RowsQuery, delivered_through, next_mention, page_of, row_ids,
@@ -40,21 +41,26 @@ pub use self::conversation_rows::{
 };
 pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
+pub use self::erasure::record_owners;
 pub use self::feed::{FeedPage, FeedQuery, feed};
+pub use self::invitations::{invitations, invite_code, offer};
+pub use self::joining::join_requests;
 pub use self::large::{
     LargeGroupSummaries, LargeGroupSummary, large_group_summary, large_rows, recipients,
 };
-pub use self::offloaded::{
+pub use self::offloading::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
     next_offloaded_range, offloaded_range_at, offloaded_to, tombstones, trimmed_through,
 };
 pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
 };
+pub use self::readers::{HiddenMessages, receipt};
+pub use self::schedule::scheduled;
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::slots::used_slots;
 pub use self::support::{SupportPage, support, support_page};
-pub use self::timers::{DueTimers, due_timers, join_requests, scheduled};
+pub use self::timers::{DueTimers, due_timers};
 pub use self::user_rows::UserRows;
 pub use self::users::{each_user, user, user_settings};
 pub use self::webhooks::{

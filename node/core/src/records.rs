@@ -6,14 +6,17 @@
 //! read all records.
 
 mod annotations;
+mod budget;
 mod consent;
 mod contacts;
 mod conversation;
 mod devices;
 mod inbox;
-mod offloaded;
+mod invitations;
+mod joining;
+mod offloading;
+mod schedule;
 mod support;
-mod timers;
 mod users;
 mod webhooks;
 
@@ -21,10 +24,8 @@ pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
-pub use self::consent::{
-    BlockedUsers, BlockerRecord, BudgetRecord, ContactedRecord, DepartureRecord, InvitationRecord,
-    Offer, RecentGroup, RecentInviter,
-};
+pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
+pub use self::consent::{BlockedUsers, BlockerRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
@@ -37,10 +38,12 @@ pub use self::inbox::{
     Draft, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
     Skips,
 };
-pub use self::offloaded::OffloadedRangeRecord;
+pub use self::invitations::{DepartureRecord, InvitationRecord, Offer, RecentInviter};
+pub use self::joining::JoinRecord;
+pub use self::offloading::OffloadedRangeRecord;
+pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
-pub use self::timers::{JoinRecord, ScheduledRecord};
-pub use self::users::{UploadBudgetRecord, UserRecord};
+pub use self::users::UserRecord;
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::user_settings::UserSettings;

@@ -12,8 +12,8 @@ use crate::error::CommandError;
 use crate::ids::Seq;
 use crate::keys::ConversationKeys;
 use crate::offloading::MessageRangeValue;
-use crate::read::offloaded::{message_range, processed_through};
 use crate::read::offloaded_range_at;
+use crate::read::offloading::{message_range, processed_through};
 use crate::records::{EditRecord, MessageRecord, OffloadedRangeRecord, Record as _};
 use crate::view::View;
 

@@ -15,7 +15,7 @@ use crate::annotations::Revision;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
 use crate::keys::{ConversationKeys, EntryClass};
-use crate::read::offloaded::processed_through;
+use crate::read::offloading::processed_through;
 use crate::records::{ConversationHead, Expires, MessageRecord, SeqBlock};
 use crate::system_message;
 use crate::view::View;

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::offloaded::conversations;
+use super::offloading::conversations;
 use super::{annotations, own_reactions};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};

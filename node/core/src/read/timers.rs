@@ -1,11 +1,10 @@
-//! Queries on due timers, scheduled messages and join requests.
+//! Queries on due timers.
 
 use std::ops::ControlFlow;
 
 use super::used_slots;
-use crate::ids::{ClientMessageId, ConversationId, SlotRange, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, SlotKeys, UserKeys};
-use crate::records::{JoinRecord, ScheduledRecord};
+use crate::ids::{SlotRange, TimestampMs};
+use crate::keys::SlotKeys;
 use crate::timers::Timer;
 use crate::view::ReadView;
 
@@ -46,52 +45,4 @@ pub fn due_timers(
         });
     }
     due
-}
-
-/// Reads a page of a user's scheduled messages by id, after `after`. The page has at most `limit`
-/// messages and `bytes_max` bytes, but at least one message. Also returns the cursor of the next
-/// page; none at the end.
-pub fn scheduled(
-    view: &impl ReadView,
-    user: &UserId,
-    after: Option<&ClientMessageId>,
-    limit: usize,
-    bytes_max: usize,
-) -> (
-    Vec<(ClientMessageId, ScheduledRecord)>,
-    Option<ClientMessageId>,
-) {
-    let range = UserKeys::new(user).scheduled().after(after);
-    let (mut page, mut next) = (Vec::<(ClientMessageId, ScheduledRecord)>::new(), None);
-    let mut bytes = 0;
-    range.scan(view, |entry| {
-        bytes += entry.value.len();
-        if (page.len() == limit || bytes > bytes_max)
-            && let Some((last, _)) = page.last()
-        {
-            next = Some(last.clone());
-            return ControlFlow::Break(());
-        }
-        page.push((entry.id(), entry.record()));
-        ControlFlow::Continue(())
-    });
-    (page, next)
-}
-
-/// Reads at most `limit` pending join requests of a group by user id, after `after`. Also returns
-/// the cursor of the next page; none at the end.
-pub fn join_requests(
-    view: &impl ReadView,
-    conversation: &ConversationId,
-    after: Option<&UserId>,
-    limit: usize,
-) -> (Vec<(UserId, JoinRecord)>, Option<UserId>) {
-    let requests = ConversationKeys::new(conversation).join_requests();
-    let (page, more) = requests.after(after).page(view, limit, |entry| {
-        let record = entry.record();
-        let is_pending = record.rejected_until.is_none();
-        is_pending.then(|| (entry.id(), record))
-    });
-    let next = page.last().filter(|_| more).map(|(user, _)| user.clone());
-    (page, next)
 }

@@ -56,14 +56,3 @@ impl UserRecord {
         self.tags = tags.unwrap_or_else(|| std::mem::take(&mut self.tags));
     }
 }
-
-/// The part of a user's budget of uploads that is spent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct UploadBudgetRecord {
-    /// When the period began.
-    pub since: TimestampMs,
-    /// The size of the uploads since then, in bytes.
-    pub spent_bytes: u64,
-    /// The id of the last of these uploads.
-    pub last_upload: u128,
-}

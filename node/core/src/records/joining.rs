@@ -1,0 +1,17 @@
+//! The record of a request to join a group.
+
+use carillon_codec::{Decode, Encode};
+
+use crate::contacts::RequestMessage;
+use crate::ids::TimestampMs;
+
+/// A user's request to join a group.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct JoinRecord {
+    /// When it was made.
+    pub at: TimestampMs,
+    /// The user's message.
+    pub request_message: RequestMessage,
+    /// The request was rejected, and the user may ask again at this time.
+    pub rejected_until: Option<TimestampMs>,
+}
