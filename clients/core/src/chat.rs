@@ -7,10 +7,10 @@ use carillon_proto::{json, v1};
 
 use crate::error::{Error, Result};
 use crate::list::{ConversationList, PresenceList};
-use crate::model::Status;
+use crate::model::{Status, Unsent};
 use crate::options::Options;
 use crate::timeline::Timeline;
-use crate::updates::StatusUpdates;
+use crate::updates::{StatusUpdates, Updates};
 use crate::worker::Worker;
 
 /// One user's chat on one device. Cheap to clone. It closes when the last clone and the last view
@@ -37,9 +37,15 @@ impl Chat {
         self.worker.user()
     }
 
-    /// Returns the device's id, which is generated once and stored.
+    /// Returns the device's id: that of the options, else one that is generated once and stored.
     pub fn device(&self) -> &str {
         self.worker.device()
+    }
+
+    /// Returns the endpoint of the present or the last stream, as the options have it. Empty before
+    /// the first one.
+    pub fn endpoint(&self) -> String {
+        self.worker.endpoint()
     }
 
     /// Returns the present status.
@@ -61,6 +67,17 @@ impl Chat {
     /// Opens the list of the archived conversations.
     pub async fn archived_conversations(&self) -> Result<ConversationList> {
         ConversationList::open(&self.worker, true).await
+    }
+
+    /// Returns the broadcasts to the user that have messages, sorted by id, and their changes. The
+    /// list has a broadcast only after the user has read it. They are not stored.
+    pub async fn broadcasts(&self) -> Result<Updates<v1::TimelineHead, ()>> {
+        self.worker.run(|engine| Ok(engine.broadcasts())).await
+    }
+
+    /// Counts what the outbox has in all conversations, for example before the app signs out.
+    pub async fn unsent(&self) -> Result<Unsent> {
+        self.worker.run(|engine| engine.unsent()).await
     }
 
     /// Opens a conversation at its newest messages. It has those of the store when the call

@@ -33,7 +33,7 @@ mod timeline;
 mod updates;
 mod worker;
 
-pub use carillon_client::ChatRequest;
+pub use carillon_client::{ChatRequest, Credentials};
 /// The JSON form of the contract's types.
 pub use carillon_proto::json;
 /// The types of the contract, `carillon.v1`.
@@ -44,7 +44,7 @@ pub use error::Error;
 pub use list::{ConversationList, PresenceList};
 pub use model::{
     ConversationRow, Delivery, ItemKind, ListState, NewFile, NewMessage, Reaction, Status,
-    TimelineItem, TimelineState, User,
+    TimelineItem, TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
 pub use timeline::Timeline;

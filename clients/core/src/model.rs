@@ -170,6 +170,18 @@ pub struct TimelineState {
     pub error: Option<Error>,
 }
 
+/// The numbers of entries in the outbox.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Unsent {
+    /// The messages that wait or are in flight.
+    pub messages: usize,
+    /// The messages that the cluster has rejected.
+    pub rejected: usize,
+    /// The edits, deletions, reactions, read positions and drafts. The last two count only if their
+    /// conversation has a row in the list, because they wait for it.
+    pub changes: usize,
+}
+
 /// A message to send. A text or a [`v1::Content`] converts into it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NewMessage {
@@ -233,6 +245,12 @@ impl Keyed for ConversationRow {
 impl Keyed for TimelineItem {
     fn key(&self) -> &str {
         &self.id
+    }
+}
+
+impl Keyed for v1::TimelineHead {
+    fn key(&self) -> &str {
+        &self.conversation_id
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use carillon_client::Credentials;
 use futures_util::future::BoxFuture;
 
 use crate::error::{Error, Result};
@@ -23,6 +24,13 @@ pub struct Options {
     pub token: Option<TokenSource>,
     /// The CAs of the cluster's certificate, in PEM. Default: those of the operating system.
     pub ca_pem: Option<String>,
+    /// Replaces `token` and `ca_pem`, for an app that also has a `carillon-client`. Default: none.
+    pub credentials: Option<Credentials>,
+    /// The device's id, for an app that does not keep its directory. Default: an id that is
+    /// generated once and stored.
+    pub device: Option<String>,
+    /// Whether the other members get no receipts for this chat's reads. Default: false.
+    pub private_reads: bool,
     /// The platform in the user's list of devices, such as `android`. Default: `rust`.
     pub platform: String,
     /// The application and its version in that list, such as `acme-chat/2.1`. Default: empty.
@@ -44,6 +52,9 @@ impl Options {
             directory: directory.into(),
             token: None,
             ca_pem: None,
+            credentials: None,
+            device: None,
+            private_reads: false,
             platform: "rust".to_owned(),
             app: String::new(),
             limits: Limits::default(),

@@ -27,6 +27,13 @@ impl<T: Keyed, S: Default + PartialEq> Publisher<T, S> {
         (Self(sender), reader)
     }
 
+    pub(crate) fn updates(&self) -> Updates<T, S>
+    where
+        S: Clone,
+    {
+        Updates::new(self.0.subscribe())
+    }
+
     pub(crate) fn current(&self) -> Arc<Snapshot<T, S>> {
         self.0.borrow().clone()
     }

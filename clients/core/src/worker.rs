@@ -89,6 +89,10 @@ impl Worker {
         &self.0.device
     }
 
+    pub(crate) fn endpoint(&self) -> String {
+        self.0.cluster.endpoint.lock().clone()
+    }
+
     pub(crate) fn status(&self) -> &watch::Receiver<Status> {
         &self.0.status
     }
@@ -252,7 +256,9 @@ impl Thread {
         let (engine, status) = Engine::open(&options, rand::random())?;
         let cache_bytes_max = options.limits.file_cache_bytes_max;
         let files = Files::open(&options.directory, cache_bytes_max, &engine.outbox_files())?;
-        let (user, device) = (options.user.clone(), engine.device().to_owned());
+        let user = options.user.clone();
+        let device = options.device.as_deref().unwrap_or(engine.device());
+        let device = device.to_owned();
         let entered = runtime.enter();
         let cluster = Arc::new(Cluster::new(options, device.clone())?);
         drop(entered);

@@ -55,6 +55,31 @@ async fn outbox_draft_and_device_survive_reopening() {
 }
 
 #[tokio::test]
+async fn options_replace_the_generated_device() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut options = options("alice", directory.path());
+    options.device = Some("desk".to_owned());
+    assert_eq!(Chat::open(options).await.expect("opened").device(), "desk");
+}
+
+#[tokio::test]
+async fn unsent_counts_all_conversations_but_no_draft_without_a_row() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let chat = open(directory.path()).await;
+    for conversation in ["@bob", "team"] {
+        let timeline = chat.timeline(conversation).await.expect("opened");
+        timeline.send("hello").await.expect("queued");
+        timeline.react(1, "👍").await.expect("queued");
+        timeline.set_draft("and").await.expect("queued");
+    }
+    let unsent = chat.unsent().await.expect("counted");
+    assert_eq!(
+        (unsent.messages, unsent.changes, unsent.rejected),
+        (2, 2, 0)
+    );
+}
+
+#[tokio::test]
 async fn suspended_chat_releases_its_directory_and_sees_later_writes() {
     let directory = tempfile::tempdir().expect("a directory");
     let first = open(directory.path()).await;

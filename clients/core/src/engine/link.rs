@@ -127,6 +127,7 @@ impl Engine {
     /// Resets what the list and the timelines know beyond the store.
     pub(super) fn forget_positions(&mut self) {
         self.list_sync = Default::default();
+        self.broadcasts.publish(Vec::new(), ());
         self.conversations
             .values_mut()
             .for_each(|open| open.start_over());
@@ -204,10 +205,12 @@ impl Engine {
             }
             Event::InboxExpired { through, .. } => self.skip_inbox(through),
             Event::TimelineHead(head) => {
+                self.apply_head_to_broadcasts(&head.conversation_id, head.last_seq);
                 self.apply_head_to_row(&head.conversation_id, head.last_seq)?;
                 self.entry_exists(&head.conversation_id, head.last_seq);
             }
             Event::TimelineMessage(message) => {
+                self.apply_head_to_broadcasts(&message.conversation_id, message.seq);
                 self.apply_timeline_message_to_row(&message)?;
                 // A large group costs no space until the user opens it.
                 let id = &message.conversation_id;

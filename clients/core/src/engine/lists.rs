@@ -3,11 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use carillon_proto::v1;
+
 use super::render::{self, Expiry};
 use super::{Engine, PAGE_SIZE, ViewId};
 use crate::error::{Error, Result};
 use crate::model::{ConversationRow, ListState};
-use crate::updates::{Publisher, Reader};
+use crate::updates::{Publisher, Reader, Updates};
 
 pub(super) struct ListView {
     publisher: Publisher<ConversationRow, ListState>,
@@ -59,6 +61,27 @@ impl Engine {
         list.size += PAGE_SIZE;
         list.is_dirty = true;
         Ok(())
+    }
+
+    pub(crate) fn broadcasts(&self) -> Updates<v1::TimelineHead, ()> {
+        self.broadcasts.updates()
+    }
+
+    /// Records the last entry of a conversation, if it is a broadcast.
+    pub(super) fn apply_head_to_broadcasts(&self, id: &str, last_seq: u64) {
+        if !id.starts_with("broadcast:") {
+            return;
+        }
+        let head = Arc::new(v1::TimelineHead {
+            conversation_id: id.to_owned(),
+            last_seq,
+        });
+        let mut heads = self.broadcasts.current().values.clone();
+        match heads.binary_search_by_key(&id, |head| &head.conversation_id) {
+            Ok(index) => heads[index] = head,
+            Err(index) => heads.insert(index, head),
+        }
+        self.broadcasts.publish(heads, ());
     }
 
     pub(super) fn expire_rows(&mut self) {

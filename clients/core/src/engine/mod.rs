@@ -25,6 +25,7 @@ mod window;
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 
+use carillon_proto::v1;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
@@ -46,6 +47,7 @@ use crate::files;
 use crate::model::Status;
 use crate::options::{Limits, Options};
 use crate::store::{Account, Store};
+use crate::updates::Publisher;
 
 /// Rows or items by which a window grows.
 const PAGE_SIZE: usize = 50;
@@ -89,6 +91,7 @@ pub(crate) struct Engine {
     status_sender: Option<watch::Sender<Status>>,
     list_sync: ListSync,
     lists: HashMap<ViewId, ListView>,
+    broadcasts: Publisher<v1::TimelineHead, ()>,
     conversations: BTreeMap<String, OpenConversation>,
     /// A copy of the store's outbox, by position.
     outbox: BTreeMap<u64, Pending>,
@@ -123,6 +126,7 @@ impl Engine {
             status_sender: Some(status_sender),
             list_sync: ListSync::default(),
             lists: HashMap::new(),
+            broadcasts: Publisher::new().0,
             conversations: BTreeMap::new(),
             outbox: BTreeMap::new(),
             people: People::default(),

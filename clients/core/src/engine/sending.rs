@@ -17,7 +17,8 @@ use super::outbox::upload_of;
 use super::time::Retry;
 use super::{Engine, Purpose, change};
 use crate::error::{Error, Result};
-use crate::store::{Action, Outgoing, Span, Stored};
+use crate::model::Unsent;
+use crate::store::{Action, OutboxEntry, Outgoing, Span, Stored};
 
 /// Attempts in flight, in all conversations together.
 const ATTEMPTS_MAX: usize = 16;
@@ -61,14 +62,10 @@ impl Engine {
             if in_flight.len() + due.len() >= ATTEMPTS_MAX {
                 break;
             }
-            let id = ConversationId::from(&pending.entry.conversation);
             let is_rejected = pending
                 .outgoing()
                 .is_some_and(|outgoing| outgoing.rejection.is_some());
-            // The cluster keeps a state only for a conversation in the user's list.
-            let waits_for_row = change::is_state(&pending.entry.action)
-                && !id.is_broadcast()
-                && self.store.row(id.as_str())?.is_none();
+            let waits_for_row = self.waits_for_row(&pending.entry)?;
             if is_rejected || waits_for_row || !busy.insert(queue_of(position)) {
                 continue;
             }
@@ -80,6 +77,26 @@ impl Engine {
         }
         due.into_iter()
             .try_for_each(|position| self.attempt(position))
+    }
+
+    /// The cluster keeps a state only for a conversation in the user's list.
+    fn waits_for_row(&self, entry: &OutboxEntry) -> Result<bool> {
+        Ok(change::is_state(&entry.action)
+            && !ConversationId::from(&entry.conversation).is_broadcast()
+            && self.store.row(&entry.conversation)?.is_none())
+    }
+
+    pub(crate) fn unsent(&self) -> Result<Unsent> {
+        let mut unsent = Unsent::default();
+        for pending in self.outbox.values() {
+            match pending.outgoing() {
+                Some(outgoing) if outgoing.rejection.is_some() => unsent.rejected += 1,
+                Some(_) => unsent.messages += 1,
+                None if self.waits_for_row(&pending.entry)? => {}
+                None => unsent.changes += 1,
+            }
+        }
+        Ok(unsent)
     }
 
     fn attempt(&mut self, position: u64) -> Result<()> {

@@ -16,7 +16,9 @@ const TOKEN_TIMEOUT: Duration = Duration::from_secs(30);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Cluster {
-    options: Options,
+    pub(super) options: Options,
+    /// The endpoint of the last stream.
+    pub(crate) endpoint: Mutex<String>,
     device: String,
     token: Arc<Mutex<String>>,
     needs_token: AtomicBool,
@@ -32,6 +34,7 @@ impl Cluster {
         let cluster = Self {
             needs_token: AtomicBool::new(options.token.is_some()),
             options,
+            endpoint: Mutex::default(),
             device,
             token: Arc::default(),
             renewal: tokio::sync::Mutex::default(),
@@ -63,7 +66,7 @@ impl Cluster {
             .platform(&options.platform)
             .app(&options.app)
             .send_timeout(SEND_TIMEOUT)
-            .credentials(credentials)
+            .credentials(options.credentials.clone().unwrap_or(credentials))
     }
 
     fn api(&self) -> Result<Api> {

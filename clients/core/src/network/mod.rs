@@ -145,6 +145,9 @@ impl Context {
             {
                 return Err(error.into());
             }
+            if let Event::Connected { endpoint, .. } = &event {
+                self.cluster.endpoint.lock().clone_from(endpoint);
+            }
             let is_last = matches!(event, Event::HistoryChanged { .. });
             let permit = permits.clone().acquire_owned().await.ok();
             (self.deliver)(Input::Event(session, Box::new(event)), permit);
@@ -227,7 +230,7 @@ impl Context {
                     .call(v1::MarkReadRequest {
                         conversation_id,
                         read_seq: seq,
-                        private: false,
+                        private: cluster.options.private_reads,
                     })
                     .await?;
                 return Ok(Response::Stored);
