@@ -50,11 +50,11 @@ LAYERS = {
     ),
     "clients and commands": (
         ["formats and contract"],
-        [["node/client", "node/load"], ["node/cli"], ["node/bench", "node/import-export"]],
+        [["node/client", "node/load"], ["clients/core"], ["node/cli"], ["node/bench", "node/import-export"]],
     ),
     "SDKs for apps": (
         ["clients and commands"],
-        [["clients/core"], ["clients/ffi"]],
+        [["clients/ffi"]],
     ),
     "Kubernetes": (
         ["clients and commands"],

@@ -8,7 +8,7 @@ mod message;
 use carillon_client::ConversationId;
 use carillon_client::proto as v1;
 
-pub use message::{content, content_text, is_hidden, is_pinned, is_shown, preview_text, words};
+pub use message::{content, content_text, is_pinned, preview_text, words};
 
 /// Replaces all control characters that a terminal would interpret.
 pub fn printable(text: &str) -> String {

@@ -52,20 +52,9 @@ fn deleted(deletion: &v1::Deletion) -> String {
     }
 }
 
-/// Whether the reader has hidden the message.
-pub fn is_hidden(message: &v1::Message) -> bool {
-    let deletion = message.deletion();
-    deletion.is_some_and(|deletion| deletion.reason() == Reason::Hidden)
-}
-
 /// Whether the message is pinned.
 pub fn is_pinned(message: &v1::Message) -> bool {
     message.annotations.as_ref().is_some_and(|all| all.pinned)
-}
-
-/// Whether a chat shows the entry: it is listed, not hidden, and has a known body.
-pub fn is_shown(message: &v1::Message) -> bool {
-    !message.unlisted && message.body.is_some() && !is_hidden(message)
 }
 
 /// Formats a content, and names the message that it replies to.

@@ -100,6 +100,14 @@ pub fn settings_and_private_reads_apply(place: &Place) {
     assert_eq!(read["read_seq"], 1);
     let receipts = ask(place, "receipts --as sue --with sam");
     assert!(receipts["read_count"].is_null(), "{receipts:#}");
+
+    deliver(place, "sue", "sam", "again");
+    let chat = ["chat", "--as", "sam", "--with", "sue", "--private-reads"];
+    CarillonProcess::start(&mut place.carillon(&chat)).finish();
+    let list = ask(place, "conversation list --as sam");
+    assert_eq!(list["conversations"][0]["state"]["read_seq"], 2, "{list:#}");
+    let receipts = ask(place, "receipts --as sue --with sam");
+    assert!(receipts["read_count"].is_null(), "{receipts:#}");
 }
 
 pub fn chat_shows_changes_live_and_after_returning(place: &Place) {

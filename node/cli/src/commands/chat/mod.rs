@@ -1,32 +1,41 @@
 //! `carillon chat`: a chat in the terminal.
 //!
-//! `screen` uses the full terminal. `plain` reads and writes lines, for scripts and tests. Both
-//! have the same commands.
+//! `carillon-sdk` has the conversations and the messages. This module has only keys, commands and
+//! drawing: `screen` uses the full terminal, and `plain` reads and writes lines, for scripts and
+//! tests. Both show the same views, and have the same commands.
 
+mod commands;
 mod plain;
-mod read_marker;
-mod revisions;
 mod screen;
-mod session_end;
 mod slash;
-mod watching;
+mod snapshot;
+mod views;
 
 use std::io::IsTerminal;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use anyhow::Context;
-use carillon_client::{Api, Client, ClientError, ConversationId, MemoryCursor};
+use carillon_client::ConversationId;
+use carillon_sdk::{Chat, Options, proto as v1};
 use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::api;
 use crate::failure::advised;
-use read_marker::ReadMarker;
+use crate::output;
+use commands::wait_for_outbox;
+use views::Views;
 
 /// Maximum length of a device ID in the protocol, in characters.
 const DEVICE_CHARS_MAX: usize = 64;
-/// How long an unacknowledged message is retried.
-const SEND_LIMIT: Duration = Duration::from_secs(60);
+/// Maximum number of messages of a timeline: those of the longest `/history`, and two pages.
+const WINDOW_ITEMS_MAX: u32 = slash::HISTORY_MAX + 100;
+/// Maximum time to wait for the outbox when the chat ends.
+const LEAVE_LIMIT: Duration = Duration::from_secs(10);
+/// Time after which the chat says that it waits for the outbox.
+const LEAVE_NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct ChatArguments {
@@ -65,44 +74,82 @@ pub async fn run(
     }
     let user = &arguments.actor.user;
     let could_not = || format!("cannot connect as {user}");
-    // Older entries are shown as history, not as new messages.
-    let head = inbox_head(&api(cluster, user)?)
-        .await
-        .with_context(could_not)?;
-    let client = Client::builder(&cluster.endpoints)
-        .credentials(cluster.credentials()?)
-        .user(user)
-        .device(arguments.device.unwrap_or_else(device_id))
-        .platform("terminal")
-        .app(concat!("carillon/", env!("CARGO_PKG_VERSION")))
-        .cursor_store(MemoryCursor::starting_at(head))
-        .send_timeout(SEND_LIMIT)
-        .connect()
-        .await
-        .with_context(could_not)?;
-    let start = match (&arguments.with, arguments.conversation) {
-        (Some(peer), _) => Some(ConversationId::direct(user, peer)),
-        (None, Some(id)) => Some(ConversationId::named(user, &id)),
-        (None, None) => None,
+    // The SDK would retry for ever. This call explains a wrong endpoint or credential.
+    let api = api(cluster, user)?;
+    let probe = api.call(v1::ListConversationsRequest {
+        page_size: 1,
+        ..Default::default()
+    });
+    probe.await.with_context(could_not)?;
+
+    // The store is temporary, so that a user can have several chats, and leaves no messages on disk.
+    let directory = tempfile::Builder::new()
+        .prefix("carillon-chat-")
+        .permissions(std::fs::Permissions::from_mode(0o700))
+        .tempdir()
+        .context("cannot create a temporary directory; set TMPDIR to a writable one")?;
+    let mut options = Options::new(&cluster.endpoints, user, directory.path());
+    options.credentials = Some(cluster.credentials()?);
+    options.device = Some(arguments.device.unwrap_or_else(device_id));
+    options.private_reads = arguments.private_reads;
+    options.platform = "terminal".to_owned();
+    options.app = concat!("carillon/", env!("CARGO_PKG_VERSION")).to_owned();
+    options.limits.window_items_max = WINDOW_ITEMS_MAX;
+    let chat = Chat::open(options).await.with_context(could_not)?;
+
+    let start = match arguments.with {
+        Some(peer) => Some(ConversationId::direct(user, &peer).into()),
+        None => arguments.conversation,
     };
-    let reads = ReadMarker::new(client.clone(), arguments.private_reads);
-    let outcome = if fills_terminal() {
-        screen::run(&client, reads, start).await
-    } else {
-        plain::run(client.clone(), reads, start).await
+    let chatting = async {
+        let views = Views::open(chat.clone(), api).await;
+        let mut views = views.with_context(could_not)?;
+        if fills_terminal() {
+            screen::run(&mut views, start).await
+        } else {
+            plain::run(&mut views, start).await
+        }
     };
-    client.close().await;
-    outcome
+    let outcome = until_signal(chatting).await;
+    let waited = until_signal(leave(&chat)).await;
+    let unsent = chat.unsent().await.unwrap_or_default();
+    chat.close().await;
+    outcome.and(waited)?;
+    match unsent.messages + unsent.rejected {
+        0 => Ok(()),
+        1 => Ok(output::line("1 message may not be stored")?),
+        count => Ok(output::line(&format!(
+            "{count} messages may not be stored"
+        ))?),
+    }
+}
+
+/// Runs a task until it ends, or until the process is told to end.
+async fn until_signal(task: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hang_up = signal(SignalKind::hangup())?;
+    tokio::select! {
+        outcome = task => outcome,
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+        _ = hang_up.recv() => Ok(()),
+    }
+}
+
+/// Waits for the outbox, which is deleted with the store.
+async fn leave(chat: &Chat) -> anyhow::Result<()> {
+    if !wait_for_outbox(chat, LEAVE_NOTICE_DELAY).await {
+        output::note("waiting until everything is stored; Ctrl-C leaves now")?;
+        wait_for_outbox(chat, LEAVE_LIMIT).await;
+    }
+    Ok(())
 }
 
 /// Returns false for scripts, and if log lines would disturb the screen.
 fn fills_terminal() -> bool {
     let has_log = std::env::var_os("CARILLON_LOG").is_some() && std::io::stderr().is_terminal();
     std::io::stdin().is_terminal() && std::io::stdout().is_terminal() && !has_log
-}
-
-async fn inbox_head(api: &Api) -> Result<u64, ClientError> {
-    Ok(api.sync(0, 1, Duration::ZERO).await?.inbox_head)
 }
 
 /// Returns a device ID that depends on the machine and the terminal. Two windows of one user are

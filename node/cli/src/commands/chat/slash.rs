@@ -12,10 +12,21 @@ pub enum Line {
     History(u32),
     /// Open a conversation by its number in the list, its ID or its title.
     Switch(String),
-    /// Search messages.
-    Search(String),
     /// Open the direct conversation with this user.
     With(String),
+    Call(Call),
+    Read,
+    Help,
+    Quit,
+    /// An invalid command, with the reason.
+    Wrong(String),
+}
+
+/// A command that calls the cluster, and is the same in both modes.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Call {
+    /// Search messages.
+    Search(String),
     /// Create a group.
     New {
         name: String,
@@ -29,11 +40,6 @@ pub enum Line {
     Delete,
     /// React to the last message, from any user.
     React(String),
-    Read,
-    Help,
-    Quit,
-    /// An invalid command, with the reason.
-    Wrong(String),
 }
 
 /// The commands with their descriptions, for `/help`.
@@ -61,7 +67,7 @@ pub const COMMANDS: [(&str, &str); 15] = [
 /// Default number of messages for `/history`.
 const HISTORY_DEFAULT: u32 = 20;
 /// Maximum number of messages for `/history`.
-const HISTORY_MAX: u32 = 500;
+pub const HISTORY_MAX: u32 = 500;
 
 /// Parses a line.
 pub fn parse(line: &str) -> Line {
@@ -88,18 +94,18 @@ pub fn parse(line: &str) -> Line {
             _ => Line::Wrong(format!("/history takes a number from 1 to {HISTORY_MAX}")),
         },
         ("switch", [_, ..]) => Line::Switch(rest.join(" ")),
-        ("search", [_, ..]) => Line::Search(rest.join(" ")),
+        ("search", [_, ..]) => Line::Call(Call::Search(rest.join(" "))),
         ("with", [user]) => Line::With(user.clone()),
-        ("new", [name, members @ ..]) => Line::New {
+        ("new", [name, members @ ..]) => Line::Call(Call::New {
             name: name.clone(),
             members: members.to_vec(),
-        },
-        ("add", [_, ..]) => Line::Add(rest),
-        ("members", []) => Line::Members,
+        }),
+        ("add", [_, ..]) => Line::Call(Call::Add(rest)),
+        ("members", []) => Line::Call(Call::Members),
         // Keep spaces and line breaks in the text.
-        ("edit", [_, ..]) => Line::Edit(command[typed.len()..].trim().to_owned()),
-        ("delete", []) => Line::Delete,
-        ("react", [reaction]) => Line::React(reaction.clone()),
+        ("edit", [_, ..]) => Line::Call(Call::Edit(command[typed.len()..].trim().to_owned())),
+        ("delete", []) => Line::Call(Call::Delete),
+        ("react", [reaction]) => Line::Call(Call::React(reaction.clone())),
         ("read", []) => Line::Read,
         ("help", []) => Line::Help,
         ("quit", []) => Line::Quit,
@@ -156,20 +162,26 @@ mod tests {
             ("/switch My Team", Line::Switch("My Team".into())),
             (
                 "/search from:bob lunch",
-                Line::Search("from:bob lunch".into()),
+                Line::Call(Call::Search("from:bob lunch".into())),
             ),
             ("/with bob", Line::With("bob".into())),
             (
                 "/new team bob carol",
-                Line::New {
+                Line::Call(Call::New {
                     name: "team".into(),
                     members: words(&["bob", "carol"]),
-                },
+                }),
             ),
-            ("/add bob carol", Line::Add(words(&["bob", "carol"]))),
-            ("/edit so  then\nend", Line::Edit("so  then\nend".into())),
-            ("/delete", Line::Delete),
-            ("/react 👍", Line::React("👍".into())),
+            (
+                "/add bob carol",
+                Line::Call(Call::Add(words(&["bob", "carol"]))),
+            ),
+            (
+                "/edit so  then\nend",
+                Line::Call(Call::Edit("so  then\nend".into())),
+            ),
+            ("/delete", Line::Call(Call::Delete)),
+            ("/react 👍", Line::Call(Call::React("👍".into()))),
             ("/q", Line::Quit),
         ];
         for (typed, meant) in rows {

@@ -1,417 +1,251 @@
-//! The line-based chat, for scripts and tests.
-//!
-//! One loop handles lines from the stdin thread, events from the session, and the results of sends
-//! in flight.
+//! The line-based chat, for scripts and tests. It prints what changes in the views.
 
-mod changes;
-mod commands;
 mod lines;
-mod rooms;
+mod transcript;
 mod view;
 
-use std::collections::HashMap;
-use std::collections::HashSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use carillon_client::proto as v1;
-use carillon_client::{
-    Client, ClientError, ClientMessageId, ConversationId, Event, PendingSend, SentMessage, text,
-};
-use futures_util::stream::{FuturesUnordered, StreamExt};
-use futures_util::{FutureExt, future::BoxFuture};
-use tokio::time::{Instant, sleep_until};
+use anyhow::{Context, bail};
+use carillon_client::ConversationId;
+use carillon_sdk::Delivery;
+use tokio::time::{sleep, timeout};
 
-use crate::commands::chat::read_marker::ReadMarker;
-use crate::commands::chat::session_end;
+use crate::commands::chat::commands::{Details, Outcome, STORE_LIMIT, wait_for_outbox};
 use crate::commands::chat::slash::{self, Line};
+use crate::commands::chat::snapshot::Connection;
+use crate::commands::chat::views::{ConversationViews, Views};
+use crate::commands::conversation::conversation_table;
+use crate::failure::is_closed_pipe;
 use crate::format;
 use crate::output::{self, Paint};
-use lines::{Input, Lines};
-use rooms::{Arrival, Rooms};
+use transcript::Transcript;
 use view::View;
 
-/// Number of conversations that `/list` shows.
-const LIST_CONVERSATIONS: u32 = 50;
-/// Time after which an unacknowledged message is reported.
-const SLOW_SEND: Duration = Duration::from_secs(2);
-/// Minimum time between two notices about the same other conversation.
-const ELSEWHERE_INTERVAL: Duration = Duration::from_secs(5);
-/// Minimum time between two typing notices.
-const TYPING_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum time to wait for outgoing messages when the chat ends.
-const LEAVE_LIMIT: Duration = Duration::from_secs(10);
+/// Number of unsent messages at which the chat stops reading its input.
+const UNSENT_MAX: usize = 20;
+/// Interval of the check for slow messages.
+const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum time to wait for messages from the cluster.
+const LOAD_LIMIT: Duration = Duration::from_secs(15);
 
-/// A message in flight, with its client message ID.
-type SendFuture = BoxFuture<'static, (ClientMessageId, Result<SentMessage, ClientError>)>;
-
-/// The line-based chat: reads commands from stdin and writes events to stdout.
-struct PlainChat {
-    client: Client,
-    view: View,
-    rooms: Rooms,
-    sends: FuturesUnordered<SendFuture>,
-    /// Messages that were typed here, until their copies arrive through the inbox.
-    said_here: HashSet<String>,
-    /// Messages in flight: the time of sending, and whether a delay was reported.
-    waiting: HashMap<ClientMessageId, (Instant, bool)>,
-    told_elsewhere: HashMap<String, Instant>,
-    told_typing: Option<Instant>,
-    /// The last read receipt that was reported in the open conversation.
-    told_read_seq: u64,
-    reads: ReadMarker,
-    connected: bool,
-    /// False until the first synchronization is complete. Until then, new messages are not reported
-    /// one by one.
-    live: bool,
-}
-
-enum NextStep {
-    Continue,
-    Leave,
+/// The line-based chat: reads commands from stdin and writes changes to stdout.
+struct PlainChat<'a> {
+    views: &'a mut Views,
+    transcript: Transcript,
+    paint: Paint,
+    /// The IDs in the order of the last printed list, for `/switch N`.
+    listed: Vec<String>,
 }
 
 /// Runs the chat until the input or the session ends.
-pub async fn run(
-    client: Client,
-    reads: ReadMarker,
-    start: Option<ConversationId>,
-) -> anyhow::Result<()> {
-    PlainChat::new(client, reads).run(start).await
+pub async fn run(views: &mut Views, start: Option<String>) -> anyhow::Result<()> {
+    let paint = Paint::for_stdout();
+    let view = View::new(views.chat.user(), paint);
+    let mut chat = PlainChat {
+        transcript: Transcript::new(view, views.snapshot().await),
+        views,
+        paint,
+        listed: Vec::new(),
+    };
+    chat.begin(start).await?;
+    chat.follow().await
 }
 
 fn show(text: &str) -> anyhow::Result<()> {
     Ok(output::line(text)?)
 }
 
-impl PlainChat {
-    fn new(client: Client, reads: ReadMarker) -> Self {
-        Self {
-            reads,
-            view: View::new(client.user(), Paint::for_stdout()),
-            rooms: Rooms::new(client.user()),
-            client,
-            sends: FuturesUnordered::new(),
-            said_here: HashSet::new(),
-            waiting: HashMap::new(),
-            told_elsewhere: HashMap::new(),
-            told_typing: None,
-            told_read_seq: 0,
-            connected: false,
-            live: false,
+impl PlainChat<'_> {
+    async fn begin(&mut self, start: Option<String>) -> anyhow::Result<()> {
+        if let Some(id) = start {
+            self.open(&id).await?;
+        } else if self.transcript.snapshot.conversations.is_empty() {
+            show("You have no conversations yet. Start one with /with USER, or see /help.")?;
+        } else {
+            self.list()?;
+            show(&self.paint.dim("open one with /switch N, or see /help"))?;
         }
+        let endpoint = self.views.chat.endpoint();
+        show(&self.paint.dim(&format!("connected to {endpoint}")))
     }
 
-    async fn run(mut self, start: Option<ConversationId>) -> anyhow::Result<()> {
-        let mut lines = Lines::open()?;
-        let mut events = self
-            .client
-            .events()
-            .context("the events were already taken")?;
-        self.begin(start).await?;
-        lines.ready().await;
+    async fn follow(&mut self) -> anyhow::Result<()> {
+        let mut lines = lines::read()?;
         loop {
-            let slow = self.next_slow();
-            // Cancel-safe: all arms are queues and a timer.
-            let step = tokio::select! {
-                typed = lines.next() => {
-                    let step = self.typed(typed).await?;
-                    if matches!(step, NextStep::Continue) {
-                        lines.ready().await;
-                    }
-                    step
-                }
-                event = events.next() => match event {
-                    Some(Event::Disconnected { error, reconnecting: false }) => {
-                        let reason = session_end::reason(&self.client, &error).await;
-                        let text = format::printable(&format!("✗ session ended: {reason}"));
-                        show(&self.view.bad(&text))?;
-                        NextStep::Continue
-                    }
-                    Some(Event::MessagesUpdated(updated)) => {
-                        self.updated(updated).await?;
-                        NextStep::Continue
-                    }
-                    Some(event) => self.event(event)?,
-                    None => NextStep::Leave,
-                },
-                Some((id, outcome)) = self.sends.next() => {
-                    self.answered(&id, outcome)?;
-                    NextStep::Continue
-                }
-                () = sleep_until(slow.unwrap_or_else(Instant::now)), if slow.is_some() => {
-                    self.mention_slow()?;
-                    NextStep::Continue
-                }
+            self.print_changes().await?;
+            if let Connection::Ended { .. } = self.transcript.snapshot.connection {
+                return Ok(());
+            }
+            let unsent_count = self.transcript.unsent_count();
+            let line = tokio::select! {
+                line = lines.recv(), if unsent_count < UNSENT_MAX => line,
+                () = self.views.changed() => continue,
+                () = sleep(SLOW_CHECK_INTERVAL), if unsent_count > 0 => continue,
             };
-            if matches!(step, NextStep::Leave) {
-                return self.leave().await;
+            let line = match line {
+                Some(Ok(line)) => slash::parse(&line),
+                Some(Err(reason)) => Line::Wrong(reason),
+                None => Line::Quit,
+            };
+            if !matches!(line, Line::Say(_) | Line::Blank) {
+                // The command may close the timeline, which reports what the cluster rejects.
+                wait_for_outbox(&self.views.chat, STORE_LIMIT).await;
+                self.print_changes().await?;
+            }
+            if line == Line::Quit {
+                return Ok(());
+            }
+            match self.run_line(line).await {
+                Ok(()) => {}
+                Err(error) if is_closed_pipe(&error) => return Err(error),
+                Err(error) => show(&self.paint.bad(&format::printable(&format!("{error:#}"))))?,
             }
         }
     }
 
-    async fn begin(&mut self, start: Option<ConversationId>) -> anyhow::Result<()> {
-        let list = self
-            .client
-            .list_conversations(LIST_CONVERSATIONS, "")
-            .await
-            .context("cannot list your conversations")?;
-        self.rooms.listed(&list.conversations);
-        match start {
-            Some(id) => self.enter(id.as_str()).await,
-            None if list.conversations.is_empty() => {
-                show("You have no conversations yet. Start one with /with USER, or see /help.")
-            }
-            None => {
-                self.show_list(&list.conversations)?;
-                show(&self.view.notice("open one with /switch N, or see /help"))
+    /// Prints what is new, and marks it as read.
+    async fn print_changes(&mut self) -> anyhow::Result<()> {
+        let snapshot = self.views.snapshot().await;
+        for line in self.transcript.update(snapshot, Instant::now()) {
+            show(&line)?;
+        }
+        let snapshot = &self.transcript.snapshot;
+        let (Some(timeline), Some(open)) = (self.views.timeline(), &snapshot.open) else {
+            return Ok(());
+        };
+        for item in &open.items {
+            if let Delivery::Rejected { .. } = item.delivery {
+                timeline.discard(&item.id).await?;
             }
         }
-    }
-
-    async fn typed(&mut self, typed: Input) -> anyhow::Result<NextStep> {
-        let line = match typed {
-            Input::Line(line) => line,
-            Input::End => return Ok(NextStep::Leave),
-            Input::Failed(why) => {
-                show(&self.view.bad(&why))?;
-                return Ok(NextStep::Continue);
-            }
-        };
-        let outcome = match slash::parse(&line) {
-            Line::Blank => Ok(()),
-            Line::Quit => return Ok(NextStep::Leave),
-            Line::Say(said) => self.say(said).await,
-            other => self.command(other).await,
-        };
-        if let Err(error) = outcome {
-            if crate::failure::is_closed_pipe(&error) {
-                return Err(error);
-            }
-            let text = format!("{error:#}");
-            show(&self.view.bad(&format::printable(&text)))?;
-        }
-        Ok(NextStep::Continue)
-    }
-
-    async fn say(&mut self, said: String) -> anyhow::Result<()> {
-        let here = self.here()?;
-        let id = ClientMessageId::random();
-        let sending: PendingSend = self
-            .client
-            .start_send(&here, id.clone(), text(said.clone()))
-            .await
-            .context("not sent")?;
-        let echo = v1::Message {
-            conversation_id: here,
-            sender_id: self.client.user().to_owned(),
-            sent_at_ms: format::now_ms(),
-            body: Some(v1::message::Body::Content(text(said))),
-            ..Default::default()
-        };
-        show(&self.view.message(&echo))?;
-        self.said_here.insert(id.as_str().to_owned());
-        self.waiting.insert(id.clone(), (Instant::now(), false));
-        self.sends
-            .push(sending.map(move |outcome| (id, outcome)).boxed());
+        // It fails after the end of the session, which the next snapshot reports.
+        let _ = timeline.mark_read().await;
         Ok(())
     }
 
-    fn answered(
-        &mut self,
-        id: &ClientMessageId,
-        outcome: Result<SentMessage, ClientError>,
-    ) -> anyhow::Result<()> {
-        let mentioned = self.waiting.remove(id).is_some_and(|(_, told)| told);
+    async fn run_line(&mut self, line: Line) -> anyhow::Result<()> {
+        let commands = self.views.commands();
+        match line {
+            Line::Blank | Line::Quit => Ok(()),
+            Line::Say(text) => {
+                let sent = commands.timeline()?.send(text).await;
+                sent.map(drop).context("not sent")
+            }
+            Line::List => self.list(),
+            Line::Switch(words) => {
+                let number = words.parse::<usize>().ok();
+                let listed = number.and_then(|number| self.listed.get(number.checked_sub(1)?));
+                let id = self.transcript.snapshot.find(listed.unwrap_or(&words));
+                self.open(&id).await
+            }
+            Line::With(user) => {
+                let id = ConversationId::direct(self.views.chat.user(), &user);
+                self.open(id.as_str()).await
+            }
+            Line::History(count) => self.history(count as usize).await,
+            Line::Read => {
+                let timeline = commands.timeline()?;
+                let marked = timeline.mark_read().await;
+                marked.context("cannot mark the conversation as read")?;
+                let text = format!("read through message {}", timeline.state().read_seq);
+                show(&self.paint.dim(&text))
+            }
+            Line::Call(call) => {
+                let outcome = commands.run(call).await?;
+                self.show_outcome(outcome).await
+            }
+            Line::Help => {
+                let lines = slash::COMMANDS.map(|(usage, meaning)| format!("{usage:<19}{meaning}"));
+                show(&lines.join("\n"))
+            }
+            Line::Wrong(reason) => show(&self.paint.warn(&reason)),
+        }
+    }
+
+    async fn show_outcome(&mut self, outcome: Outcome) -> anyhow::Result<()> {
+        let Transcript { view, snapshot, .. } = &self.transcript;
         match outcome {
-            Ok(sent) if mentioned => {
-                let text = format!("✓ stored as message {}", sent.seq);
-                show(&self.view.good(&text))
-            }
-            Ok(_) => Ok(()),
-            Err(error) => {
-                self.said_here.remove(id.as_str());
-                let text = format::printable(&format!("not sent: {error}"));
-                show(&self.view.bad(&text))
-            }
-        }
-    }
-
-    fn next_slow(&self) -> Option<Instant> {
-        let unmentioned = self.waiting.values().filter(|(_, told)| !told);
-        unmentioned.map(|(since, _)| *since + SLOW_SEND).min()
-    }
-
-    fn mention_slow(&mut self) -> anyhow::Result<()> {
-        let now = Instant::now();
-        let mut slow = 0;
-        for (since, told) in self.waiting.values_mut() {
-            if !*told && *since + SLOW_SEND <= now {
-                *told = true;
-                slow += 1;
-            }
-        }
-        if slow == 0 {
-            return Ok(());
-        }
-        let what = if slow == 1 { "message" } else { "messages" };
-        let text = format!("… {slow} {what} not stored yet; retrying");
-        show(&self.view.warning(&text))
-    }
-
-    fn event(&mut self, event: Event) -> anyhow::Result<NextStep> {
-        match event {
-            Event::Message(entry) => self.arrived(entry)?,
-            Event::TimelineMessage(message) => self.arrived(v1::InboxEntry {
-                message: Some(message),
-                ..Default::default()
-            })?,
-            Event::ConversationState(entry) => {
-                if let Some(state) = &entry.state {
-                    self.rooms.kept(state);
+            Outcome::Done => Ok(()),
+            Outcome::Note(text) => show(&self.paint.dim(text)),
+            Outcome::Created(id) => self.open(&id).await,
+            Outcome::Members(members) => show(&view.members(&members)),
+            Outcome::Found { hits, older, .. } => {
+                for hit in &hits {
+                    let message = hit.message.as_ref().filter(|_| snapshot.open.is_none());
+                    let title = message.map(|message| snapshot.title(&message.conversation_id, ""));
+                    show(&view.found(hit, title.as_deref()))?;
                 }
+                older.map_or(Ok(()), |text| show(&self.paint.dim(&text)))
             }
-            Event::Ephemeral(event) => self.ephemeral(&event)?,
-            Event::RoomMessagesSkipped(skipped) => {
-                let text = format!("… {} messages skipped", skipped.skipped_count);
-                show(&self.view.notice(&text))?;
-            }
-            Event::RoomLeft {
-                conversation_id,
-                error,
-            } => {
-                let text = format!("left the room {conversation_id}: {error}");
-                let text = format::printable(&text);
-                show(&self.view.warning(&text))?;
-            }
-            Event::Connected { endpoint, .. } => {
-                let text = if self.live {
-                    self.view.good(&format!("✓ connected to {endpoint}"))
-                } else {
-                    self.view.notice(&format!("connected to {endpoint}"))
-                };
-                show(&text)?;
-                self.connected = true;
-            }
-            Event::InboxExpired { .. } => {
-                let text = "… older messages are not shown; load them with /history";
-                show(&self.view.notice(text))?;
-            }
-            Event::HistoryChanged { .. } => {
-                self.rooms.forget_messages();
-                self.reads.forget();
-                self.told_read_seq = 0;
-                self.live = false;
-                let text = "… the cluster was restored or recovered; messages above may be lost";
-                show(&self.view.warning(text))?;
-            }
-            Event::CaughtUp => self.live = true,
-            Event::Disconnected {
-                error,
-                reconnecting: true,
-            } => {
-                if self.connected {
-                    let text = format::printable(&format!("✗ {error}; reconnecting"));
-                    show(&self.view.warning(&text))?;
-                }
-                self.connected = false;
-            }
-            _ => {}
         }
-        Ok(NextStep::Continue)
     }
 
-    /// Shows read receipts, and typing notices with a limited rate.
-    fn ephemeral(&mut self, event: &v1::EphemeralEvent) -> anyhow::Result<()> {
-        use v1::ephemeral_event::Kind;
-        if self.rooms.current() != Some(&event.conversation_id) {
-            return Ok(());
-        }
-        match event.kind {
-            Some(Kind::Typing(v1::Typing { stopped: false })) => {}
-            Some(Kind::ReadSeq(seq)) => return self.peer_has_read(&event.conversation_id, seq),
-            _ => return Ok(()),
-        }
-        let now = Instant::now();
-        let was_told = self
-            .told_typing
-            .is_some_and(|at| now < at + TYPING_INTERVAL);
-        if was_told {
-            return Ok(());
-        }
-        self.told_typing = Some(now);
-        let who = format::printable(&event.sender_id);
-        show(&self.view.notice(&format!("{who} is typing …")))
+    fn list(&mut self) -> anyhow::Result<()> {
+        let snapshot = &self.transcript.snapshot;
+        let list = &snapshot.conversations;
+        let ids = list.iter().map(|summary| summary.conversation_id.clone());
+        self.listed = ids.collect();
+        show(&output::table_text(&conversation_table(
+            list,
+            &snapshot.user,
+        )))
     }
 
-    fn arrived(&mut self, entry: v1::InboxEntry) -> anyhow::Result<()> {
-        let message = entry.message.filter(|message| !format::is_hidden(message));
-        let Some(message) = message else {
-            return Ok(());
+    /// Opens a conversation, and prints its newest messages. After an error, the previous one stays
+    /// open.
+    async fn open(&mut self, id: &str) -> anyhow::Result<()> {
+        let opened = self.load(id).await;
+        let opened = opened.with_context(|| format!("cannot open {id}"))?;
+        let content = self.views.open.insert(opened).content();
+        let details = match content.peer {
+            Some(_) => Details::default(),
+            None => self.views.commands().details().await.unwrap_or_default(),
         };
-        let from_here = message.sender_id == self.client.user()
-            && self.said_here.remove(&message.client_message_id);
-        match self.rooms.arrived(&message, entry.unread) {
-            Arrival::Show => {
-                let id = &message.conversation_id;
-                if format::is_shown(&message) {
-                    if !from_here {
-                        show(&self.view.message(&message))?;
-                    }
-                    self.show_change(id, |room| room.keep(&message))?;
-                }
-                if let Some(changed) = message.changed_message() {
-                    self.show_change(id, |room| room.change(changed.clone()))?;
-                }
-                self.read_up_to_shown();
-                Ok(())
+        let title = self.transcript.snapshot.title(&content.id, &details.name);
+        show(&self.transcript.view.heading(&title, &content.id))?;
+        if !details.members.is_empty() {
+            show(&self.paint.dim(&format::printable(&details.members)))?;
+        }
+        show(&self.transcript.opened(content).join("\n"))
+    }
+
+    /// Opens the views of a conversation, and waits for its messages.
+    async fn load(&self, id: &str) -> anyhow::Result<ConversationViews> {
+        let mut opened = ConversationViews::open(&self.views.chat, id).await?;
+        let loading =
+            async { while opened.timeline.state().is_loading && opened.changed().await {} };
+        let loaded = timeout(LOAD_LIMIT, loading).await;
+        loaded.context("the cluster does not respond")?;
+        if let Some(error) = opened.timeline.state().error {
+            bail!(error);
+        }
+        Ok(opened)
+    }
+
+    /// Prints up to `count` messages from before the oldest printed one.
+    async fn history(&mut self, count: usize) -> anyhow::Result<()> {
+        let timeline = self.views.commands().timeline()?.clone();
+        let first_seq = self.transcript.first_seq();
+        let older = loop {
+            let mut items = timeline.items();
+            let oldest = items.first().cloned();
+            items.retain(|item| item.seq.is_some_and(|seq| seq < first_seq));
+            if items.len() >= count || !timeline.state().has_older {
+                break items;
             }
-            Arrival::Elsewhere(unread) if self.live => self.tell(&message, unread),
-            Arrival::Elsewhere(_) | Arrival::Nothing => Ok(()),
-        }
-    }
-
-    fn tell(&mut self, message: &v1::Message, unread: u32) -> anyhow::Result<()> {
-        let now = Instant::now();
-        let id = &message.conversation_id;
-        let told = self.told_elsewhere.get(id);
-        if told.is_some_and(|at| now < *at + ELSEWHERE_INTERVAL) {
-            return Ok(());
-        }
-        self.told_elsewhere.insert(id.clone(), now);
-        let title = self.rooms.title(id);
-        show(&self.view.elsewhere(&title, unread, message))
-    }
-
-    fn read_up_to_shown(&mut self) {
-        let Some(id) = self.rooms.current().map(str::to_owned) else {
-            return;
+            let loaded = timeline.load_older().await;
+            loaded.context("cannot load older messages")?;
+            // Without a connection, the window does not move.
+            if timeline.items().first() == oldest.as_ref() {
+                break items;
+            }
         };
-        let seq = self.rooms.get(&id).map_or(0, |room| room.shown_seq);
-        self.rooms.read(&id);
-        if seq > 0 {
-            self.reads.mark_read(&id, seq);
+        let older = &older[older.len().saturating_sub(count)..];
+        show(&self.transcript.earlier(timeline.id(), older))?;
+        if timeline.state().has_newer {
+            timeline.jump_to_newest().await?;
         }
-    }
-
-    /// Waits until all outgoing messages are acknowledged. Returns false after `limit`.
-    async fn all_stored(&mut self, limit: Duration) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + limit;
-        while let Ok(Some((id, outcome))) =
-            tokio::time::timeout_at(deadline, self.sends.next()).await
-        {
-            self.answered(&id, outcome)?;
-        }
-        Ok(self.sends.is_empty())
-    }
-
-    /// Waits for outgoing messages and for the read position, and ends the chat.
-    async fn leave(mut self) -> anyhow::Result<()> {
-        if !self.all_stored(LEAVE_LIMIT).await? {
-            let text = format!("{} messages may not be stored", self.sends.len());
-            show(&self.view.bad(&text))?;
-        }
-        self.reads.finish(LEAVE_LIMIT).await;
         Ok(())
     }
 }

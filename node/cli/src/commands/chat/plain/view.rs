@@ -2,6 +2,9 @@
 
 use carillon_client::proto as v1;
 
+use crate::commands::chat::snapshot::unread;
+use crate::commands::conversation::preview;
+use crate::commands::group::role;
 use crate::format;
 use crate::output::Paint;
 
@@ -49,14 +52,16 @@ impl View {
 
     /// Returns a message that was shown before, in its new form.
     pub fn changed(&self, message: &v1::Message) -> String {
-        let notice = self.notice(&format!("↻ message {} has changed:", message.seq));
+        let notice = self
+            .paint
+            .dim(&format!("↻ message {} has changed:", message.seq));
         format!("{notice}\n{}", self.line(message))
     }
 
     /// Returns older messages with their days.
-    pub fn earlier(&self, messages: &[v1::Message]) -> String {
+    pub fn earlier<'a>(&self, messages: impl Iterator<Item = &'a v1::Message>) -> String {
         let mut view = Self::new(&self.user, self.paint);
-        let lines: Vec<String> = messages.iter().map(|m| view.message(m)).collect();
+        let lines: Vec<String> = messages.map(|message| view.message(message)).collect();
         lines.join("\n")
     }
 
@@ -98,35 +103,26 @@ impl View {
     }
 
     /// Returns a notice about a message in another conversation.
-    pub fn elsewhere(&self, title: &str, unread: u32, message: &v1::Message) -> String {
-        let preview = crate::commands::conversation::preview(&format::content(message));
-        let sender = format::printable(&message.sender_id);
-        let from = if sender == title {
-            preview
-        } else {
-            format!("{sender}: {preview}")
+    pub fn elsewhere(&self, summary: &v1::ConversationSummary) -> String {
+        let title = format::summary_title(summary, &self.user);
+        let notice = format!("● {} unread in {title}", unread(summary));
+        let hint = match preview(&format::preview_text(summary)).as_str() {
+            "" => format!("/switch {title}"),
+            preview => format!("({preview})  /switch {title}"),
         };
-        format!(
-            "{} {}",
-            self.paint.warn(&format!("● {unread} unread in {title}")),
-            self.paint.dim(&format!("({from})  /switch {title}"))
-        )
+        format!("{} {}", self.paint.warn(&notice), self.paint.dim(&hint))
     }
 
-    pub fn notice(&self, text: &str) -> String {
-        self.paint.dim(text)
-    }
-
-    pub fn good(&self, text: &str) -> String {
-        self.paint.good(text)
-    }
-
-    pub fn warning(&self, text: &str) -> String {
-        self.paint.warn(text)
-    }
-
-    pub fn bad(&self, text: &str) -> String {
-        self.paint.bad(text)
+    /// Returns the members on one line.
+    pub fn members(&self, members: &[v1::Member]) -> String {
+        let names = members.iter().map(|member| {
+            let name = self.paint.name(&format::printable(&member.user_id));
+            match member.role() {
+                v1::MemberRole::Member => name,
+                other => format!("{name} ({})", role(other)),
+            }
+        });
+        names.collect::<Vec<_>>().join(", ")
     }
 }
 

@@ -1,211 +1,144 @@
 //! The full-screen chat.
 //!
-//! `model` decides and `draw` draws. This loop connects them to the terminal, the session and the
-//! clock. It draws only after an event.
+//! `model` decides and `draw` draws. This loop connects them to the terminal and to the views of
+//! the SDK. It draws only after an event.
 
 mod areas;
-mod calls;
-mod conversations;
 mod draw;
-mod event;
-mod incoming;
-mod message;
 mod model;
 mod overlay;
 mod rows;
 mod terminal;
 mod text;
 
-use std::time::Duration;
+use std::collections::VecDeque;
 
 use anyhow::Context;
-use carillon_client::proto as v1;
-use carillon_client::{Client, ClientMessageId, ConversationId, Events};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use futures_util::{FutureExt, future::OptionFuture};
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::sleep;
 
-use crate::commands::chat::read_marker::ReadMarker;
-use crate::commands::chat::session_end;
+use crate::commands::chat::commands::Outcome;
+use crate::commands::chat::views::{ConversationViews, Views};
 use crate::format::now_ms;
-use crate::output;
-use calls::{Call, call};
-use event::{Effect, Event, Reply, SessionEvent};
-use model::Model;
+use model::{Effect, Event, Model};
 use terminal::Terminal;
 
-/// Maximum number of events to process before the screen is drawn again.
+/// Maximum number of terminal events to process before the screen is drawn again.
 const EVENTS_PER_FRAME_MAX: usize = 100;
-/// Maximum time to wait for the server to store the read positions when the chat ends.
-const MARK_READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of concurrent calls. Then the user must wait with the next command.
+const CALLS_MAX: usize = 16;
 
-/// Runs the chat until the user leaves.
-pub async fn run(
-    client: &Client,
-    reads: ReadMarker,
-    start: Option<ConversationId>,
-) -> anyhow::Result<()> {
-    let events = client.events().context("the events were already taken")?;
-    let conversations = calls::conversations(client).await?;
+/// Runs the chat until the user leaves. Without `start`, it opens the first conversation.
+pub async fn run(views: &mut Views, start: Option<String>) -> anyhow::Result<()> {
+    views.list.load_more().await?;
+    let snapshot = views.snapshot().await;
+    let first = snapshot.conversations.first();
+    let start = start.or(first.map(|summary| summary.conversation_id.clone()));
     let terminal = Terminal::open()?;
-    let model = Model::new(client.user(), terminal.size()?, conversations);
-    let mut chat = Chat {
-        client: client.clone(),
-        model,
+    let mut screen = Screen {
+        model: Model::new(snapshot, terminal.size()?),
+        views,
         terminal,
-        events: Some(events),
-        opening: None,
+        effects: start.map(Effect::Open).into_iter().collect(),
         calls: FuturesUnordered::new(),
-        reads,
-        terminate: signal(SignalKind::terminate())?,
-        hang_up: signal(SignalKind::hangup())?,
     };
-    let outcome = chat.run(start).await;
-    let Chat {
-        terminal,
-        reads,
-        model,
-        ..
-    } = chat;
-    drop(terminal);
-    reads.finish(MARK_READ_TIMEOUT).await;
-    outcome?;
-    match model.outgoing_count() {
-        0 => Ok(()),
-        1 => Ok(output::line("1 message may not be stored.")?),
-        count => Ok(output::line(&format!(
-            "{count} messages may not be stored."
-        ))?),
-    }
+    screen.run().await
 }
 
-struct Chat {
-    client: Client,
+struct Screen<'a> {
+    views: &'a mut Views,
     model: Model,
     terminal: Terminal,
-    /// `None` after the session has ended.
-    events: Option<Events>,
-    /// The conversation that is being loaded. Opening another one replaces it.
-    opening: Option<Call>,
-    /// Running calls. The model limits outgoing messages and running commands.
-    calls: FuturesUnordered<Call>,
-    reads: ReadMarker,
-    terminate: Signal,
-    hang_up: Signal,
+    effects: VecDeque<Effect>,
+    /// The calls that wait for the cluster.
+    calls: FuturesUnordered<BoxFuture<'static, Event>>,
 }
 
-impl Chat {
-    async fn run(&mut self, start: Option<ConversationId>) -> anyhow::Result<()> {
-        let start = start.map(|id| id.as_str().to_owned());
-        let mut effects = self.model.start(now_ms(), start);
-        loop {
-            for effect in effects {
+impl Screen<'_> {
+    async fn run(&mut self) -> anyhow::Result<()> {
+        for count in 1.. {
+            while let Some(effect) = self.effects.pop_front() {
                 if effect == Effect::Leave {
                     return Ok(());
                 }
-                self.carry_out(effect).await;
+                if let Err(error) = self.carry_out(effect).await {
+                    self.update(Event::Failed(error));
+                }
+            }
+            if count % EVENTS_PER_FRAME_MAX != 0
+                && let Some(Some(event)) = self.terminal.next().now_or_never()
+            {
+                self.update(Event::Terminal(event));
+                continue;
             }
             self.terminal.draw(&self.model)?;
-            effects = Vec::new();
-            let mut next = Some(self.next().await);
-            for count in 0.. {
-                let Some(event) = next else {
-                    break;
-                };
-                effects.extend(self.model.update(now_ms(), event));
-                next = match count < EVENTS_PER_FRAME_MAX {
-                    true => self.next().now_or_never(),
-                    false => None,
-                };
-            }
-        }
-    }
-
-    /// Returns the next event. Cancel-safe, because all of its branches are.
-    async fn next(&mut self) -> Event {
-        loop {
-            let timer = self.model.next_timer_ms().map(|at_ms| {
-                let wait_ms = u64::try_from(at_ms - now_ms()).unwrap_or(0);
-                sleep(Duration::from_millis(wait_ms))
-            });
-            let session = self.events.as_mut().map(Events::next);
-            let opening = self.opening.as_mut();
-            return tokio::select! {
+            let event = tokio::select! {
                 event = self.terminal.next() => match event {
                     Some(event) => Event::Terminal(event),
-                    None => Event::Terminated,
+                    None => break,
                 },
-                Some(event) = OptionFuture::from(session) => match event {
-                    Some(carillon_client::Event::Disconnected { error, reconnecting: false }) => {
-                        let client = self.client.clone();
-                        let ended = async move {
-                            let reason = session_end::reason(&client, &error).await;
-                            Reply::Ended { reason }
-                        };
-                        self.calls.push(ended.boxed());
-                        continue;
-                    }
-                    Some(event) => match incoming::session_event(event) {
-                        Some(event) => {
-                            if matches!(event, SessionEvent::HistoryChanged) {
-                                self.reads.forget();
-                            }
-                            Event::Session(event)
-                        }
-                        None => continue,
-                    },
-                    None => {
-                        self.events = None;
-                        continue;
-                    }
-                },
-                Some(reply) = OptionFuture::from(opening) => {
-                    self.opening = None;
-                    Event::Reply(reply)
-                }
-                Some(reply) = self.calls.next() => Event::Reply(reply),
-                Some(()) = OptionFuture::from(timer) => Event::Timer,
-                _ = self.terminate.recv() => Event::Terminated,
-                _ = self.hang_up.recv() => Event::Terminated,
+                () = self.views.changed() => Event::Changed(Box::new(self.views.snapshot().await)),
+                Some(event) = self.calls.next() => event,
             };
+            self.update(event);
         }
+        Ok(())
     }
 
-    async fn carry_out(&mut self, effect: Effect) {
+    fn update(&mut self, event: Event) {
+        self.effects.extend(self.model.update(now_ms(), event));
+    }
+
+    /// Waits only for the store of the SDK, never for the cluster.
+    async fn carry_out(&mut self, effect: Effect) -> anyhow::Result<()> {
+        let commands = self.views.commands();
         match effect {
-            Effect::Send {
-                conversation,
-                client_message_id,
-                text,
-            } => self.send(conversation, client_message_id, text).await,
-            Effect::MarkRead { conversation, seq } => self.reads.mark_read(&conversation, seq),
-            Effect::SendTyping { conversation } => {
-                let typing = v1::ephemeral_event::Kind::Typing(v1::Typing { stopped: false });
-                self.client.send_ephemeral_event(conversation, typing).await;
+            Effect::Open(id) => {
+                let opened = ConversationViews::open(&self.views.chat, &id).await;
+                self.views.open = Some(opened.context("cannot open this conversation")?);
+                // The next key belongs to the new conversation.
+                let snapshot = self.views.snapshot().await;
+                self.update(Event::Changed(Box::new(snapshot)));
             }
-            Effect::Open { .. } => self.opening = call(&self.client, effect),
-            other => self.calls.extend(call(&self.client, other)),
+            Effect::Send(text) => {
+                let timeline = commands.timeline()?;
+                timeline.send(text).await.context("not sent")?;
+                timeline.set_typing(false).await?;
+            }
+            Effect::Typing => commands.timeline()?.set_typing(true).await?,
+            Effect::MarkRead => commands.timeline()?.mark_read().await?,
+            Effect::LoadOlder => self.start(async move {
+                let loaded = commands.timeline()?.load_older().await;
+                loaded.context("cannot load older messages")?;
+                Ok(Outcome::Done)
+            }),
+            Effect::JumpToNewest => self.start(async move {
+                commands.timeline()?.jump_to_newest().await?;
+                Ok(Outcome::Done)
+            }),
+            Effect::LoadDetails => {
+                let id = commands.timeline()?.id().to_owned();
+                let loading = commands.details().map(|details| Event::Details {
+                    id,
+                    details: details.ok(),
+                });
+                self.calls.push(loading.boxed());
+            }
+            Effect::Call(call) => {
+                anyhow::ensure!(
+                    self.calls.len() < CALLS_MAX,
+                    "earlier commands are still running; try again later"
+                );
+                self.start(commands.run(call));
+            }
+            Effect::Leave => {}
         }
+        Ok(())
     }
 
-    /// Sends a message. Messages are sent in the order of these calls.
-    async fn send(&mut self, conversation: String, client_message_id: String, text: String) {
-        let id = ClientMessageId::from(client_message_id.clone());
-        let content = carillon_client::text(text);
-        let sending = self.client.start_send(conversation, id, content).await;
-        let answer = async move {
-            let outcome = match sending {
-                Ok(sending) => sending.await,
-                Err(error) => Err(error),
-            };
-            Reply::Sent {
-                client_message_id,
-                outcome: outcome
-                    .map(|sent| (sent.seq, sent.sent_at_ms))
-                    .map_err(|error| error.to_string()),
-            }
-        };
-        self.calls.push(answer.boxed());
+    fn start(&self, call: impl Future<Output = anyhow::Result<Outcome>> + Send + 'static) {
+        let event = call.map(|result| result.map_or_else(Event::Failed, Event::Outcome));
+        self.calls.push(event.boxed());
     }
 }

@@ -1,11 +1,15 @@
 //! Overlays over the messages: help, long results, and the list of conversations.
 
+use carillon_sdk::proto as v1;
 use ratatui::layout::Size;
 use ratatui::style::{Color, Stylize};
 use ratatui::text::{Line, Span};
 
-use crate::commands::chat::screen::text;
+use crate::commands::chat::screen::rows::name_style;
+use crate::commands::chat::screen::text::{self, safe};
 use crate::commands::chat::slash;
+use crate::commands::group::role;
+use crate::format;
 
 /// Maximum width of an overlay.
 const WIDTH_MAX: u16 = 86;
@@ -64,6 +68,64 @@ pub fn help() -> Overlay {
         lines,
         top: 0,
     }
+}
+
+/// The overlay with the members of a conversation.
+pub fn members(members: &[v1::Member], user: &str) -> Overlay {
+    let line = |member: &v1::Member| {
+        let name = safe(&member.user_id);
+        let style = name_style(&name, user);
+        let mut spans = vec![Span::styled(name, style)];
+        if member.role() != v1::MemberRole::Member {
+            spans.push(Span::raw(format!("  {}", role(member.role()))).dim());
+        }
+        Line::from(spans)
+    };
+    Overlay::Text {
+        title: "Members".to_owned(),
+        lines: members.iter().map(line).collect(),
+        top: 0,
+    }
+}
+
+/// The overlay with search results, below the note about older ones.
+pub fn search_results(query: &str, hits: &[v1::SearchHit], older: Option<String>) -> Overlay {
+    let note = older.map(|text| Line::from(text).dim());
+    Overlay::Text {
+        title: format!("Search: {}", safe(query)),
+        lines: note
+            .into_iter()
+            .chain(hits.iter().map(result_line))
+            .collect(),
+        top: 0,
+    }
+}
+
+/// Formats a search result with time and sender, and highlights the words that match.
+fn result_line(hit: &v1::SearchHit) -> Line<'static> {
+    let message = hit.message.clone().unwrap_or_default();
+    let at_ms = message.sent_at_ms;
+    let time = format!("{} {}  ", format::day(at_ms), format::clock(at_ms));
+    let sender = safe(&message.sender_id);
+    let style = name_style(&sender, "");
+    let mut spans = vec![
+        Span::raw(time).dim(),
+        Span::styled(sender, style),
+        "  ".into(),
+    ];
+    let mut at = 0;
+    for range in &hit.ranges {
+        let (start, end) = (range.start as usize, range.end as usize);
+        let parts = hit.snippet.get(at..start).zip(hit.snippet.get(start..end));
+        let Some((before, words)) = parts else {
+            break;
+        };
+        spans.push(Span::raw(safe(before)));
+        spans.push(Span::raw(safe(words)).bold().yellow());
+        at = end;
+    }
+    spans.push(Span::raw(safe(hit.snippet.get(at..).unwrap_or_default())));
+    Line::from(spans)
 }
 
 /// Maximum width of the text in an overlay.

@@ -1,10 +1,10 @@
 //! Formats a message as rows: time, name, and text with a hanging indent.
 
+use carillon_sdk::{Delivery, ItemKind, TimelineItem};
 use ratatui::style::{Color, Modifier, Style, Stylize};
 use ratatui::text::{Line, Span};
 
-use crate::commands::chat::screen::message::{Delivery, Kind, Message};
-use crate::commands::chat::screen::text::{self, shorten, wrap};
+use crate::commands::chat::screen::text::{self, safe, shorten, wrap};
 use crate::format;
 
 /// Minimum width for the time of messages.
@@ -18,9 +18,9 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 pub struct Context<'a> {
     pub user: &'a str,
     /// The previous message.
-    pub previous: Option<&'a Message>,
+    pub previous: Option<&'a TimelineItem>,
     /// The message that this one replies to, if it is loaded.
-    pub answered: Option<&'a Message>,
+    pub answered: Option<&'a TimelineItem>,
     pub is_first_unread: bool,
     /// Whether the other user has read the message.
     pub is_read: bool,
@@ -70,7 +70,7 @@ pub fn name_style(name: &str, user: &str) -> Style {
 }
 
 /// Formats a message.
-pub fn message_rows(message: &Message, context: &Context<'_>) -> MessageRows {
+pub fn message_rows(message: &TimelineItem, context: &Context<'_>) -> MessageRows {
     let width = context.width;
     let mut above = Vec::new();
     let day = format::day(message.sent_at_ms);
@@ -91,20 +91,20 @@ pub fn message_rows(message: &Message, context: &Context<'_>) -> MessageRows {
     }
 }
 
-fn body(message: &Message, context: &Context<'_>) -> Vec<Line<'static>> {
+fn body(message: &TimelineItem, context: &Context<'_>) -> Vec<Line<'static>> {
     let mut first = Vec::new();
     if context.width >= WIDTH_FOR_TIME {
         let clock = format::clock(message.sent_at_ms);
         first.push(Span::raw(format!("{clock}  ")).dim());
     }
-    if message.kind != Kind::System {
+    if message.kind != ItemKind::System {
         // Leave at least half of the row for the text.
         let cells = context.name_cells.min(context.width / 3);
-        let name = shorten(&message.sender, cells);
+        let name = shorten(&safe(&message.sender.id), cells);
         let pad = " ".repeat(cells - text::width(&name) + 2);
         first.push(Span::styled(
             name,
-            name_style(&message.sender, context.user),
+            name_style(&message.sender.id, context.user),
         ));
         first.push(Span::raw(pad));
     }
@@ -116,7 +116,7 @@ fn body(message: &Message, context: &Context<'_>) -> Vec<Line<'static>> {
         indent = 0;
     }
     let cells = (context.width - indent).max(1);
-    if message.reply_to > 0 {
+    if reply_to_seq(message).is_some() {
         let line = Line::from(answered(context.answered, cells)).dim();
         push_indented(&mut rows, &mut first, indent, line);
     }
@@ -141,42 +141,64 @@ fn push_indented(
     rows.push(Line::from(spans));
 }
 
-fn answered(message: Option<&Message>, cells: usize) -> String {
+/// Returns the position of the message that this one replies to.
+pub fn reply_to_seq(item: &TimelineItem) -> Option<u64> {
+    Some(item.message.content()?.reply_to_seq).filter(|seq| *seq > 0)
+}
+
+/// Returns the text of a message, without its marks and the message that it replies to.
+fn words(item: &TimelineItem) -> String {
+    match item.message.content() {
+        Some(content) => safe(&format::words(content)),
+        None => safe(format::content(&item.message).trim_start_matches("* ")),
+    }
+}
+
+fn answered(message: Option<&TimelineItem>, cells: usize) -> String {
     let text = match message {
-        Some(message) => format!("↪ {}: {}", message.sender, message.text),
+        Some(message) => format!("↪ {}: {}", safe(&message.sender.id), words(message)),
         None => "↪ an earlier message".to_owned(),
     };
     shorten(&text, cells)
 }
 
 /// Returns the text, followed by the delivery state.
-fn content(message: &Message, context: &Context<'_>) -> Vec<Span<'static>> {
+fn content(message: &TimelineItem, context: &Context<'_>) -> Vec<Span<'static>> {
     let dim = Style::new().dim();
     let style = match message.kind {
-        Kind::User if message.delivery == Delivery::Sending => dim,
-        Kind::User => Style::new(),
-        Kind::System => dim,
-        Kind::Removed => dim.add_modifier(Modifier::ITALIC),
+        ItemKind::Content if message.seq.is_none() => dim,
+        ItemKind::Content => Style::new(),
+        ItemKind::System => dim,
+        ItemKind::Deleted => dim.add_modifier(Modifier::ITALIC),
     };
-    let mut spans = vec![Span::styled(message.text.clone(), style)];
-    if message.is_edited {
+    let mut spans = vec![Span::styled(words(message), style)];
+    if message.edited {
         spans.push(Span::styled(" (edited)", dim));
     }
-    if message.is_pinned {
+    if message.kind != ItemKind::Content {
+        return spans;
+    }
+    if format::is_pinned(&message.message) {
         spans.push(Span::styled(" (pinned)", dim));
     }
     for reaction in &message.reactions {
         spans.push(Span::raw("  "));
-        spans.push(Span::raw(reaction.clone()).fg(Color::Yellow));
+        let text = match reaction.count {
+            0 | 1 => safe(&reaction.reaction),
+            count => format!("{}\u{a0}{count}", safe(&reaction.reaction)),
+        };
+        spans.push(Span::raw(text).fg(Color::Yellow));
     }
-    if message.kind == Kind::User && message.sender == context.user {
+    if message.is_own {
         // A non-breaking space keeps the mark on the row of the last word.
         spans.push(Span::raw("\u{a0}"));
         spans.push(match &message.delivery {
-            Delivery::Sending => Span::styled("…", dim),
-            Delivery::Stored if context.is_read => Span::raw("✓✓").fg(Color::Green),
-            Delivery::Stored => Span::styled("✓", dim),
-            Delivery::Failed(reason) => Span::raw(format!("✗ not sent: {reason}")).fg(Color::Red),
+            Delivery::Sent if context.is_read => Span::raw("✓✓").fg(Color::Green),
+            Delivery::Sent => Span::styled("✓", dim),
+            Delivery::Rejected { error } => {
+                Span::raw(format!("✗ not sent: {}", safe(&error.message))).fg(Color::Red)
+            }
+            _ => Span::styled("…", dim),
         });
     }
     spans

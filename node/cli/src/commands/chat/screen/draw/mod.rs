@@ -2,6 +2,7 @@
 
 mod overlay;
 
+use carillon_sdk::proto as v1;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Position, Rect};
 use ratatui::style::{Color, Style, Stylize};
@@ -9,9 +10,10 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Borders, Paragraph};
 
 use crate::commands::chat::screen::areas::Areas;
-use crate::commands::chat::screen::conversations::Conversation;
-use crate::commands::chat::screen::model::{Connection, Model, OpenConversation};
-use crate::commands::chat::screen::text::{shorten, width, wrap};
+use crate::commands::chat::screen::model::Model;
+use crate::commands::chat::screen::text::{safe, shorten, width, wrap};
+use crate::commands::chat::snapshot::{Connection, unread};
+use crate::format;
 
 /// Draws the whole screen.
 pub fn draw(model: &Model, frame: &mut Frame<'_>) {
@@ -50,38 +52,37 @@ fn draw_conversations(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
         ..rows
     };
     frame.render_widget(Line::from(" Conversations").dim(), heading);
-    let present = model.open.as_ref().map(|open| open.id.as_str());
-    let list = model.conversations.list().iter();
+    let list = model.snapshot.conversations.iter();
     let lines: Vec<Line<'_>> = list
         .take(rows.height.into())
         .map(|conversation| {
-            let is_present = Some(conversation.id.as_str()) == present;
+            let is_present = model.open_id() == Some(&conversation.conversation_id);
             let mark = if is_present { "▌" } else { " " };
-            let mut line = conversation_line(conversation, usize::from(rows.width) - 2);
+            let mut line = conversation_line(model, conversation, usize::from(rows.width) - 2);
             line.spans.insert(0, Span::raw(mark).fg(Color::Cyan));
-            match is_present {
-                true => line.bold(),
-                false => line,
-            }
+            if is_present { line.bold() } else { line }
         })
         .collect();
     frame.render_widget(Paragraph::new(lines), rows);
 }
 
 /// Formats a conversation in the list: the title, and the number of unread messages on the right.
-fn conversation_line(conversation: &Conversation, cells: usize) -> Line<'static> {
-    let unread = match conversation.unread {
-        0 if conversation.draft.is_empty() => String::new(),
-        0 => "✎".to_owned(),
-        1..=999 => conversation.unread.to_string(),
+fn conversation_line(
+    model: &Model,
+    summary: &v1::ConversationSummary,
+    cells: usize,
+) -> Line<'static> {
+    let count = unread(summary);
+    let unread = match count {
+        0 if model.drafts.contains_key(&summary.conversation_id) => "✎".to_owned(),
+        0 => String::new(),
+        1..=999 => count.to_string(),
         _ => "999+".to_owned(),
     };
-    let title = shorten(
-        &conversation.title,
-        cells.saturating_sub(width(&unread) + 1),
-    );
+    let title = safe(&format::summary_title(summary, &model.snapshot.user));
+    let title = shorten(&title, cells.saturating_sub(width(&unread) + 1));
     let pad = cells.saturating_sub(width(&title) + width(&unread));
-    let style = match (conversation.unread, conversation.is_muted) {
+    let style = match (count, model.is_muted(summary)) {
         (0, _) => Style::new(),
         (_, true) => Style::new().dim(),
         (_, false) => Style::new().fg(Color::Yellow).bold(),
@@ -99,19 +100,18 @@ fn draw_title(model: &Model, area: Rect, frame: &mut Frame<'_>) {
         .border_style(Style::new().dim());
     let inner = block.inner(area);
     frame.render_widget(block, area);
-    let Some(open) = &model.open else {
+    let (Some(open), Some(title)) = (model.open(), model.title()) else {
         return;
     };
-    let mut spans = vec![Span::raw(format!(" {}", open.title)).bold()];
+    let mut spans = vec![Span::raw(format!(" {title}")).bold()];
     match open.is_peer_online {
         Some(true) => spans.push(Span::raw("  ● online").fg(Color::Green)),
         Some(false) => spans.push(Span::raw("  ○ offline").dim()),
-        None if !open.details.is_empty() => {
-            spans.push(Span::raw(format!("  {}", open.details)).dim());
-        }
-        None => {}
+        None => spans.push(Span::raw(format!("  {}", safe(&model.details.members))).dim()),
     }
-    let elsewhere = model.conversations.unread_except(Some(&open.id));
+    let others = model.snapshot.conversations.iter();
+    let others = others.filter(|other| other.conversation_id != open.id && !model.is_muted(other));
+    let elsewhere = others.map(unread).fold(0, u32::saturating_add);
     frame.render_widget(Line::from(spans), inner);
     // Without the list, this is the only notice about them.
     if elsewhere > 0 && model.areas().conversations.is_empty() {
@@ -122,7 +122,7 @@ fn draw_title(model: &Model, area: Rect, frame: &mut Frame<'_>) {
 }
 
 fn draw_messages(model: &Model, area: Rect, frame: &mut Frame<'_>) {
-    let Some(open) = &model.open else {
+    let (Some(pane), Some(title)) = (&model.pane, model.title()) else {
         let lines = vec![
             Line::from("No conversations yet.").bold(),
             Line::default(),
@@ -131,18 +131,19 @@ fn draw_messages(model: &Model, area: Rect, frame: &mut Frame<'_>) {
         draw_centered(lines, area, frame);
         return;
     };
-    if open.timeline.is_empty() {
-        let text = if open.is_loading() {
+    let open = pane.conversation();
+    if open.items.is_empty() {
+        let text = if open.state.is_loading {
             "Loading…".to_owned()
-        } else if open.has_failed() {
-            format!("{} is not available.", open.title)
+        } else if open.state.error.is_some() || !is_connected(model) {
+            format!("{title} is not available.")
         } else {
-            format!("No messages yet. Say hello to {}.", open.title)
+            format!("No messages yet. Say hello to {title}.")
         };
         draw_centered(vec![Line::from(text).dim()], area, frame);
         return;
     }
-    let rows = open.timeline.visible(model.viewport());
+    let rows = pane.visible(model.viewport());
     // The newest message is next to the input box, even if there are few messages.
     let height = u16::try_from(rows.len())
         .unwrap_or(area.height)
@@ -172,7 +173,7 @@ fn draw_input(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
     if areas.has_border() {
         draw_border(model, areas.input, frame);
     } else {
-        let style = match &model.connection {
+        let style = match &model.snapshot.connection {
             Connection::Connected { .. } => Style::new().fg(Color::Cyan),
             _ => Style::new().fg(Color::Red),
         };
@@ -200,11 +201,13 @@ fn draw_input(model: &Model, areas: &Areas, frame: &mut Frame<'_>) {
 /// Draws the border, with the sender and recipient, typing users, and the state of the connection.
 fn draw_border(model: &Model, area: Rect, frame: &mut Frame<'_>) {
     let cells = usize::from(area.width);
-    let title = match &model.open {
-        Some(open) => format!(" {} → {} ", model.user, open.title),
-        None => format!(" {} ", model.user),
+    let user = &model.snapshot.user;
+    let title = match model.title() {
+        Some(title) => format!(" {user} → {title} "),
+        None => format!(" {user} "),
     };
-    let (state, is_connected) = connection(&model.connection);
+    let state = connection(&model.snapshot.connection);
+    let is_connected = is_connected(model);
     let colour = if is_connected {
         Color::Cyan
     } else {
@@ -223,13 +226,8 @@ fn draw_border(model: &Model, area: Rect, frame: &mut Frame<'_>) {
         .title(Line::from(shorten(&title, cells.saturating_sub(4))).bold())
         .title_bottom(Line::from(activity).dim())
         .title_bottom(Line::from(state).fg(state_colour).right_aligned());
-    let newer = model.open.as_ref().map_or(0, |open| open.timeline.newer());
-    let is_reading = model
-        .open
-        .as_ref()
-        .is_some_and(|open| !open.timeline.is_latest());
-    if is_reading {
-        let text = match newer {
+    if let Some(pane) = model.pane.as_ref().filter(|pane| !pane.is_latest()) {
+        let text = match pane.newer() {
             0 => " ↓ Esc: newest ".to_owned(),
             count => format!(" ↓ {count} new · Esc "),
         };
@@ -238,30 +236,26 @@ fn draw_border(model: &Model, area: Rect, frame: &mut Frame<'_>) {
     frame.render_widget(block, area);
 }
 
-fn connection(connection: &Connection) -> (String, bool) {
+fn is_connected(model: &Model) -> bool {
+    matches!(model.snapshot.connection, Connection::Connected { .. })
+}
+
+fn connection(connection: &Connection) -> String {
     match connection {
-        Connection::Connecting => (" ○ connecting… ".to_owned(), false),
-        Connection::Connected { endpoint } => (format!(" ● {endpoint} "), true),
-        Connection::Reconnecting => (" ○ reconnecting… ".to_owned(), false),
-        Connection::Ended { .. } => (" ✗ session ended ".to_owned(), false),
+        Connection::Connected { endpoint } => format!(" ● {endpoint} "),
+        Connection::Reconnecting { .. } | Connection::Restored => " ○ reconnecting… ".to_owned(),
+        Connection::Ended { .. } => " ✗ session ended ".to_owned(),
     }
 }
 
 /// Returns the typing users, or a hint to the help if there are none.
 fn activity(model: &Model) -> String {
-    if model.is_leaving() {
-        let count = model.outgoing_count();
-        return format!(" waiting until {count} are stored; Ctrl-C leaves now ");
-    }
-    let typing: Vec<&str> = model
-        .open
-        .iter()
-        .flat_map(OpenConversation::typing)
-        .collect();
+    let typing = model.open().into_iter().flat_map(|open| &open.state.typing);
+    let typing: Vec<String> = typing.map(|user| safe(&user.id)).collect();
     match typing.as_slice() {
         [] => " F1 help ".to_owned(),
-        [one] => format!(" {one} is typing… "),
-        [one, other] => format!(" {one} and {other} are typing… "),
+        [user] => format!(" {user} is typing… "),
+        [first, second] => format!(" {first} and {second} are typing… "),
         several => format!(" {} people are typing… ", several.len()),
     }
 }

@@ -12,6 +12,7 @@ use crate::commands::chat::screen::overlay::{
     FRAME_HEIGHT, FRAME_WIDTH, Overlay, inner_width, page_rows, text_rows,
 };
 use crate::commands::chat::screen::text;
+use crate::format;
 
 /// Widths of the columns before the previews in the list of conversations.
 const NUMBER_CELLS: usize = 5;
@@ -25,23 +26,23 @@ pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
         Overlay::Conversations { selected } => {
             let width = usize::from(inner_width(size)).saturating_sub(NUMBER_CELLS);
             let title_cells = width.min(TITLE_CELLS);
-            let list = model.conversations.list().iter().enumerate();
+            let list = model.snapshot.conversations.iter().enumerate();
             let rows = list.map(|(index, conversation)| {
                 let number = Span::raw(format!("{:>3}  ", index + 1)).dim();
-                let mut line = conversation_line(conversation, title_cells);
+                let mut line = conversation_line(model, conversation, title_cells);
                 line.spans.insert(0, number);
-                let preview = format!("  {}", conversation.preview);
+                let preview = format!("  {}", text::safe(&format::preview_text(conversation)));
                 let preview = text::shorten(&preview, width - title_cells);
                 let pad = (width - title_cells).saturating_sub(text::width(&preview));
                 line.push_span(Span::raw(preview + &" ".repeat(pad)).dim());
-                match conversation.id == *selected {
-                    true => line.reversed(),
-                    false => line,
+                if conversation.conversation_id == *selected {
+                    line.reversed()
+                } else {
+                    line
                 }
             });
             // Scroll so that the selected conversation is visible.
-            let list = model.conversations.list();
-            let index = list.iter().position(|it| it.id == *selected).unwrap_or(0);
+            let index = model.snapshot.position(selected).unwrap_or(0);
             let top = (index + 1).saturating_sub(page_rows(size));
             ("Conversations · Enter opens one", rows.collect(), top)
         }

@@ -1,14 +1,15 @@
 //! Tests of the screen in common sizes.
 
+use carillon_sdk::{Delivery, Reaction, TimelineItem};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{Event as TerminalEvent, KeyCode, KeyModifiers};
 use ratatui::layout::Size;
 
 use super::*;
-use crate::commands::chat::screen::event::{Event, SessionEvent};
-use crate::commands::chat::screen::model::tests::{chat, enter, message, press};
-use crate::commands::chat::screen::text::safe;
+use crate::commands::chat::screen::model::Event;
+use crate::commands::chat::screen::model::tests::{change, chat, enter, press, push};
+use crate::commands::chat::snapshot::tests::item;
 
 fn screen(model: &Model) -> Vec<String> {
     let backend = TestBackend::new(model.size.width, model.size.height);
@@ -33,19 +34,18 @@ fn screen(model: &Model) -> Vec<String> {
 }
 
 fn arrives(model: &mut Model, seq: u64, text: &str) {
-    let entry = SessionEvent::Entry {
-        conversation: "direct:alice,bob".into(),
-        entry: message(seq, "bob", &safe(text)),
-        unread: 0,
-        new_name: None,
-    };
-    model.update(model.now_ms, Event::Session(entry));
+    push(model, item(seq, "bob", text));
 }
 
 #[test]
 fn screen_shows_sender_recipient_and_connection() {
     let mut model = chat(Size::new(100, 24));
-    enter(&mut model, "How are you?");
+    let unsent = TimelineItem {
+        seq: None,
+        delivery: Delivery::Sending,
+        ..item(0, "alice", "How are you?")
+    };
+    push(&mut model, unsent);
     let rows = screen(&model);
     let text = rows.join("\n");
     for expected in [
@@ -67,9 +67,32 @@ fn screen_shows_sender_recipient_and_connection() {
 }
 
 #[test]
+fn edits_pins_and_reactions_are_shown_in_the_message() {
+    let mut model = chat(Size::new(100, 24));
+    let mut changed = TimelineItem {
+        edited: true,
+        reactions: vec![Reaction {
+            reaction: "👍".into(),
+            count: 2,
+            own: false,
+        }],
+        ..item(3, "bob", "hi")
+    };
+    changed.message.annotations = Some(Box::new(v1::Annotations {
+        pinned: true,
+        ..Default::default()
+    }));
+    push(&mut model, changed);
+    let text = screen(&model).join("\n");
+    assert!(text.contains("hi (edited) (pinned)  👍\u{a0}2"), "{text}");
+}
+
+#[test]
 fn list_of_conversations_shows_previews() {
     let mut model = chat(Size::new(100, 24));
-    arrives(&mut model, 3, "See you\nat noon");
+    change(&mut model, |snapshot| {
+        snapshot.conversations[0].last_message = Some(item(3, "bob", "See you\nat noon").message);
+    });
     enter(&mut model, "/list");
     let text = screen(&model).join("\n");
     assert!(text.contains("bob: See you at noon"), "{text}");

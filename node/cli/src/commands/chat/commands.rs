@@ -1,0 +1,194 @@
+//! Runs the commands that call the cluster. Both modes show their outcomes.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use carillon_client::{Api, ClientMessageId};
+use carillon_sdk::{Chat, ItemKind, Status, Timeline, TimelineItem, proto as v1};
+use tokio::time::{sleep, timeout};
+
+use crate::commands::chat::slash::Call;
+use crate::commands::group::all_members;
+use crate::commands::search;
+use crate::format;
+
+pub const NO_CONVERSATION: &str = "no conversation is open; open one with /with USER or /switch N";
+/// Number of results that `/search` shows.
+const SEARCH_RESULTS_MAX: u32 = 30;
+/// Groups up to this size show the names of their members, larger ones only the number.
+const NAMED_MEMBERS_MAX: u32 = 6;
+/// How long a command waits until the messages before it are stored.
+pub const STORE_LIMIT: Duration = Duration::from_secs(5);
+/// Interval of the check whether the outbox is empty.
+const OUTBOX_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// What a command has to show.
+#[derive(Debug)]
+pub enum Outcome {
+    /// The views show the effect.
+    Done,
+    Note(&'static str),
+    /// The ID of a new group.
+    Created(String),
+    Members(Vec<v1::Member>),
+    Found {
+        query: String,
+        /// The newest results, oldest first.
+        hits: Vec<v1::SearchHit>,
+        /// A note about the results that are left out, if there are any.
+        older: Option<String>,
+    },
+}
+
+/// What the views do not tell about a group or a room.
+#[derive(Debug, Clone, Default)]
+pub struct Details {
+    pub name: String,
+    /// The names of the members, or the number of members or participants.
+    pub members: String,
+}
+
+/// Runs a command for one conversation, or for none.
+pub struct Commands {
+    pub chat: Chat,
+    pub api: Api,
+    pub timeline: Option<Timeline>,
+}
+
+impl Commands {
+    pub async fn run(self, call: Call) -> anyhow::Result<Outcome> {
+        match call {
+            Call::New { name, members } => return self.create(name, members).await,
+            Call::Add(members) => return self.add(members).await,
+            Call::Search(query) => return self.search(query).await,
+            Call::Members => {
+                let members = all_members(&self.api, self.timeline()?.id()).await;
+                let members = members.context("cannot list the members")?;
+                return Ok(Outcome::Members(members));
+            }
+            Call::Edit(text) => {
+                let seq = self.last_own_seq().await?;
+                let edited = self.timeline()?.edit(seq, &text).await;
+                edited.context("cannot edit the message")?;
+            }
+            Call::Delete => {
+                let seq = self.last_own_seq().await?;
+                let deleted = self.timeline()?.delete(seq).await;
+                deleted.context("cannot delete the message")?;
+            }
+            Call::React(reaction) => {
+                let timeline = self.timeline()?;
+                let seq =
+                    last_seq(timeline, |_| true).context("there is no recent message here")?;
+                let reacted = timeline.react(seq, &reaction).await;
+                reacted.context("cannot react")?;
+            }
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Reads the name and the members of the conversation, which must not be a direct one.
+    pub async fn details(self) -> anyhow::Result<Details> {
+        let conversation_id = self.timeline()?.id().to_owned();
+        let request = v1::GetConversationRequest {
+            conversation_id: conversation_id.clone(),
+        };
+        let response = self.chat.call(request).await?;
+        let group = response.conversation.unwrap_or_default();
+        let members = match (group.kind(), group.member_count) {
+            (v1::ConversationKind::Room | v1::ConversationKind::Broadcast, _) => {
+                format!("{} participants", group.participant_count)
+            }
+            (_, 1..=NAMED_MEMBERS_MAX) => {
+                let members = all_members(&self.api, &conversation_id).await;
+                let members = members.unwrap_or_default().into_iter();
+                let names: Vec<String> = members.map(|member| member.user_id).collect();
+                names.join(", ")
+            }
+            (_, count) => format!("{count} members"),
+        };
+        let name = group.name;
+        Ok(Details { name, members })
+    }
+
+    pub fn timeline(&self) -> anyhow::Result<&Timeline> {
+        self.timeline.as_ref().context(NO_CONVERSATION)
+    }
+
+    async fn last_own_seq(&self) -> anyhow::Result<u64> {
+        ensure!(
+            wait_for_outbox(&self.chat, STORE_LIMIT).await,
+            "your last message is not stored yet; try again later"
+        );
+        last_seq(self.timeline()?, |item| item.is_own).context("you have no recent message here")
+    }
+
+    async fn create(&self, name: String, member_ids: Vec<String>) -> anyhow::Result<Outcome> {
+        let request = v1::CreateConversationRequest {
+            kind: v1::ConversationKind::Group.into(),
+            name,
+            member_ids,
+            request_id: ClientMessageId::random().as_str().to_owned(),
+            ..Default::default()
+        };
+        let response = self.chat.call(request).await;
+        let group = response.context("cannot create the group")?.conversation;
+        Ok(Outcome::Created(group.unwrap_or_default().conversation_id))
+    }
+
+    async fn add(&self, member_ids: Vec<String>) -> anyhow::Result<Outcome> {
+        let request = v1::AddMembersRequest {
+            conversation_id: self.timeline()?.id().to_owned(),
+            member_ids,
+        };
+        let response = self.chat.call(request).await;
+        let response = response.context("cannot add the members")?;
+        if response.added_ids.is_empty() && response.invited_ids.is_empty() {
+            return Ok(Outcome::Note("all of them are already members"));
+        }
+        Ok(Outcome::Done)
+    }
+
+    async fn search(&self, query: String) -> anyhow::Result<Outcome> {
+        let request = v1::SearchRequest {
+            query: query.clone(),
+            conversation_id: self.timeline.as_ref().map_or("", Timeline::id).to_owned(),
+            page_size: SEARCH_RESULTS_MAX,
+            time_zone: format::time_zone(),
+            ..Default::default()
+        };
+        let found = search::all(&self.api, request, SEARCH_RESULTS_MAX as usize).await;
+        let found = found.context("cannot search")?;
+        if found.hits.is_empty() {
+            return Ok(Outcome::Note("no messages found"));
+        }
+        let more = found.total.saturating_sub(found.hits.len() as u64);
+        Ok(Outcome::Found {
+            query,
+            hits: found.hits.into_iter().rev().collect(),
+            older: (more > 0)
+                .then(|| format!("{more} older results; see them with: carillon search")),
+        })
+    }
+}
+
+/// Waits until the cluster has stored or rejected the user's messages, changes and read positions,
+/// or until the session has ended. Returns false after `limit`.
+pub async fn wait_for_outbox(chat: &Chat, limit: Duration) -> bool {
+    let waiting = async {
+        while let Ok(unsent) = chat.unsent().await
+            && unsent.messages + unsent.changes > 0
+            && !matches!(chat.status(), Status::Closed { .. })
+        {
+            sleep(OUTBOX_CHECK_INTERVAL).await;
+        }
+    };
+    timeout(limit, waiting).await.is_ok()
+}
+
+/// Returns the position of the newest stored message with content that matches.
+fn last_seq(timeline: &Timeline, matches: impl Fn(&TimelineItem) -> bool) -> Option<u64> {
+    let items = timeline.items().into_iter().rev();
+    let mut items = items.filter(|item| item.kind == ItemKind::Content && matches(item));
+    items.find_map(|item| item.seq)
+}
