@@ -110,6 +110,16 @@ pub fn settings_and_private_reads_apply(place: &Place) {
     assert!(receipts["read_count"].is_null(), "{receipts:#}");
 }
 
+pub fn chat_lists_unread_broadcasts(place: &Place) {
+    ask(place, "user set bea --tag beta");
+    ask(place, "send --as acme -c broadcast:beta news");
+    let mut chat = CarillonProcess::start(&mut place.carillon(&["chat", "--as", "bea"]));
+    chat.wait_for("broadcast:beta");
+    chat.type_line("/switch broadcast:beta");
+    chat.wait_for("acme  news");
+    chat.finish();
+}
+
 pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
     // One more than the chat shows when it opens a conversation.
     const LATER_MESSAGES: usize = 21;

@@ -74,7 +74,7 @@ pub async fn run(
     }
     let user = &arguments.actor.user;
     let could_not = || format!("cannot connect as {user}");
-    // The SDK would retry for ever. This call explains a wrong endpoint or credential.
+    // The SDK would retry without limit. This call explains a wrong endpoint or credential.
     let api = api(cluster, user)?;
     let probe = api.call(v1::ListConversationsRequest {
         page_size: 1,
