@@ -6,6 +6,8 @@
 //! is dropped, when the application closes it, or when the server reports an error for which a
 //! reconnect does not help.
 
+mod link;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,14 +16,14 @@ use carillon_proto::v1;
 use carillon_proto::v1::client_frame::Frame as ClientFrame;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
 use futures_util::future::BoxFuture;
-use rand::Rng;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use self::link::Link;
 use crate::api::Api;
 use crate::backoff::Backoff;
-use crate::connection::{Connection, Identity, is_other_generation, open};
+use crate::connection::{Connection, Identity, is_other_generation};
 use crate::cursor::Cursor;
 use crate::endpoints::Endpoints;
 use crate::error::ClientError;
@@ -33,12 +35,6 @@ use crate::watch::{Change, Watch, WatchReply};
 
 /// Interval at which the session reports a changed cursor to the server.
 const CURSOR_ACK_INTERVAL: Duration = Duration::from_secs(1);
-/// A stream that existed for this long was healthy. Its loss causes no back-off.
-const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// Maximum random delay before the next connection after the loss of a healthy stream.
-const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
-/// Maximum delay that a server can request before a reconnect.
-const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(60);
 /// How long a closing session waits for the server to end the stream.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// Maximum number of connection events that wait for the event queue. Above it, the oldest are
@@ -68,40 +64,8 @@ pub(crate) struct Parts {
     pub(crate) send_timeout: Duration,
 }
 
-enum Link {
-    Waiting(Instant),
-    Opening(BoxFuture<'static, Result<Connection, ClientError>>),
-    Up(Box<Connection>),
-}
-
 /// The result of reading timeline entries of a large group.
 type GroupPage = (Gap, Result<v1::ListMessagesResponse, ClientError>);
-
-#[expect(
-    clippy::large_enum_variant,
-    reason = "frames are the common case, and are never stored"
-)]
-enum LinkEvent {
-    Opened(Result<Box<Connection>, ClientError>),
-    Frame(ServerFrame),
-    Lost(ClientError),
-}
-
-impl Link {
-    /// Waits for the next event of the connection. Cancel-safe: an opening connection and a
-    /// partially read frame stay in place.
-    async fn next(&mut self) -> LinkEvent {
-        match self {
-            // The session's timer ends this state.
-            Self::Waiting(_) => std::future::pending().await,
-            Self::Opening(opening) => LinkEvent::Opened(opening.await.map(Box::new)),
-            Self::Up(connection) => match connection.next_frame().await {
-                Ok(frame) => LinkEvent::Frame(frame),
-                Err(error) => LinkEvent::Lost(error),
-            },
-        }
-    }
-}
 
 /// The state of the session's task.
 pub(crate) struct Session {
@@ -388,18 +352,6 @@ impl Session {
         Ok(())
     }
 
-    fn incoming(&mut self, incoming: LinkEvent) -> Result<(), ClientError> {
-        match incoming {
-            LinkEvent::Opened(Ok(connection)) => {
-                self.opened(connection);
-                Ok(())
-            }
-            LinkEvent::Opened(Err(error)) => self.open_failed(error),
-            LinkEvent::Lost(error) => self.lost(error, None),
-            LinkEvent::Frame(frame) => self.frame(frame),
-        }
-    }
-
     fn frame(&mut self, frame: ServerFrame) -> Result<(), ClientError> {
         match frame {
             ServerFrame::SendAck(sent) => self.pending.acknowledged(&sent),
@@ -447,141 +399,9 @@ impl Session {
         Ok(())
     }
 
-    fn disconnected(&mut self, disconnect: v1::Disconnect) -> Result<(), ClientError> {
-        use v1::disconnect::Reason;
-        let wait =
-            Duration::from_millis(disconnect.reconnect_after_ms.into()).min(RECONNECT_WAIT_MAX);
-        match disconnect.reason() {
-            Reason::Replaced => Err(ClientError::Replaced),
-            Reason::DeviceRemoved => Err(ClientError::DeviceRemoved),
-            Reason::ProtocolError => Err(ClientError::Protocol(disconnect.message)),
-            reason @ (Reason::Draining
-            | Reason::HeartbeatTimeout
-            | Reason::HistoryChanged
-            // The session reconnects. If the credential is still invalid, the server then reports
-            // an authentication error.
-            | Reason::CredentialInvalid
-            | Reason::Unspecified) => {
-                let text = format!("{}: {}", reason.as_str_name(), disconnect.message);
-                let error = match &self.link {
-                    Link::Up(connection) => connection.lost_error(&text),
-                    _ => return Ok(()),
-                };
-                self.lost(error, Some(wait))
-            }
-        }
-    }
-
-    fn opened(&mut self, connection: Box<Connection>) {
-        let welcome = &connection.welcome;
-        tracing::debug!(
-            endpoint = connection.endpoint,
-            session = welcome.session_id,
-            head = welcome.inbox_head,
-            "connected to node"
-        );
-        self.parts.endpoints.prefer(connection.index);
-        self.next_index = connection.index;
-        self.is_starting = false;
-        self.failed_in_round = 0;
-        self.check_generation(&connection.welcome);
-        self.push_event(Event::Connected {
-            endpoint: connection.endpoint.clone(),
-            session_id: connection.welcome.session_id.clone(),
-            features: connection.welcome.features.clone(),
-            clock_offset_ms: connection.clock_offset_ms,
-            history_generation: connection.welcome.history_generation.clone(),
-        });
-        self.inbox.connected(connection.welcome.inbox_head);
-        // If the inbox ends before the position, either this information is outdated, or the inbox
-        // belongs to another cluster. A `Sync` finds out.
-        self.sync_requested = connection.welcome.inbox_head < self.inbox.position();
-        if self.processed().is_none_or(|cursor| cursor > self.acked) {
-            self.ack_due
-                .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
-        }
-        self.link = Link::Up(connection);
-        self.watch.connected();
-    }
-
-    /// Takes the history generation of a new stream. After a change, drops all positions and all
-    /// waiting events. Watches stay, and sends without their replies.
-    fn check_generation(&mut self, welcome: &v1::Welcome) {
-        let generation = &welcome.history_generation;
-        if generation.is_empty() || *generation == self.generation {
-            return;
-        }
-        self.parts.cursor.set_stream_generation(generation.clone());
-        if std::mem::replace(&mut self.generation, generation.clone()).is_empty() {
-            self.parts.cursor.adopt(generation.clone());
-            return;
-        }
-        self.pending.drop_replies();
-        self.inbox = Inbox::new(welcome.inbox_cursor);
-        self.acked = 0;
-        self.sync = None;
-        self.groups = Groups::default();
-        self.group_read = None;
-        self.watch.events.drop_messages();
-        self.session_events.clear();
-        self.push_event(Event::HistoryChanged {
-            history_generation: generation.clone(),
-            inbox_cursor: welcome.inbox_cursor,
-        });
-    }
-
     /// The application's cursor, unless it still belongs to an earlier history generation.
     fn processed(&self) -> Option<u64> {
         self.parts.cursor.processed_in(&self.generation)
-    }
-
-    fn open_failed(&mut self, error: ClientError) -> Result<(), ClientError> {
-        if ends_session(&error) {
-            return Err(error);
-        }
-        tracing::debug!(%error, "cannot connect to node; will retry");
-        self.next_index += 1;
-        self.failed_in_round += 1;
-        let wait = if self.failed_in_round < self.parts.endpoints.len() {
-            Duration::ZERO
-        } else {
-            self.failed_in_round = 0;
-            if std::mem::take(&mut self.is_starting) {
-                self.push_event(Event::Disconnected {
-                    error,
-                    reconnecting: true,
-                });
-            }
-            self.backoff.next_wait()
-        };
-        self.link = Link::Waiting(Instant::now() + wait);
-        Ok(())
-    }
-
-    /// Handles the loss of the stream. The session reconnects after `wait`, or soon.
-    fn lost(&mut self, error: ClientError, wait: Option<Duration>) -> Result<(), ClientError> {
-        if ends_session(&error) {
-            return Err(error);
-        }
-        let now = Instant::now();
-        if let Link::Up(connection) = &self.link {
-            self.next_index = connection.index + 1;
-            let pause = if now >= connection.opened_at + STABLE_AFTER {
-                self.backoff.reset();
-                RECONNECT_SPREAD.mul_f64(rand::rng().random())
-            } else {
-                // Backs off, because the node may accept streams only to lose them again.
-                self.backoff.next_wait()
-            };
-            self.link = Link::Waiting(now + pause.max(wait.unwrap_or_default()));
-        }
-        tracing::debug!(%error, "connection to node lost; reconnecting");
-        self.pending.connection_lost();
-        self.push_event(Event::Disconnected {
-            error,
-            reconnecting: true,
-        });
-        Ok(())
     }
 
     /// Does what is due at `now`.
@@ -603,17 +423,6 @@ impl Session {
             self.ack_cursor(now);
         }
         Ok(())
-    }
-
-    fn reopen(&mut self) {
-        self.link = Link::Opening(Box::pin(open(
-            self.parts.endpoints.clone(),
-            self.next_index,
-            self.parts.identity.clone(),
-            self.processed(),
-            self.generation.clone(),
-            self.parts.open_timeout,
-        )));
     }
 
     /// Reports the application's cursor to the server, if it has changed.

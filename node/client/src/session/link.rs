@@ -1,0 +1,216 @@
+//! How a session opens its stream, and opens another one after a loss.
+
+use std::time::Duration;
+
+use carillon_proto::v1;
+use carillon_proto::v1::server_frame::Frame as ServerFrame;
+use futures_util::future::BoxFuture;
+use rand::Rng;
+use tokio::time::Instant;
+
+use super::{CURSOR_ACK_INTERVAL, Session, ends_session};
+use crate::connection::{Connection, open};
+use crate::error::ClientError;
+use crate::events::Event;
+use crate::groups::Groups;
+use crate::inbox::Inbox;
+
+/// A stream that existed for this long was healthy. Its loss causes no back-off.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
+/// Maximum random delay before the next connection after the loss of a healthy stream.
+const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
+/// Maximum delay that a server can request before a reconnect.
+const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(60);
+
+pub(super) enum Link {
+    Waiting(Instant),
+    Opening(BoxFuture<'static, Result<Connection, ClientError>>),
+    Up(Box<Connection>),
+}
+
+#[expect(
+    clippy::large_enum_variant,
+    reason = "frames are the common case, and are never stored"
+)]
+pub(super) enum LinkEvent {
+    Opened(Result<Box<Connection>, ClientError>),
+    Frame(ServerFrame),
+    Lost(ClientError),
+}
+
+impl Link {
+    /// Waits for the next event of the connection. Cancel-safe: an opening connection and a
+    /// partially read frame stay in place.
+    pub(super) async fn next(&mut self) -> LinkEvent {
+        match self {
+            // The session's timer ends this state.
+            Self::Waiting(_) => std::future::pending().await,
+            Self::Opening(opening) => LinkEvent::Opened(opening.await.map(Box::new)),
+            Self::Up(connection) => match connection.next_frame().await {
+                Ok(frame) => LinkEvent::Frame(frame),
+                Err(error) => LinkEvent::Lost(error),
+            },
+        }
+    }
+}
+
+impl Session {
+    pub(super) fn incoming(&mut self, incoming: LinkEvent) -> Result<(), ClientError> {
+        match incoming {
+            LinkEvent::Opened(Ok(connection)) => {
+                self.opened(connection);
+                Ok(())
+            }
+            LinkEvent::Opened(Err(error)) => self.open_failed(error),
+            LinkEvent::Lost(error) => self.lost(error, None),
+            LinkEvent::Frame(frame) => self.frame(frame),
+        }
+    }
+
+    pub(super) fn disconnected(&mut self, disconnect: v1::Disconnect) -> Result<(), ClientError> {
+        use v1::disconnect::Reason;
+        let wait =
+            Duration::from_millis(disconnect.reconnect_after_ms.into()).min(RECONNECT_WAIT_MAX);
+        match disconnect.reason() {
+            Reason::Replaced => Err(ClientError::Replaced),
+            Reason::DeviceRemoved => Err(ClientError::DeviceRemoved),
+            Reason::ProtocolError => Err(ClientError::Protocol(disconnect.message)),
+            reason @ (Reason::Draining
+            | Reason::HeartbeatTimeout
+            | Reason::HistoryChanged
+            // The session reconnects. If the credential is still invalid, the server then reports
+            // an authentication error.
+            | Reason::CredentialInvalid
+            | Reason::Unspecified) => {
+                let text = format!("{}: {}", reason.as_str_name(), disconnect.message);
+                let error = match &self.link {
+                    Link::Up(connection) => connection.lost_error(&text),
+                    _ => return Ok(()),
+                };
+                self.lost(error, Some(wait))
+            }
+        }
+    }
+
+    pub(super) fn opened(&mut self, connection: Box<Connection>) {
+        let welcome = &connection.welcome;
+        tracing::debug!(
+            endpoint = connection.endpoint,
+            session = welcome.session_id,
+            head = welcome.inbox_head,
+            "connected to node"
+        );
+        self.parts.endpoints.prefer(connection.index);
+        self.next_index = connection.index;
+        self.is_starting = false;
+        self.failed_in_round = 0;
+        self.check_generation(&connection.welcome);
+        self.push_event(Event::Connected {
+            endpoint: connection.endpoint.clone(),
+            session_id: connection.welcome.session_id.clone(),
+            features: connection.welcome.features.clone(),
+            clock_offset_ms: connection.clock_offset_ms,
+            history_generation: connection.welcome.history_generation.clone(),
+        });
+        self.inbox.connected(connection.welcome.inbox_head);
+        // If the inbox ends before the position, either this information is outdated, or the inbox
+        // belongs to another cluster. A `Sync` finds out.
+        self.sync_requested = connection.welcome.inbox_head < self.inbox.position();
+        if self.processed().is_none_or(|cursor| cursor > self.acked) {
+            self.ack_due
+                .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
+        }
+        self.link = Link::Up(connection);
+        self.watch.connected();
+    }
+
+    /// Takes the history generation of a new stream. After a change, drops all positions and all
+    /// waiting events. Watches stay, and sends without their replies.
+    fn check_generation(&mut self, welcome: &v1::Welcome) {
+        let generation = &welcome.history_generation;
+        if generation.is_empty() || *generation == self.generation {
+            return;
+        }
+        self.parts.cursor.set_stream_generation(generation.clone());
+        if std::mem::replace(&mut self.generation, generation.clone()).is_empty() {
+            self.parts.cursor.adopt(generation.clone());
+            return;
+        }
+        self.pending.drop_replies();
+        self.inbox = Inbox::new(welcome.inbox_cursor);
+        self.acked = 0;
+        self.sync = None;
+        self.groups = Groups::default();
+        self.group_read = None;
+        self.watch.events.drop_messages();
+        self.session_events.clear();
+        self.push_event(Event::HistoryChanged {
+            history_generation: generation.clone(),
+            inbox_cursor: welcome.inbox_cursor,
+        });
+    }
+
+    fn open_failed(&mut self, error: ClientError) -> Result<(), ClientError> {
+        if ends_session(&error) {
+            return Err(error);
+        }
+        tracing::debug!(%error, "cannot connect to node; will retry");
+        self.next_index += 1;
+        self.failed_in_round += 1;
+        let wait = if self.failed_in_round < self.parts.endpoints.len() {
+            Duration::ZERO
+        } else {
+            self.failed_in_round = 0;
+            if std::mem::take(&mut self.is_starting) {
+                self.push_event(Event::Disconnected {
+                    error,
+                    reconnecting: true,
+                });
+            }
+            self.backoff.next_wait()
+        };
+        self.link = Link::Waiting(Instant::now() + wait);
+        Ok(())
+    }
+
+    /// Handles the loss of the stream. The session reconnects after `wait`, or soon.
+    pub(super) fn lost(
+        &mut self,
+        error: ClientError,
+        wait: Option<Duration>,
+    ) -> Result<(), ClientError> {
+        if ends_session(&error) {
+            return Err(error);
+        }
+        let now = Instant::now();
+        if let Link::Up(connection) = &self.link {
+            self.next_index = connection.index + 1;
+            let pause = if now >= connection.opened_at + STABLE_AFTER {
+                self.backoff.reset();
+                RECONNECT_SPREAD.mul_f64(rand::rng().random())
+            } else {
+                // Backs off, because the node may accept streams only to lose them again.
+                self.backoff.next_wait()
+            };
+            self.link = Link::Waiting(now + pause.max(wait.unwrap_or_default()));
+        }
+        tracing::debug!(%error, "connection to node lost; reconnecting");
+        self.pending.connection_lost();
+        self.push_event(Event::Disconnected {
+            error,
+            reconnecting: true,
+        });
+        Ok(())
+    }
+
+    pub(super) fn reopen(&mut self) {
+        self.link = Link::Opening(Box::pin(open(
+            self.parts.endpoints.clone(),
+            self.next_index,
+            self.parts.identity.clone(),
+            self.processed(),
+            self.generation.clone(),
+            self.parts.open_timeout,
+        )));
+    }
+}
