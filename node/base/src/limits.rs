@@ -1,5 +1,5 @@
-//! Limits of client requests that are part of the client contract. `carillon_gateway::limits` has
-//! those that an operator may change.
+//! The fixed limits of a node: those of the contract, from [`carillon_proto::limits`], and its own.
+//! `carillon_gateway::limits` has those that an operator may change.
 
 use std::time::Duration;
 
@@ -7,63 +7,25 @@ use carillon_core::TimestampMs;
 use carillon_core::apply::DEDUP_WINDOW_MIN_MS;
 use carillon_core::text::{ParseTextError, Text};
 use carillon_core::timers::{EXPIRY_SECONDS_MAX, Expiry};
+pub use carillon_proto::limits::*;
 use carillon_proto::v1;
 
 use crate::error::{Failure, Reason};
 
-/// Maximum number of unanswered sends on a stream.
-pub const SENDS_IN_FLIGHT_MAX: u32 = 256;
-/// Maximum size of an encoded `Content`, in bytes.
-pub const CONTENT_BYTES_MAX: usize = 65_536;
-/// Maximum size of a custom content's type, in bytes.
-pub const CUSTOM_TYPE_BYTES_MAX: usize = 64;
-/// Maximum size of names and similar short texts in a content, in bytes.
-pub const LABEL_BYTES_MAX: usize = 256;
-/// Maximum size of a fallback and of similar longer texts in a content, in bytes.
-pub const DESCRIPTION_BYTES_MAX: usize = 4_096;
-/// Maximum size of a file's URL, in bytes.
-pub const URL_BYTES_MAX: usize = 2_048;
-/// Maximum size of a file's thumbnail, in bytes.
-pub const THUMBNAIL_BYTES_MAX: usize = 16_384;
-/// Maximum number of mentioned users in a message.
-pub const MENTIONS_MAX: u32 = 100;
-/// Maximum number of attachments of a message.
-pub const ATTACHMENTS_MAX: u32 = 30;
-/// Maximum number of styles of a text.
-pub const STYLES_MAX: u32 = 500;
-/// Maximum number of messages that one message forwards.
-pub const FORWARDS_MAX: u32 = 100;
-/// Maximum number of custom attributes of a message.
-pub const ATTRIBUTES_MAX: u32 = 32;
-/// Maximum number of entries on a page.
-pub const PAGE_ENTRIES_MAX: u32 = 500;
-/// Default number of entries on a page of `ListMessages`, `ListConversations` and `ListMembers`.
-pub const PAGE_ENTRIES_DEFAULT: u32 = 50;
-/// Default number of entries on a page of `Sync`.
-pub const SYNC_ENTRIES_DEFAULT: u32 = 100;
-/// Maximum size of a page, in bytes. A single larger message still makes a page.
-pub const PAGE_BYTES_MAX: u32 = 1 << 20;
+// `carillon-core` enforces these limits, too, and must not depend on the contract.
+const _: () = {
+    assert!(USER_ID_BYTES_MAX == carillon_core::ids::USER_ID_BYTES_MAX);
+    assert!(ID_BYTES_MAX == carillon_core::ids::ID_BYTES_MAX);
+    assert!(DRAFT_BYTES_MAX == carillon_core::records::DRAFT_BYTES_MAX);
+    assert!(MEMBERS_CHANGED_MAX == carillon_core::apply::MEMBERS_CHANGED_MAX as usize);
+};
 
-/// Maximum number of members that one call adds, removes or creates a group with.
-pub const MEMBERS_CHANGED_MAX: usize = carillon_core::apply::MEMBERS_CHANGED_MAX as usize;
-/// Maximum time for which a member may be muted, in seconds: ten years.
-pub const MUTE_SECONDS_MAX: u32 = 10 * 365 * 24 * 60 * 60;
-/// Maximum time that a `Sync` call waits, in milliseconds.
-pub const SYNC_WAIT_MS_MAX: u32 = 30_000;
 /// Maximum size of `Hello.platform`, in bytes.
 pub const PLATFORM_BYTES_MAX: usize = carillon_core::devices::PLATFORM_BYTES_MAX;
 /// Maximum size of `Hello.client`, in bytes.
 pub const CLIENT_BYTES_MAX: usize = carillon_core::devices::CLIENT_BYTES_MAX;
-/// Maximum size of a client frame, in bytes: a content, its ids and some reserve.
-pub const FRAME_BYTES_MAX: usize = 128 << 10;
-/// Maximum size of a unary request, in bytes.
-pub const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Number of missed heartbeat intervals after which the server ends a stream.
-pub const HEARTBEATS_MISSED_MAX: u32 = 3;
 /// Minimum time between two stored cursors of a stream.
 pub const CURSOR_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum deadline of a call. Longer ones are shortened to it.
-pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of topics that one subscription query adds, and that it ends. Also of the users
 /// that it names for timelines.
 pub const SUBSCRIBE_TOPICS_MAX: usize = 1_000;
@@ -74,30 +36,8 @@ pub const QUERIES_CONCURRENT_MAX: usize = 16;
 pub const DEVICE_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of tags that the application backend gives a user.
 pub const USER_TAGS_MAX: usize = carillon_core::users::USER_TAGS_MAX;
-/// Maximum number of users that a stream watches.
-pub const WATCHED_USERS_MAX: usize = 200;
-/// Maximum number of conversations that a stream watches.
-pub const WATCHED_CONVERSATIONS_MAX: usize = 10;
-/// A conversation that more users watch is crowded. It has no ephemeral events, because some user
-/// is always typing, and its changes are sent once a second.
-pub const UNCROWDED_WATCHERS_MAX: u32 = 100;
-/// Maximum number of users in a presence query.
-pub const PRESENCE_USERS_MAX: usize = 100;
-/// Maximum number of users in any other call.
-pub const USERS_MAX: usize = 100;
-/// Maximum time for which a user may be banned, in seconds: ten years. A ban may also have no end.
-pub const BAN_SECONDS_MAX: u32 = MUTE_SECONDS_MAX;
-/// Maximum number of uploads that a message names or a call requests.
-pub const MEDIA_MAX: usize = 100;
 /// Number of messages that are requested at a time to fill a page.
 pub const RESOLVE_CHUNK: usize = 128;
-
-/// The largest number that a client may store: JavaScript's `Number.MAX_SAFE_INTEGER`. So all
-/// numbers of a response are plain numbers in JSON.
-pub const NUMBER_MAX: u64 = (1 << 53) - 1;
-/// The latest time that a client may store, in milliseconds: the last one that JavaScript's `Date`
-/// takes.
-pub const TIME_MS_MAX: i64 = 8_640_000_000_000_000;
 
 /// Checks a time that responses will have; `None` for 0.
 pub fn time(field: &str, ms: i64) -> Result<Option<TimestampMs>, Failure> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use carillon_proto::limits::MEMBERS_CHANGED_MAX;
 use carillon_proto::v1;
 use carillon_proto::v1::chat_client::ChatClient;
 use futures_util::stream::{StreamExt, TryStreamExt};
@@ -20,8 +21,6 @@ use tonic::{Code, Request};
 
 /// Number of groups to create concurrently.
 const CREATING_MAX: usize = 32;
-/// Maximum number of members that one call of the protocol adds.
-const MEMBERS_AT_ONCE_MAX: usize = 500;
 /// Timeout of the creation of a group.
 const CREATE_LIMIT: Duration = Duration::from_secs(10);
 /// Timeout until all users have entered a room, and the interval between two queries.
@@ -182,9 +181,9 @@ impl Population {
         let offline_members =
             (0..self.offline_members).map(|number| format!("bench-offline{number}"));
         let members: Vec<String> = present.chain(offline_members).collect();
-        let (first, rest) = members.split_at(members.len().min(MEMBERS_AT_ONCE_MAX));
+        let (first, rest) = members.split_at(members.len().min(MEMBERS_CHANGED_MAX));
         create(channel.clone(), room, first).await?;
-        for members in rest.chunks(MEMBERS_AT_ONCE_MAX) {
+        for members in rest.chunks(MEMBERS_CHANGED_MAX) {
             let id = String::from_utf8_lossy(&room.id).into_owned();
             let message = v1::AddMembersRequest {
                 conversation_id: id.clone(),

@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use carillon_proto::v1;
 use carillon_proto::v1::chat_client::ChatClient;
 use clap::Args;
@@ -29,8 +30,6 @@ const RETURNER: &str = "bench-returner";
 const FILLING_MAX: usize = 64;
 /// Timeout of one call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
-/// Maximum number of inbox entries on one page of the protocol.
-const PAGE_ENTRIES_MAX: u32 = 500;
 /// Number of times that all missed messages are read.
 const CATCH_UPS: u32 = 10;
 

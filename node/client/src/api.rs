@@ -5,6 +5,7 @@ mod users;
 
 use std::time::Duration;
 
+use carillon_proto::limits::SYNC_WAIT_MS_MAX;
 use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::{Stream, StreamExt};
 
@@ -17,7 +18,7 @@ use crate::range::Range;
 use crate::stubs::{ChatRequest, chat};
 
 /// The maximum wait time of one `sync` call in the protocol.
-const SYNC_WAIT_MAX: Duration = Duration::from_secs(30);
+const SYNC_WAIT_MAX: Duration = Duration::from_millis(SYNC_WAIT_MS_MAX as u64);
 /// Calls without a session, for programs that send or read once. Created by
 /// [`crate::ClientBuilder::api`]. Cheap to clone. Connects at the first call.
 ///

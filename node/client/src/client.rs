@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use carillon_proto::limits::WATCHED_USERS_MAX;
 use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::future::FutureExt;
 use parking_lot::Mutex;
@@ -27,7 +28,7 @@ use crate::events::Events;
 use crate::ids::{ClientMessageId, ConversationId, random_hex};
 use crate::pending::{OutgoingMessage, SentMessage};
 use crate::session::{Command, Parts, Session, ends_session};
-use crate::watch::{Change, WATCHED_USERS_MAX};
+use crate::watch::Change;
 
 /// The name and version of this library.
 const LIBRARY: &str = concat!("carillon-rust/", env!("CARGO_PKG_VERSION"));

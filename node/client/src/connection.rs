@@ -8,10 +8,10 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use carillon_proto::v1;
 use carillon_proto::v1::chat_client::ChatClient;
 use carillon_proto::v1::client_frame::Frame as ClientFrame;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
+use carillon_proto::{limits, v1};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -23,7 +23,7 @@ use crate::error::{ClientError, retry_delay};
 use crate::transport::{Progress, Uplink};
 
 /// The maximum number of sends in flight on one stream in the protocol.
-pub const SENDS_IN_FLIGHT_MAX: usize = 256;
+pub const SENDS_IN_FLIGHT_MAX: usize = limits::SENDS_IN_FLIGHT_MAX as usize;
 /// Maximum number of frames in the stream's queue: all sends, and some heartbeats and cursors.
 const OUTBOUND_FRAMES_MAX: usize = SENDS_IN_FLIGHT_MAX + 16;
 /// Time without an expected answer after which the client sends a heartbeat to probe the node.
@@ -255,10 +255,9 @@ impl Connection {
 
     /// Returns the server's limit for entries on a `Sync` page.
     pub(crate) fn page_entries_max(&self) -> u32 {
-        const PROTOCOL_MAX: u32 = 500;
         match self.welcome.limits.map_or(0, |l| l.page_entries_max) {
-            allowed @ 1..=PROTOCOL_MAX => allowed,
-            _ => PROTOCOL_MAX,
+            allowed @ 1..=limits::PAGE_ENTRIES_MAX => allowed,
+            _ => limits::PAGE_ENTRIES_MAX,
         }
     }
 

@@ -17,8 +17,6 @@ pub(crate) use self::events::WatchEvents;
 use crate::backoff::Backoff;
 use crate::error::{ApiError, ClientError};
 
-/// The maximum number of watched users in the protocol.
-pub(crate) const WATCHED_USERS_MAX: usize = 200;
 /// The first request id of `Watch` frames. Those of sends are below.
 const FIRST_REQUEST: u64 = 1 << 63;
 

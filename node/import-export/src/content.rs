@@ -1,22 +1,14 @@
 //! Builds the contents of imported messages, within the limits of the protocol.
 
+use carillon_proto::limits::{
+    ATTACHMENTS_MAX, ATTRIBUTES_MAX, CONTENT_BYTES_MAX, CUSTOM_TYPE_BYTES_MAX,
+    DESCRIPTION_BYTES_MAX, LABEL_BYTES_MAX, MENTIONS_MAX, NUMBER_MAX, STYLES_MAX, URL_BYTES_MAX,
+};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
 use carillon_proto::v1::text_style::Style;
 use prost::Message as _;
 use unicode_segmentation::GraphemeCursor;
-
-/// The limits of a content in the protocol.
-const CONTENT_BYTES_MAX: usize = 65_536;
-const ATTACHMENTS_MAX: usize = 30;
-const STYLES_MAX: usize = 500;
-const MENTIONS_MAX: usize = 100;
-const ATTRIBUTES_MAX: usize = 32;
-const LANGUAGE_BYTES_MAX: usize = 64;
-const LABEL_BYTES_MAX: usize = 256;
-const URL_BYTES_MAX: usize = 2_048;
-const DESCRIPTION_BYTES_MAX: usize = 4_096;
-const NUMBER_MAX: u64 = (1 << 53) - 1;
 
 /// Creates an attachment with a file. `size` is in pixels.
 pub(crate) fn file(media: v1::Media, size: (u32, u32), duration_ms: u32) -> v1::Attachment {
@@ -77,21 +69,21 @@ pub fn fit(content: &mut v1::Content) -> bool {
         let mentions = content.mentioned_user_ids.len();
         [content.attachments.len(), styles, attributes, mentions]
     };
-    if content.mentioned_user_ids.len() > MENTIONS_MAX {
+    if content.mentioned_user_ids.len() > MENTIONS_MAX as usize {
         content.mentioned_user_ids.sort_unstable();
         content.mentioned_user_ids.dedup();
     }
     let before = (counts(content), content.encoded_len());
-    content.mentioned_user_ids.truncate(MENTIONS_MAX);
+    content.mentioned_user_ids.truncate(MENTIONS_MAX as usize);
     content.attachments.retain_mut(fit_attachment);
-    content.attachments.truncate(ATTACHMENTS_MAX);
+    content.attachments.truncate(ATTACHMENTS_MAX as usize);
     content.styles.retain_mut(fit_style);
-    content.styles.truncate(STYLES_MAX);
+    content.styles.truncate(STYLES_MAX as usize);
     let mut attributes = 0;
     content.attributes.retain(|name, value| {
         cut(value, DESCRIPTION_BYTES_MAX);
         attributes += 1;
-        attributes <= ATTRIBUTES_MAX && (1..=LABEL_BYTES_MAX).contains(&name.len())
+        attributes <= ATTRIBUTES_MAX as usize && (1..=LABEL_BYTES_MAX).contains(&name.len())
     });
     // Each round makes the content smaller. The text is worth more than its styles.
     while let excess @ 1.. = content.encoded_len().saturating_sub(CONTENT_BYTES_MAX) {
@@ -121,7 +113,7 @@ fn fit_style(style: &mut v1::TextStyle) -> bool {
     match &mut style.style {
         None => return false,
         Some(Style::LinkUrl(url)) if !(1..=URL_BYTES_MAX).contains(&url.len()) => return false,
-        Some(Style::CodeLanguage(name)) if name.len() > LANGUAGE_BYTES_MAX => name.clear(),
+        Some(Style::CodeLanguage(name)) if name.len() > CUSTOM_TYPE_BYTES_MAX => name.clear(),
         Some(_) => {}
     }
     style.length > 0
@@ -267,13 +259,13 @@ mod tests {
         };
         let mut long = v1::Content {
             styles: vec![style(0), style(39_000)],
-            attachments: vec![file(media, (0, 0), 0); ATTACHMENTS_MAX + 1],
+            attachments: vec![file(media, (0, 0), 0); ATTACHMENTS_MAX as usize + 1],
             reply_to_seq: NUMBER_MAX,
             ..v1::Content::plain("ü".repeat(40_000))
         };
         assert!(fit(&mut long) && !fit(&mut long));
         assert!(long.encoded_len() <= CONTENT_BYTES_MAX);
         assert_eq!(long.styles, [style(0)]);
-        assert_eq!(long.attachments.len(), ATTACHMENTS_MAX);
+        assert_eq!(long.attachments.len(), ATTACHMENTS_MAX as usize);
     }
 }

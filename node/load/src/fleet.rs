@@ -25,6 +25,8 @@ use crate::wire::{Connection, Traffic, WireError};
 
 /// The protocol's limit for unanswered sends on one stream.
 pub const SENDS_IN_FLIGHT_MAX: u32 = 256;
+#[cfg(test)]
+const _: () = assert!(SENDS_IN_FLIGHT_MAX == carillon_proto::limits::SENDS_IN_FLIGHT_MAX);
 /// Number of connections and streams that are opened concurrently.
 const OPENING_MAX: usize = 64;
 /// Time limit for the response to a `Hello`.

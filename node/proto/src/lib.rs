@@ -4,6 +4,7 @@
 //! * [`admin`]: the API for operators (`carillon.admin.v1`).
 //! * [`internal`]: the protocol between nodes (`carillon.internal.v1`).
 //! * [`json`]: the JSON encoding of their messages.
+//! * [`limits`]: the limits of requests and responses.
 //! * [`methods`]: the methods and their properties.
 //! * [`requests`]: what the requests of clients have in common.
 //! * [`errors`]: the reasons of errors.
@@ -11,6 +12,7 @@
 pub mod codec;
 pub mod errors;
 pub mod json;
+pub mod limits;
 mod message;
 pub mod methods;
 mod names;

@@ -1,19 +1,18 @@
 //! The form of ids (`docs/protocol.md`). The cluster rejects a whole watch for one invalid id, so no
 //! view may have one.
 
-use crate::error::{Error, Result};
+use carillon_proto::limits::{ID_BYTES_MAX, USER_ID_BYTES_MAX};
 
-const USER_BYTES_MAX: usize = 128;
-const NAME_BYTES_MAX: usize = 64;
+use crate::error::{Error, Result};
 
 fn is_user(id: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b",/".contains(&byte);
-    (1..=USER_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
+    (1..=USER_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
 }
 
 fn is_name(id: &str, signs: &[u8]) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || signs.contains(&byte);
-    (1..=NAME_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
+    (1..=ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
 }
 
 fn check(is_valid: bool, what: &str, id: &str) -> Result<()> {

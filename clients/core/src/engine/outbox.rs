@@ -1,5 +1,6 @@
 //! The outbox as the user sees it: the commands that write, and what views show of the entries.
 
+use carillon_proto::limits::{CONTENT_BYTES_MAX, DRAFT_BYTES_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
 use prost::Message as _;
@@ -15,9 +16,6 @@ use crate::files::OutboxFile;
 use crate::model::{Delivery, NewMessage};
 use crate::store::{Action, OutboxEntry, Outgoing, Stored, StoredRow};
 
-/// Limits of the protocol. A much larger content would end the stream.
-const CONTENT_BYTES_MAX: usize = 65_536;
-const DRAFT_BYTES_MAX: usize = 4_096;
 /// The ids of this device's messages start with this many characters of the device's id.
 const ID_PREFIX_LENGTH: usize = 16;
 

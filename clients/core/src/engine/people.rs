@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use carillon_client::ConversationId;
+use carillon_proto::limits::{USERS_MAX, WATCHED_CONVERSATIONS_MAX, WATCHED_USERS_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::ephemeral_event::Kind;
 
@@ -17,10 +18,6 @@ use crate::error::{Error, Result};
 use crate::model::User;
 use crate::updates::{Publisher, Reader};
 
-/// Limits of the protocol.
-const WATCHED_CONVERSATIONS_MAX: usize = 10;
-const WATCHED_USERS_MAX: usize = 200;
-const PROFILES_PER_CALL_MAX: usize = 100;
 /// Members of a conversation whose receipts a timeline has.
 const RECEIPTS_MAX: usize = 100;
 /// Age from which a shown profile is fetched again.
@@ -229,11 +226,7 @@ impl Engine {
             && !self.is_waiting_for(|purpose| matches!(purpose, Purpose::Profiles(_)))
             && self.people.profile_retry.is_due(&self.clock)
         {
-            let wanted = self
-                .people
-                .wanted_profiles
-                .iter()
-                .take(PROFILES_PER_CALL_MAX);
+            let wanted = self.people.wanted_profiles.iter().take(USERS_MAX);
             let user_ids: Vec<_> = wanted.cloned().collect();
             let purpose = Purpose::Profiles(user_ids.clone());
             self.request(

@@ -16,7 +16,7 @@ use crate::model::Status;
 use crate::store::StoredRow;
 
 /// The largest page of the protocol. Each page costs the cluster a scan of all conversations.
-const LIST_PAGE_SIZE: u32 = 500;
+const LIST_PAGE_SIZE: u32 = carillon_proto::limits::PAGE_ENTRIES_MAX;
 /// Minimum time between two calls for changes.
 const CHANGES_INTERVAL_MS: u64 = 200;
 /// How often that time doubles while news overtake the responses.

@@ -6,12 +6,12 @@ use carillon_client::Range;
 use carillon_client::proto as v1;
 use carillon_client::proto::list_conversations_request::Which;
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::annotations::ConversationArguments;
 use crate::commands::api;
-use crate::commands::messages::PAGE_ENTRIES_MAX;
 use crate::commands::settings::NotificationArguments;
 use crate::format;
 use crate::output;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -18,8 +19,6 @@ use crate::commands::api;
 use crate::format;
 use crate::output;
 
-/// Maximum number of entries on one page of the protocol.
-const PAGE_ENTRIES_MAX: u32 = 500;
 /// Maximum number of pages for all members: a group has at most 100,000.
 const MEMBER_PAGES_MAX: usize = 201;
 

@@ -7,6 +7,7 @@ use anyhow::Context;
 use carillon_client::proto as v1;
 use carillon_client::{Api, ClientMessageId, ConversationId, Range, mentioning, reply, text};
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::Args;
 use futures_util::StreamExt;
 
@@ -14,9 +15,6 @@ use crate::arguments::{Actor, Cluster, Output, Target, length};
 use crate::commands::{api, media};
 use crate::format;
 use crate::output;
-
-/// Maximum number of entries on one page of the protocol.
-pub const PAGE_ENTRIES_MAX: u32 = 500;
 
 #[derive(Debug, Args)]
 pub struct SendArguments {

@@ -6,15 +6,13 @@ use anyhow::{Context as _, bail};
 use carillon_client::proto::{self as v1, user::Restriction};
 use carillon_client::{BackendClient, ClientError};
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
 use super::profile::{UpdateArguments, row};
 use crate::arguments::{Cluster, Output, length};
 use crate::format::{format_time, printable};
 use crate::output;
-
-/// Number of users on one page.
-const PAGE_USERS: usize = 500;
 
 /// Subcommands of `carillon user`.
 #[derive(Debug, Subcommand)]
@@ -100,7 +98,7 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             let (words, limit) = (words.join(" "), limit as usize);
             let (mut found, mut page_token) = (Vec::new(), String::new());
             loop {
-                let left = (limit - found.len()).min(PAGE_USERS) as u32;
+                let left = (limit - found.len()).min(PAGE_ENTRIES_MAX as usize) as u32;
                 let page = server.search_users(&words, left, &page_token).await;
                 let page = page.context("cannot search users")?;
                 found.extend(page.users);

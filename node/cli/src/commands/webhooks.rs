@@ -4,16 +4,12 @@ use anyhow::Context as _;
 use carillon_client::BackendClient;
 use carillon_client::proto::{self as v1, webhook_event::Event};
 use carillon_proto::json::to_value;
+use carillon_proto::limits::{DEAD_LETTERS_MAX, PAGE_ENTRIES_MAX};
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Cluster, Output};
 use crate::format::{self, format_time, printable};
 use crate::output;
-
-/// Number of events on one page.
-const PAGE_EVENTS: u32 = 500;
-/// Maximum number of events that one call deletes.
-const DELETED_MAX: usize = 100;
 
 /// Subcommands of `carillon webhooks`.
 #[derive(Debug, Subcommand)]
@@ -66,7 +62,7 @@ pub async fn run(
                 }
                 false => ids,
             };
-            for ids in ids.chunks(DELETED_MAX) {
+            for ids in ids.chunks(DEAD_LETTERS_MAX) {
                 let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
                 let deleted = server.delete_dead_letters(&ids).await;
                 deleted.context("cannot delete the events")?;
@@ -84,7 +80,7 @@ pub async fn run(
 async fn dead_letters(server: &BackendClient) -> anyhow::Result<Vec<v1::DeadLetter>> {
     let (mut all, mut token) = (Vec::new(), String::new());
     loop {
-        let page = server.list_dead_letters(PAGE_EVENTS, &token).await;
+        let page = server.list_dead_letters(PAGE_ENTRIES_MAX, &token).await;
         let page = page.context("cannot list the rejected events")?;
         all.extend(page.events);
         token = page.next_page_token;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use carillon_proto::limits::MEMBERS_CHANGED_MAX;
 use carillon_proto::v1;
 use carillon_proto::v1::list_conversations_request::Which;
 use carillon_proto::v1::update_member_request::Change;
@@ -10,9 +11,6 @@ use crate::api::{Api, owned, present};
 use crate::error::ClientError;
 use crate::ids::{ConversationId, random_hex};
 use crate::stubs::chat;
-
-/// The maximum number of members that one call can add in the protocol.
-const MEMBERS_CHANGED_MAX: usize = 500;
 
 impl Api {
     /// Returns a page of the user's conversations that are not archived: the pinned ones first,

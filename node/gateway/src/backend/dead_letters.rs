@@ -17,11 +17,10 @@ use crate::backend::Call;
 use crate::unary::{DeadLettersPageToken, page_entries};
 use crate::{Reader, history};
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX};
+use carillon_base::limits::{
+    DEAD_LETTERS_MAX, PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX,
+};
 use carillon_base::security::denied;
-
-/// Maximum number of dead letters that one call deletes.
-const REMOVED_MAX: usize = 100;
 
 impl Call {
     pub(super) async fn list_dead_letters(
@@ -97,7 +96,7 @@ impl Call {
     }
 
     pub(super) async fn delete_dead_letters(&self, ids: Vec<String>) -> Result<(), Failure> {
-        Failure::check_list("ids", ids.len(), "dead_letters_max", REMOVED_MAX)?;
+        Failure::check_list("ids", ids.len(), "dead_letters_max", DEAD_LETTERS_MAX)?;
         let events = ids.iter().map(|id| {
             parse_id(id).ok_or_else(|| {
                 let message = format!("{id:?} is not the id of a dead letter");

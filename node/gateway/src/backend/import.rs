@@ -12,11 +12,9 @@ use crate::content;
 use crate::unary::encoded_content;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
-use carillon_base::limits::QUERIES_CONCURRENT_MAX;
+use carillon_base::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
 use carillon_base::security::denied;
 
-/// Maximum number of messages in one import.
-const IMPORTED_MAX: usize = 500;
 /// Maximum number of imported messages in flight.
 const IMPORTS_IN_FLIGHT_MAX: usize = 64;
 

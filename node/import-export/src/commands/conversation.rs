@@ -12,6 +12,7 @@ use carillon_client::proto as v1;
 use carillon_client::{Api, ClientError};
 use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
 use carillon_proto::errors::Reason;
+use carillon_proto::limits::IMPORTED_MAX;
 use futures_util::stream::{self, TryStreamExt as _};
 use prost::Message as _;
 
@@ -19,8 +20,6 @@ use super::context::Import;
 use super::progress::Progress;
 use super::{has_reason, members};
 
-/// Maximum number of messages in one call.
-const IMPORTED_MAX: usize = 500;
 /// Maximum total size of the messages in one call, in bytes, so that calls stay short.
 const IMPORTED_BYTES_MAX: usize = 512 << 10;
 /// Number of uploads at which a call ends, because the node moves each of them in the store.

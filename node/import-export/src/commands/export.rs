@@ -15,13 +15,14 @@ use carillon_import_export::{
     Conversation, FilePiece, Item, Kind, Message, Omission, Omissions, Reaction, Table, User,
     is_upload, visit_files, write,
 };
+use carillon_proto::limits::{PAGE_ENTRIES_MAX, USERS_MAX};
 use clap::{Args, ValueEnum};
 use futures_util::TryStreamExt as _;
 use serde_json::json;
 
 use super::files::NO_SUCH_FILE;
 use super::report::{self, ReportArguments};
-use super::{PAGE_ENTRIES, USERS_MAX, connect, has_reason, members, progress_bar};
+use super::{connect, has_reason, members, progress_bar};
 
 /// Size from which the bytes of a file are written as a line.
 const PIECE_BYTES: usize = 192 << 10;
@@ -172,7 +173,7 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
     let (mut ids, mut page_token) = (Vec::new(), String::new());
     loop {
         let which = Which::Filter(v1::ConversationFilter::All.into());
-        let page = user.list_conversations_with(Some(which), PAGE_ENTRIES, &page_token);
+        let page = user.list_conversations_with(Some(which), PAGE_ENTRIES_MAX, &page_token);
         let page = page.await.context("cannot list the conversations")?;
         let listed = page.conversations.into_iter();
         ids.extend(listed.map(|one| one.conversation_id));
@@ -194,7 +195,7 @@ impl Export<'_> {
         let described = described(conversation, members);
         self.users.extend(described.members.iter().cloned());
         self.out.write(&Item::Conversation(described))?;
-        let mut next = Some(Range::after(0).limit(PAGE_ENTRIES));
+        let mut next = Some(Range::after(0).limit(PAGE_ENTRIES_MAX));
         while let Some(range) = next {
             let page = self.user.list_messages(id.as_str(), range.clone()).await?;
             next = range.next(&page);

@@ -20,6 +20,7 @@ use carillon_import_export::{
     ExportSorter, Format, Omission, Omissions, ReadError, SortedExport, User, UserMap, read,
 };
 use carillon_proto::errors::Reason;
+use carillon_proto::limits::USERS_MAX;
 use clap::{Args, ValueEnum};
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::json;
@@ -27,7 +28,7 @@ use serde_json::json;
 use super::context::Import;
 use super::files::Files;
 use super::report::{self, ReportArguments};
-use super::{USERS_MAX, connect, conversation, has_reason, progress_bar};
+use super::{connect, conversation, has_reason, progress_bar};
 
 /// Number of conversations that are imported concurrently.
 const CONVERSATIONS_MAX: usize = 8;

@@ -15,12 +15,9 @@ use carillon_cli::arguments::Cluster;
 use carillon_client::proto as v1;
 use carillon_client::{Api, Client, ClientError};
 use carillon_proto::errors::Reason;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Maximum number of users in one call.
-const USERS_MAX: usize = 100;
-/// Number of entries on one page.
-const PAGE_ENTRIES: u32 = 500;
 /// Time limit of a call with its retries. An election must not end a command that runs for hours.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit of one attempt of a call.
@@ -48,7 +45,7 @@ fn has_reason(error: &ClientError, reasons: &[Reason]) -> bool {
 async fn members(user: &Api, id: &str) -> Result<Vec<v1::Member>, ClientError> {
     let (mut members, mut page_token) = (Vec::new(), String::new());
     loop {
-        let page = user.list_members(id, PAGE_ENTRIES, &page_token).await?;
+        let page = user.list_members(id, PAGE_ENTRIES_MAX, &page_token).await?;
         members.extend(page.members);
         page_token = page.next_page_token;
         if page_token.is_empty() {

@@ -12,8 +12,8 @@ use carillon_client::proto::message::Body;
 use carillon_client::proto::system_message::Change;
 use carillon_client::{Api, Range};
 use carillon_import_export::{ExportedConversation, Format, Omission};
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 
-use super::PAGE_ENTRIES;
 use super::context::Import;
 
 /// What the cluster has of a conversation.
@@ -91,7 +91,7 @@ impl<'a> Progress<'a> {
     /// Reads the timeline through an entry.
     pub async fn catch_up(&mut self, owner: &Api, through: u64) -> anyhow::Result<()> {
         while self.last_seq < through {
-            let end = through.min(self.last_seq + u64::from(PAGE_ENTRIES));
+            let end = through.min(self.last_seq + u64::from(PAGE_ENTRIES_MAX));
             // Other pages leave out that users leave a large group.
             let range = Range::seqs(self.last_seq + 1..=end);
             let page = owner.list_messages(self.exported.conversation.id.as_str(), range);
