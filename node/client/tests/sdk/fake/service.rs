@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use carillon_client::proto as v1;
 use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
 use futures_util::Stream;
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -53,36 +52,39 @@ impl FakeNode {
 type RpcResult<T> = Result<Response<T>, Status>;
 type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// Defines calls that fail for every user with the same code and reason. `async_trait` does not
-/// change functions in a macro, so they have the signature that it would give them.
-macro_rules! rejected_calls {
-    ($($code:ident $reason:literal => {$(
-        $call:ident($request:ident) -> $response:ident;
-    )+})+) => {$($(
-        fn $call<'node, 'call>(
-            &'node self,
-            request: Request<v1::$request>,
-        ) -> BoxFuture<'call, RpcResult<v1::$response>>
-        where
-            'node: 'call,
-            Self: 'call,
-        {
-            let user = self.user(&request);
-            let rejected: RpcResult<v1::$response> =
-                user.and_then(|_| Err(reject(Code::$code, $reason)));
-            Box::pin(std::future::ready(rejected))
+/// Implements `Chat` with the trait `Calls`, which has a default for each unary call.
+macro_rules! chat_with_defaults {
+    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {
+        trait Calls {
+            $(async fn $name(&self, _: Request<$request>) -> RpcResult<$response> {
+                Err(reject(Code::Unimplemented, "UNUSED_CALL"))
+            })*
         }
-    )+)+};
+
+        #[tonic::async_trait]
+        impl Chat for FakeNode {
+            type ConnectStream = BoxStream<v1::ServerFrame>;
+
+            async fn connect(
+                &self,
+                request: Request<Streaming<v1::ClientFrame>>,
+            ) -> RpcResult<Self::ConnectStream> {
+                self.open_stream(request).await
+            }
+
+            $(async fn $name(&self, request: Request<$request>) -> RpcResult<$response> {
+                Calls::$name(self, request).await
+            })*
+        }
+    };
 }
+carillon_proto::chat_methods!(chat_with_defaults);
 
-#[tonic::async_trait]
-impl Chat for FakeNode {
-    type ConnectStream = BoxStream<v1::ServerFrame>;
-
-    async fn connect(
+impl FakeNode {
+    async fn open_stream(
         &self,
         request: Request<Streaming<v1::ClientFrame>>,
-    ) -> RpcResult<Self::ConnectStream> {
+    ) -> RpcResult<BoxStream<v1::ServerFrame>> {
         self.check_up()?;
         let mut inbound = request.into_inner();
         let (frames, outbound) = mpsc::unbounded_channel();
@@ -164,7 +166,9 @@ impl Chat for FakeNode {
             outbound,
         ))))
     }
+}
 
+impl Calls for FakeNode {
     async fn send_message(
         &self,
         request: Request<v1::SendMessageRequest>,
@@ -279,78 +283,35 @@ impl Chat for FakeNode {
         std::future::pending().await
     }
 
-    rejected_calls! {
-        NotFound "MESSAGE_NOT_FOUND" => {
-            edit_message(EditMessageRequest) -> EditMessageResponse;
-            delete_message(DeleteMessageRequest) -> DeleteMessageResponse;
-            list_edits(ListEditsRequest) -> ListEditsResponse;
-        }
-        NotFound "CONVERSATION_NOT_FOUND" => {
-            add_reaction(AddReactionRequest) -> AddReactionResponse;
-            delete_reaction(DeleteReactionRequest) -> DeleteReactionResponse;
-            list_reactions(ListReactionsRequest) -> ListReactionsResponse;
-            pin_message(PinMessageRequest) -> PinMessageResponse;
-            unpin_message(UnpinMessageRequest) -> UnpinMessageResponse;
-            list_pins(ListPinsRequest) -> ListPinsResponse;
-            hide_messages(HideMessagesRequest) -> HideMessagesResponse;
-            hide_conversation(HideConversationRequest) -> HideConversationResponse;
-            list_receipts(ListReceiptsRequest) -> ListReceiptsResponse;
-            update_conversation_state(UpdateConversationStateRequest)
-                -> UpdateConversationStateResponse;
-            get_conversation(GetConversationRequest) -> GetConversationResponse;
-            assign_support_conversation(AssignSupportConversationRequest)
-                -> AssignSupportConversationResponse;
-            close_support_conversation(CloseSupportConversationRequest)
-                -> CloseSupportConversationResponse;
-            rate_support_conversation(RateSupportConversationRequest)
-                -> RateSupportConversationResponse;
-            list_support_conversations(ListSupportConversationsRequest)
-                -> ListSupportConversationsResponse;
-        }
-        InvalidArgument "INVALID_PAGE_TOKEN" => {
-            list_conversations(ListConversationsRequest) -> ListConversationsResponse;
-        }
-        OutOfRange "SEQ_BEYOND_END" => {
-            mark_read(MarkReadRequest) -> MarkReadResponse;
-        }
-        PermissionDenied "INSUFFICIENT_ROLE" => {
-            update_conversation(UpdateConversationRequest) -> UpdateConversationResponse;
-            delete_conversation(DeleteConversationRequest) -> DeleteConversationResponse;
-            update_member(UpdateMemberRequest) -> UpdateMemberResponse;
-        }
-        PermissionDenied "NOT_THE_OWNER" => {
-            remove_members(RemoveMembersRequest) -> RemoveMembersResponse;
-        }
-        Unimplemented "UNUSED_CALL" => {
-            add_contact(AddContactRequest) -> AddContactResponse;
-            delete_contact(DeleteContactRequest) -> DeleteContactResponse;
-            update_contact(UpdateContactRequest) -> UpdateContactResponse;
-            block_user(BlockUserRequest) -> BlockUserResponse;
-            unblock_user(UnblockUserRequest) -> UnblockUserResponse;
-            list_contacts(ListContactsRequest) -> ListContactsResponse;
-            list_devices(ListDevicesRequest) -> ListDevicesResponse;
-            delete_device(DeleteDeviceRequest) -> DeleteDeviceResponse;
-            get_presence(GetPresenceRequest) -> GetPresenceResponse;
-            update_profile(UpdateProfileRequest) -> UpdateProfileResponse;
-            get_settings(GetSettingsRequest) -> GetSettingsResponse;
-            update_settings(UpdateSettingsRequest) -> UpdateSettingsResponse;
-            get_profiles(GetProfilesRequest) -> GetProfilesResponse;
-            create_upload(CreateUploadRequest) -> CreateUploadResponse;
-            get_server_info(GetServerInfoRequest) -> GetServerInfoResponse;
-            get_media_urls(GetMediaUrlsRequest) -> GetMediaUrlsResponse;
-            join_conversation(JoinConversationRequest) -> JoinConversationResponse;
-            list_join_requests(ListJoinRequestsRequest) -> ListJoinRequestsResponse;
-            list_invitations(ListInvitationsRequest) -> ListInvitationsResponse;
-            create_invite_code(CreateInviteCodeRequest) -> CreateInviteCodeResponse;
-            delete_invite_code(DeleteInviteCodeRequest) -> DeleteInviteCodeResponse;
-            reject_join_requests(RejectJoinRequestsRequest) -> RejectJoinRequestsResponse;
-            search_conversations(SearchConversationsRequest) -> SearchConversationsResponse;
-            search(SearchRequest) -> SearchResponse;
-            list_feed(ListFeedRequest) -> ListFeedResponse;
-            schedule_message(ScheduleMessageRequest) -> ScheduleMessageResponse;
-            list_scheduled_messages(ListScheduledMessagesRequest) -> ListScheduledMessagesResponse;
-            cancel_scheduled_message(CancelScheduledMessageRequest)
-                -> CancelScheduledMessageResponse;
-        }
+    async fn delete_message(
+        &self,
+        request: Request<v1::DeleteMessageRequest>,
+    ) -> RpcResult<v1::DeleteMessageResponse> {
+        self.user(&request)?;
+        Err(reject(Code::NotFound, "MESSAGE_NOT_FOUND"))
+    }
+
+    async fn list_edits(
+        &self,
+        request: Request<v1::ListEditsRequest>,
+    ) -> RpcResult<v1::ListEditsResponse> {
+        self.user(&request)?;
+        Err(reject(Code::NotFound, "MESSAGE_NOT_FOUND"))
+    }
+
+    async fn list_conversations(
+        &self,
+        request: Request<v1::ListConversationsRequest>,
+    ) -> RpcResult<v1::ListConversationsResponse> {
+        self.user(&request)?;
+        Err(reject(Code::InvalidArgument, "INVALID_PAGE_TOKEN"))
+    }
+
+    async fn mark_read(
+        &self,
+        request: Request<v1::MarkReadRequest>,
+    ) -> RpcResult<v1::MarkReadResponse> {
+        self.user(&request)?;
+        Err(reject(Code::OutOfRange, "SEQ_BEYOND_END"))
     }
 }
