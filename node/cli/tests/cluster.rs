@@ -11,7 +11,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Timeout for the start of a cluster, and for its recovery after a loss, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -162,6 +162,11 @@ impl Place {
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 
+    /// Makes a call as `user` that must succeed, and returns its response.
+    fn call(&self, user: &str, method: &str, request: &Value) -> Value {
+        self.ask(&["call", "--as", user, method, &request.to_string()])
+    }
+
     /// Runs a command that must fail, and returns its error.
     fn rejected(&self, arguments: &[&str]) -> String {
         let output = self.carillon(arguments).output().expect("it runs");
@@ -270,6 +275,7 @@ fn commands_work(place: &Place) {
     place.ask(&["group", "add", "--as", "bob", "weekend-trip", "cleo"]);
     let members = place.ask(&["group", "members", "--as", "cleo", "-c", "weekend-trip"]);
     assert_eq!(members["members"].as_array().map(Vec::len), Some(5));
+    any_method_can_be_called(place);
     send_can_reply(place);
     messages_can_be_changed(place);
     chatting::files_share_a_caption(place);
@@ -297,6 +303,19 @@ fn commands_work(place: &Place) {
         let output = place.carillon(table).output().expect("it runs");
         assert!(output.status.success() && !output.stdout.is_empty());
     }
+}
+
+fn any_method_can_be_called(place: &Place) {
+    let mut update = CarillonProcess::start(&mut place.carillon(&["call", "UpdateUsers", "-"]));
+    update.type_line(r#"{"users": [{"user_id": "kim", "update": {"attributes": {"a": "b"}}}]}"#);
+    update.finish();
+    let found = place.call("kai", "GetProfiles", &json!({"userIds": ["kim"]}));
+    assert_eq!(found["profiles"][0]["attributes"]["a"], "b", "{found:#}");
+    // The wait is longer than the time limit of other calls.
+    let page = place.call("kai", "Sync", &json!({"wait_ms": 5_500}));
+    assert!(page["entries"].is_null(), "{page:#}");
+    let error = place.rejected(&["call", "--as", "kai", "ListPins"]);
+    assert!(error.contains("cannot call ListPins"), "{error}");
 }
 
 fn send_can_reply(place: &Place) {
@@ -367,12 +386,12 @@ fn group_settings_apply(place: &Place) {
 /// rejected.
 fn import_and_export_work(place: &Place) {
     const MESSAGES: usize = 1_201;
-    let conversation = serde_json::json!({"conversation": {"conversation_id": "old-team",
+    let conversation = json!({"conversation": {"conversation_id": "old-team",
         "kind": "group", "name": "The old team", "member_ids": ["ina", "ivo"]}});
     let mut lines = vec![conversation.to_string()];
     let mut say = |conversation: &str, number: usize| {
         let sender = ["ina", "ivo"][number % 2];
-        let said = serde_json::json!({"message": {"conversation_id": conversation,
+        let said = json!({"message": {"conversation_id": conversation,
             "id": number.to_string(), "sender_id": sender,
             "sent_at_ms": 1_600_000_000_000_u64 + number as u64,
             "reply_to": number.checked_sub(1_000).map(|answered| answered.to_string()),
@@ -452,7 +471,7 @@ fn import_and_export_work(place: &Place) {
 
 fn telegram_import_works(place: &Place) {
     let said = |id: u32, from: u32, text: &str| {
-        serde_json::json!({"id": id, "type": "message", "date_unixtime": (1_500_000_000 + id).to_string(),
+        json!({"id": id, "type": "message", "date_unixtime": (1_500_000_000 + id).to_string(),
             "from": format!("No. {from}"), "from_id": format!("user{from}"), "text": text})
     };
     let (asked, answered) = (said(1, 1, "is anybody there?"), said(2, 2, "here"));

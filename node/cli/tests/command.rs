@@ -113,6 +113,40 @@ fn rejects_invalid_command_lines() {
 }
 
 #[test]
+fn call_errors_list_the_valid_names() {
+    for (arguments, parts) in [
+        (&["Connect"][..], ["no unary method", "BanUser, BlockUser"]),
+        (&["ListPins", "{"], ["not JSON", "single quotes"]),
+        (
+            &["ListPins", r#"{"id": 1}"#],
+            ["no field \"id\"", "page_size"],
+        ),
+        (
+            &["SendMessage", r#"{"content": {"styles": [{"fat": 1}]}}"#],
+            ["TextStyle has no field", "length"],
+        ),
+        (
+            &["UpdateMember", r#"{"role": "admin"}"#],
+            ["no value \"admin\"", "MEMBER_ROLE_ADMIN"],
+        ),
+        (
+            &["--as", "al", "PinMessage", r#"{"seq": true}"#],
+            ["cannot call PinMessage", "request is invalid"],
+        ),
+        (&["ListPins"], ["needs a user", "add --as"]),
+        (&["--as", "al", "GetUsers"], ["backend", "remove --as"]),
+        (
+            &["GetUsers", "--token-file", "secret"],
+            ["--token-file", "encrypted connection"],
+        ),
+    ] {
+        let (output, out, err) = run(carillon(&["call"]).args(arguments));
+        assert_eq!((output.status.code(), out.as_str()), (Some(1), ""), "{err}");
+        assert!(parts.iter().all(|part| err.contains(part)), "{err}");
+    }
+}
+
+#[test]
 fn api_key_create_prints_only_the_secret_on_stdout() {
     let create = ["api-key", "create", "billing", "--scope", "chat.write"];
     let (output, out, err) = run(&mut carillon(&create));

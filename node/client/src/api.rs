@@ -3,6 +3,7 @@
 mod conversations;
 mod users;
 
+use std::any::Any;
 use std::time::Duration;
 
 use carillon_proto::limits::SYNC_WAIT_MS_MAX;
@@ -40,9 +41,14 @@ impl Api {
         Ok(Self { caller })
     }
 
-    /// Makes any unary call with its request, such as a [`v1::ListPinsRequest`].
+    /// Makes any unary call with its request, such as a [`v1::ListPinsRequest`]. The `wait_ms` of
+    /// a [`v1::SyncRequest`] extends the time limits of its call.
     pub async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response, ClientError> {
-        request.send(&self.caller).await
+        let sync = (&request as &dyn Any).downcast_ref::<v1::SyncRequest>();
+        match sync.map(|sync| Duration::from_millis(sync.wait_ms.into())) {
+            Some(wait) => request.send(&self.caller.with_extra_time(wait)).await,
+            None => request.send(&self.caller).await,
+        }
     }
 
     /// Sends a message with a new random id. Returns when a majority of the replicas has it on
@@ -390,7 +396,7 @@ impl Api {
             large_groups: false,
             history_generation,
         };
-        chat::sync(&self.caller.with_extra_time(wait), request).await
+        self.call(request).await
     }
 
     /// Returns the state of the user's large groups, whose messages are in no inbox. `last_seq` of

@@ -11,7 +11,7 @@ use crate::credentials::Credentials;
 use crate::endpoints::Endpoints;
 use crate::error::ClientError;
 use crate::ids::ConversationId;
-use crate::stubs::backend;
+use crate::stubs::{BackendRequest, backend};
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +36,11 @@ impl BackendClient {
         Ok(Self {
             caller: Caller::new(endpoints, None, CALL_TIMEOUT, ATTEMPT_TIMEOUT)?,
         })
+    }
+
+    /// Makes any call with its request, such as a [`v1::SignOutUserRequest`].
+    pub async fn call<R: BackendRequest>(&self, request: R) -> Result<R::Response, ClientError> {
+        request.send(&self.caller).await
     }
 
     /// Changes the profiles and tags of up to 100 users. Fields that are not set stay unchanged.

@@ -95,7 +95,7 @@ pub use ids::{ClientMessageId, ConversationId, attaching, custom, mentioning, re
 pub use media::send_file;
 pub use pending::SentMessage;
 pub use range::Range;
-pub use stubs::ChatRequest;
+pub use stubs::{BackendRequest, ChatRequest};
 
 /// The generated types of the protocol.
 pub use carillon_proto::{admin as admin_proto, v1 as proto};

@@ -65,6 +65,28 @@ pub(crate) mod backend {
     carillon_proto::backend_methods!(stubs);
 }
 
+/// The request of a call of `carillon.v1.Backend`, for [`crate::BackendClient::call`].
+pub trait BackendRequest {
+    /// The response of the call.
+    type Response;
+
+    #[doc(hidden)]
+    fn send(self, caller: &Caller) -> BoxFuture<'_, Result<Self::Response, ClientError>>;
+}
+
+macro_rules! backend_requests {
+    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {$(
+        impl BackendRequest for $request {
+            type Response = $response;
+
+            fn send(self, caller: &Caller) -> BoxFuture<'_, Result<$response, ClientError>> {
+                backend::$name(caller, self)
+            }
+        }
+    )*};
+}
+carillon_proto::backend_methods!(backend_requests);
+
 #[expect(dead_code, reason = "the SDK does not offer `BenchmarkReplication`")]
 pub(crate) mod admin {
     use super::{ANSWER_BYTES_MAX, AdminClient as Stub, BoxFuture, Caller, ClientError};

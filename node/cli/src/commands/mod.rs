@@ -3,6 +3,7 @@
 pub mod admin;
 pub mod annotations;
 pub mod api_key;
+pub mod call;
 pub mod changes;
 pub mod chat;
 pub mod contact;
@@ -117,6 +118,13 @@ pub enum Command {
     /// Manage groups and their members
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Call any method of the API, with JSON
+    ///
+    /// Takes the unary methods of `carillon.v1.Chat` and `carillon.v1.Backend`, and prints the
+    /// response in JSON. The error for an unknown method or field lists the valid ones.
+    ///
+    /// Example: carillon call --as alice ListPins '{"conversation_id": "@bob"}'
+    Call(call::CallArguments),
     /// Monitor and operate a cluster
     Admin(admin::AdminArguments),
     /// Manage a cluster on Kubernetes; also `kubectl carillon`
@@ -172,6 +180,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::User(command) => user::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,
+        Command::Call(arguments) => call::run(arguments, &cluster).await?,
         Command::ApiKey(command) => api_key::run(command, output)?,
         Command::Kubernetes(_) => return Err(become_program("kubectl-carillon")),
         Command::Admin(command) => return admin::run(command, &cluster, output).await,

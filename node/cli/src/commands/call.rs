@@ -1,0 +1,138 @@
+//! `carillon call`: makes any unary call of `carillon.v1`, with JSON in and out.
+
+use anyhow::{Context, ensure};
+use carillon_client::{Api, BackendClient};
+use carillon_proto::json::{CONTRACT, from_value, to_value};
+use carillon_proto::v1::chat_server;
+use clap::Args;
+use prost_reflect::{Kind, MethodDescriptor};
+use serde_json::Value;
+
+use crate::arguments::Cluster;
+use crate::commands::api;
+use crate::failure::{advised, because};
+use crate::output;
+
+#[derive(Debug, Args)]
+pub struct CallArguments {
+    /// User who acts; not for methods of `Backend`
+    #[arg(long = "as", visible_alias = "user", value_name = "USER")]
+    user: Option<String>,
+    /// Method, such as ListPins
+    method: String,
+    /// Request in JSON; `-` for stdin
+    #[arg(default_value = "{}", value_name = "JSON")]
+    request: String,
+}
+
+/// Makes the call, and prints its response.
+pub async fn run(arguments: CallArguments, cluster: &Cluster) -> anyhow::Result<()> {
+    let method = find_method(&arguments.method)?;
+    let name = method.name();
+    let text = if arguments.request == "-" {
+        std::io::read_to_string(std::io::stdin()).context("cannot read the request from stdin")?
+    } else {
+        arguments.request
+    };
+    let request = serde_json::from_str(&text).map_err(|error| {
+        let advice = r#"give an object in single quotes, such as '{"conversation_id": "@bob"}'"#;
+        because(error, "the request is not JSON", advice)
+    })?;
+    check_names(&Kind::Message(method.input()), &request)?;
+
+    let is_chat = method.parent_service().full_name() == chat_server::SERVICE_NAME;
+    let response = if is_chat {
+        let user = arguments.user;
+        let user = user.with_context(|| format!("{name} needs a user; add --as USER"))?;
+        chat::call(&api(cluster, &user)?, name, request).await
+    } else {
+        ensure!(
+            arguments.user.is_none(),
+            "{name} is a call of the application backend, not of a user; remove --as"
+        );
+        let client = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
+        backend::call(&client, name, request).await
+    };
+    let response = response.with_context(|| format!("cannot call {name}"))?;
+    Ok(output::json(&response)?)
+}
+
+/// Returns the unary method with this name. The error lists all of them.
+fn find_method(name: &str) -> anyhow::Result<MethodDescriptor> {
+    let mut names = Vec::new();
+    for service in CONTRACT.services() {
+        if service.package_name() != "carillon.v1" {
+            continue;
+        }
+        for method in service.methods() {
+            if method.is_server_streaming() {
+                continue;
+            }
+            if method.name() == name {
+                return Ok(method);
+            }
+            names.push(method.name().to_owned());
+        }
+    }
+    names.sort();
+    Err(unknown("carillon.v1", "unary method", name, &names))
+}
+
+/// Checks the names of the fields and enum values in `value`. The error lists the valid names,
+/// which the JSON parser's error does not.
+fn check_names(kind: &Kind, value: &Value) -> anyhow::Result<()> {
+    match (kind, value) {
+        (_, Value::Array(items)) => items.iter().try_for_each(|item| check_names(kind, item)),
+        (Kind::Message(message), Value::Object(fields)) if !message.is_map_entry() => {
+            for (name, value) in fields {
+                let field = message.get_field_by_name(name);
+                let Some(field) = field.or_else(|| message.get_field_by_json_name(name)) else {
+                    let names = message.fields().map(|field| field.name().to_owned());
+                    let names: Vec<String> = names.collect();
+                    return Err(unknown(message.name(), "field", name, &names));
+                };
+                check_names(&field.kind(), value)?;
+            }
+            Ok(())
+        }
+        (Kind::Enum(choices), Value::String(name)) if choices.get_value_by_name(name).is_none() => {
+            let names = choices.values().map(|choice| choice.name().to_owned());
+            let names: Vec<String> = names.collect();
+            Err(unknown(choices.name(), "value", name, &names))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Creates the error for a name that `owner` does not have.
+fn unknown(owner: &str, what: &str, name: &str, known: &[String]) -> anyhow::Error {
+    let advice = if known.is_empty() {
+        "remove it".to_owned()
+    } else {
+        format!("use one of these: {}", known.join(", "))
+    };
+    advised(format!("{owner} has no {what} {name:?}"), advice)
+}
+
+/// Defines `call`, which calls a method by its name, for the type that is named `Client`.
+macro_rules! call_by_name {
+    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {
+        pub async fn call(client: &Client, method: &str, request: Value) -> anyhow::Result<Value> {
+            $(if stringify!($name).replace('_', "").eq_ignore_ascii_case(method) {
+                let request: $request = from_value(request).context("the request is invalid")?;
+                return Ok(to_value(&client.call(request).await?));
+            })*
+            unreachable!("{method} is a method of the contract")
+        }
+    };
+}
+
+mod chat {
+    use super::{Api as Client, Context as _, Value, from_value, to_value};
+    carillon_proto::chat_methods!(call_by_name);
+}
+
+mod backend {
+    use super::{BackendClient as Client, Context as _, Value, from_value, to_value};
+    carillon_proto::backend_methods!(call_by_name);
+}
