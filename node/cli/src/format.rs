@@ -8,7 +8,7 @@ mod message;
 use carillon_client::ConversationId;
 use carillon_client::proto as v1;
 
-pub use message::{content, content_text, is_hidden, is_pinned, is_shown, preview_text, words};
+pub use message::{content, is_hidden, is_pinned, is_shown, preview_text, words};
 
 /// Replaces all control characters that a terminal would interpret.
 pub fn printable(text: &str) -> String {
@@ -163,7 +163,7 @@ pub fn notification_level(
 }
 
 /// Describes a user's choice of notifications; `None` if the default applies.
-pub fn notifications(setting: Option<&v1::NotificationSetting>, now_ms: i64) -> Option<String> {
+fn notifications(setting: Option<&v1::NotificationSetting>, now_ms: i64) -> Option<String> {
     let level = match notification_level(setting, now_ms) {
         v1::NotificationLevel::Unspecified => return None,
         v1::NotificationLevel::All => "all",

@@ -297,7 +297,6 @@ fn commands_work(place: &Place) {
         &["conversation", "list", "--as", "bob"],
         &["history", "--as", "bob", "-c", "weekend-trip"],
         &["sync", "--as", "bob"],
-        &["settings", "show", "--as", "bob"],
         &["webhooks", "dead-letters", "list"],
     ] {
         let output = place.carillon(table).output().expect("it runs");
@@ -333,7 +332,8 @@ fn messages_can_be_changed(place: &Place) {
     let of = ["--as", "alice", "--to", "cleo", "1"];
     let edited = place.ask(&[&["edit"][..], &of, &["hi", "here"]].concat());
     assert_eq!(edited["revision"], 1);
-    let edits = place.ask(&[&["edits"][..], &of].concat());
+    let message = json!({"conversation_id": "@cleo", "seq": 1});
+    let edits = place.call("alice", "ListEdits", &message);
     assert_eq!(edits["edits"][0]["content"]["text"], "hi there");
     let deleted = place.ask(&[&["delete"][..], &of].concat());
     assert_eq!(deleted["revision"], 2);
@@ -374,11 +374,15 @@ fn group_settings_apply(place: &Place) {
     );
     let rejected = place.rejected(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
     assert!(rejected.contains("role"), "{rejected}");
-    group("role", owner, &[other, "admin"]);
+    let update_member = |field: &str, value: Value| {
+        let request = json!({"conversation_id": "weekend-trip", "member_id": other, field: value});
+        place.call(owner, "UpdateMember", &request);
+    };
+    update_member("role", json!("MEMBER_ROLE_ADMIN"));
     place.ask(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
-    group("mute", owner, &[other, "--for", "1h"]);
+    update_member("mute_seconds", json!(3_600));
     place.rejected(&["send", "--as", other, "-c", "weekend-trip", "ho"]);
-    group("unmute", owner, &[other]);
+    update_member("mute_seconds", json!(0));
     group("set", owner, &["--send-permission", "everyone"]);
 }
 

@@ -1,10 +1,11 @@
-//! `carillon edit|delete|edits`: changes of sent messages.
+//! `carillon edit|delete|react`: changes of sent messages.
 
 use anyhow::Context;
 use carillon_client::proto as v1;
 use carillon_client::{Api, ClientError, Range};
 use carillon_proto::json::to_value;
 use clap::Args;
+use serde_json::Value;
 
 use crate::arguments::{Actor, Cluster, Output, Target};
 use crate::commands::api;
@@ -31,7 +32,7 @@ pub struct EditArguments {
 }
 
 /// Returns one entry of a conversation; `None` if the user cannot see it.
-pub async fn message(
+async fn message(
     api: &Api,
     conversation: &str,
     seq: u64,
@@ -70,13 +71,8 @@ pub async fn edit(
     let edited = edit_text(&api, conversation.as_str(), seq, arguments.text.join(" "))
         .await
         .with_context(|| format!("cannot edit message {seq} of {conversation}"))?;
-    match output {
-        Output::Table => {
-            output::line(&format!("message {seq} of {conversation} has the new text"))?
-        }
-        Output::Json => output::json(&to_value(&edited))?,
-    }
-    Ok(())
+    let text = format!("message {seq} of {conversation} has the new text");
+    show(output, &text, &to_value(&edited))
 }
 
 /// Deletes a message for everyone.
@@ -91,37 +87,52 @@ pub async fn delete(
         .delete_message(&conversation, seq)
         .await
         .with_context(|| format!("cannot delete message {seq} of {conversation}"))?;
-    match output {
-        Output::Table => output::line(&format!("message {seq} of {conversation} is deleted"))?,
-        Output::Json => output::json(&to_value(&deleted))?,
-    }
-    Ok(())
+    let text = format!("message {seq} of {conversation} is deleted");
+    show(output, &text, &to_value(&deleted))
 }
 
-/// Shows the earlier texts of a message.
-pub async fn edits(
-    arguments: MessageArguments,
+#[derive(Debug, Args)]
+pub struct ReactArguments {
+    #[command(flatten)]
+    message: MessageArguments,
+    /// Emoji, or a name that your application defines
+    reaction: String,
+    /// Delete the reaction
+    #[arg(long)]
+    delete: bool,
+}
+
+/// Adds a reaction to a message, or deletes it.
+pub async fn react(
+    arguments: ReactArguments,
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<()> {
-    let MessageArguments { actor, target, seq } = arguments;
+    let MessageArguments { actor, target, seq } = arguments.message;
     let conversation = target.id(&actor.user);
-    let found = api(cluster, &actor.user)?
-        .list_edits(&conversation, seq)
-        .await
-        .with_context(|| format!("cannot read message {seq} of {conversation}"))?;
-    match output {
-        Output::Table => {
-            let mut table = output::table(&["replaced at", "message"]);
-            for edit in &found.edits {
-                table.add_row([
-                    format::format_time(edit.replaced_at_ms),
-                    format::content_text(edit.content.as_ref()),
-                ]);
-            }
-            output::show(&table)?;
-        }
-        Output::Json => output::json(&to_value(&found))?,
+    let (api, reaction) = (api(cluster, &actor.user)?, &arguments.reaction);
+    let shown = format::printable(reaction);
+    if arguments.delete {
+        let deleted = api.delete_reaction(&conversation, seq, reaction).await;
+        let deleted = deleted.with_context(|| {
+            format!("cannot delete the reaction to message {seq} of {conversation}")
+        })?;
+        let text = format!("message {seq} of {conversation} no longer has your reaction {shown}");
+        let response = to_value(&deleted);
+        return show(output, &text, &response);
     }
-    Ok(())
+    let added = api.add_reaction(&conversation, seq, reaction).await;
+    let added =
+        added.with_context(|| format!("cannot react to message {seq} of {conversation}"))?;
+    let text = format!("message {seq} of {conversation} has your reaction {shown}");
+    show(output, &text, &to_value(&added))
+}
+
+/// Shows the result of a change.
+fn show(output: Output, text: &str, response: &Value) -> anyhow::Result<()> {
+    let shown = match output {
+        Output::Table => output::line(text),
+        Output::Json => output::json(response),
+    };
+    Ok(shown?)
 }

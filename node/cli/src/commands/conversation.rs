@@ -1,5 +1,4 @@
-//! `carillon conversation` and `carillon hide`: a user's conversations, and changes that affect
-//! only this user.
+//! `carillon conversation`: a user's conversations and read positions.
 
 use anyhow::Context as _;
 use carillon_client::Range;
@@ -9,10 +8,8 @@ use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
-use crate::arguments::{Actor, Cluster, Output};
-use crate::commands::annotations::ConversationArguments;
+use crate::arguments::{Actor, Cluster, Output, Target};
 use crate::commands::api;
-use crate::commands::settings::NotificationArguments;
 use crate::format;
 use crate::output;
 
@@ -25,40 +22,16 @@ pub enum ConversationCommand {
     ///
     /// Pinned conversations come first, then the most recently active ones.
     List(ListArguments),
-    /// Pin or archive a conversation, or choose its notifications
-    Set(SetArguments),
     /// Mark a conversation as read
     Read(ReadArguments),
-    /// Hide a conversation until a new message arrives
-    ///
-    /// Its present messages stay hidden. Other members still see them.
-    Hide(ConversationArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct SetArguments {
-    #[command(flatten)]
-    conversation: ConversationArguments,
-    /// Pin the conversation to the top of the list
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pinned: Option<bool>,
-    /// Archive the conversation until a new message arrives
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    archived: Option<bool>,
-    /// Mark the conversation as unread
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    unread: Option<bool>,
-    #[command(flatten)]
-    notifications: NotificationArguments,
-    /// Save a draft; an empty text deletes it
-    #[arg(long, value_name = "TEXT")]
-    draft: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub struct ReadArguments {
     #[command(flatten)]
-    conversation: ConversationArguments,
+    actor: Actor,
+    #[command(flatten)]
+    target: Target,
     /// Last message that you have read (default: all)
     seq: Option<u64>,
     /// Send no read receipt to the other members
@@ -74,15 +47,13 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     match command {
         ConversationCommand::List(arguments) => list(arguments, cluster, output).await,
-        ConversationCommand::Set(arguments) => set(arguments, cluster, output).await,
         ConversationCommand::Read(arguments) => read(arguments, cluster, output).await,
-        ConversationCommand::Hide(arguments) => hide_conversation(arguments, cluster, output).await,
     }
 }
 
 /// Moves a user's read position forward.
 async fn read(arguments: ReadArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
-    let ConversationArguments { actor, target } = arguments.conversation;
+    let (actor, target) = (arguments.actor, arguments.target);
     let conversation = target.id(&actor.user);
     let api = api(cluster, &actor.user)?;
     let doing = || format!("cannot mark {conversation} as read");
@@ -104,94 +75,6 @@ async fn read(arguments: ReadArguments, cluster: &Cluster, output: Output) -> an
             read.read_seq, read.unread
         )),
         Output::Json => output::json(&to_value(&read)),
-    };
-    Ok(shown?)
-}
-
-/// Hides a conversation and its messages from one user only.
-async fn hide_conversation(
-    ConversationArguments { actor, target }: ConversationArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let conversation = target.id(&actor.user);
-    let state = api(cluster, &actor.user)?
-        .hide_conversation(&conversation)
-        .await
-        .with_context(|| format!("cannot hide {conversation}"))?;
-    show(output, &state)
-}
-
-/// Changes a user's settings for a conversation, and shows them.
-async fn set(arguments: SetArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
-    let user = &arguments.conversation.actor.user;
-    let conversation = arguments.conversation.target.id(user);
-    let update = v1::UpdateConversationStateRequest {
-        pinned: arguments.pinned,
-        archived: arguments.archived,
-        marked_unread: arguments.unread,
-        notifications: arguments.notifications.wire(),
-        draft: arguments.draft.map(|text| v1::Draft {
-            text,
-            ..v1::Draft::default()
-        }),
-        ..v1::UpdateConversationStateRequest::default()
-    };
-    let state = api(cluster, user)?
-        .update_conversation_state(&conversation, update)
-        .await
-        .with_context(|| format!("cannot change the settings of {conversation} for {user}"))?;
-    show(output, &state)
-}
-
-fn show(output: Output, state: &v1::ConversationState) -> anyhow::Result<()> {
-    let shown = match output {
-        Output::Table => {
-            let kept = format::state(state, format::now_ms());
-            output::line(&format!(
-                "{}: read through {}, {} unread{}{kept}",
-                format::printable(&state.conversation_id),
-                state.read_seq,
-                state.unread,
-                if kept.is_empty() { "" } else { ", " },
-            ))
-        }
-        Output::Json => output::json(&to_value(state)),
-    };
-    Ok(shown?)
-}
-
-#[derive(Debug, Args)]
-pub struct HideArguments {
-    #[command(flatten)]
-    conversation: ConversationArguments,
-    /// Message numbers, as shown by `carillon history`
-    #[arg(required_unless_present = "through", value_name = "SEQ")]
-    seqs: Vec<u64>,
-    /// Hide all messages up to and including this one
-    #[arg(long, value_name = "SEQ", conflicts_with = "seqs")]
-    through: Option<u64>,
-}
-
-/// Hides messages from one user only.
-pub async fn hide(
-    arguments: HideArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let user = &arguments.conversation.actor.user;
-    let conversation = arguments.conversation.target.id(user);
-    let api = api(cluster, user)?;
-    let state = match arguments.through {
-        Some(through) => api.hide_messages_through(&conversation, through).await,
-        None => api.hide_messages(&conversation, &arguments.seqs).await,
-    };
-    let state = state.with_context(|| format!("cannot hide messages of {conversation}"))?;
-    let shown = match output {
-        Output::Table => output::line(&format!(
-            "hidden for {user} only; other members still see them"
-        )),
-        Output::Json => output::json(&to_value(&state)),
     };
     Ok(shown?)
 }

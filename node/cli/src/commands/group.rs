@@ -1,6 +1,5 @@
 //! `carillon group`: groups and their members.
 
-mod joining;
 mod settings;
 
 use std::collections::BTreeSet;
@@ -41,19 +40,7 @@ pub enum GroupCommand {
     /// Join a group, or request to join it
     ///
     /// This also accepts an invitation.
-    Join(joining::JoinArguments),
-    /// List join requests
-    ///
-    /// `carillon group add` accepts a request, `carillon group reject` rejects it.
-    JoinRequests(MembersArguments),
-    /// Reject join requests
-    Reject(ChangeArguments),
-    /// List pending invitations
-    Invitations(MembersArguments),
-    /// Replace or delete the code with which users join
-    ///
-    /// Only the owner and admins may do it.
-    InviteCode(joining::InviteCodeArguments),
+    Join(JoinArguments),
     /// List members
     Members(MembersArguments),
     /// Show a group's settings
@@ -62,20 +49,6 @@ pub enum GroupCommand {
     ///
     /// Only the owner and admins may do it.
     Set(settings::SetArguments),
-    /// Change a member's role
-    ///
-    /// Only the owner may do it.
-    Role(settings::RoleArguments),
-    /// Mute a member
-    ///
-    /// A muted member cannot send messages. Only the owner and admins may do it.
-    Mute(settings::MuteArguments),
-    /// Unmute a member
-    Unmute(settings::UnmuteArguments),
-    /// Delete a group for everyone
-    ///
-    /// Only the owner may do it.
-    Delete(settings::GroupArguments),
 }
 
 #[derive(Debug, Args)]
@@ -94,9 +67,7 @@ pub struct CreateArguments {
     /// Create a room: users enter and leave without membership
     #[arg(long, conflicts_with_all = ["channel", "members"])]
     room: bool,
-    /// Create a support team
-    ///
-    /// Its members answer customers with `carillon support`.
+    /// Create a support team, whose members answer customers
     #[arg(long, conflicts_with_all = ["channel", "room"])]
     team: bool,
     /// User IDs of the other members
@@ -148,30 +119,30 @@ pub struct MembersArguments {
     group: GroupId,
 }
 
+#[derive(Debug, Args)]
+pub struct JoinArguments {
+    #[command(flatten)]
+    actor: Actor,
+    /// Message for the join request
+    #[arg(long, default_value = "")]
+    message: String,
+    /// Invite code of the group
+    #[arg(long, value_name = "CODE", conflicts_with = "message")]
+    invite_code: Option<String>,
+    #[command(flatten)]
+    group: GroupId,
+}
+
 /// Runs `carillon group …`.
 pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(arguments) => create(arguments, cluster, output).await,
         GroupCommand::Add(arguments) => add(arguments, cluster, output).await,
         GroupCommand::Remove(arguments) => remove(arguments, cluster, output).await,
-        GroupCommand::Join(arguments) => joining::join(arguments, cluster, output).await,
-        GroupCommand::JoinRequests(arguments) => {
-            joining::join_requests(arguments, cluster, output).await
-        }
-        GroupCommand::Reject(arguments) => joining::reject(arguments, cluster, output).await,
-        GroupCommand::Invitations(arguments) => {
-            joining::invitations(arguments, cluster, output).await
-        }
-        GroupCommand::InviteCode(arguments) => {
-            joining::invite_code(arguments, cluster, output).await
-        }
+        GroupCommand::Join(arguments) => join(arguments, cluster, output).await,
         GroupCommand::Members(arguments) => members(arguments, cluster, output).await,
         GroupCommand::Show(arguments) => settings::show(arguments, cluster, output).await,
         GroupCommand::Set(arguments) => settings::set(arguments, cluster, output).await,
-        GroupCommand::Role(arguments) => settings::set_role(arguments, cluster, output).await,
-        GroupCommand::Mute(arguments) => settings::mute(arguments, cluster, output).await,
-        GroupCommand::Unmute(arguments) => settings::unmute(arguments, cluster, output).await,
-        GroupCommand::Delete(arguments) => settings::delete(arguments, cluster, output).await,
     }
 }
 
@@ -318,6 +289,25 @@ async fn remove(
             answer.conversation.as_ref(),
         ))?,
         Output::Json => output::json(&to_value(&answer))?,
+    }
+    Ok(())
+}
+
+async fn join(arguments: JoinArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let group = &arguments.group.group;
+    let request = v1::JoinConversationRequest {
+        conversation_id: group.clone(),
+        message: arguments.message,
+        invite_code: arguments.invite_code.unwrap_or_default(),
+    };
+    let joined = api(cluster, &arguments.actor.user)?.call(request).await;
+    let joined = joined.with_context(|| format!("cannot join {group}"))?;
+    match output {
+        Output::Table if joined.conversation.is_some() => {
+            output::line(&format!("joined {}", format::printable(group)))?;
+        }
+        Output::Table => output::line("sent a join request; a member of the group must accept it")?,
+        Output::Json => output::json(&to_value(&joined))?,
     }
     Ok(())
 }

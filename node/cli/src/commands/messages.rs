@@ -41,7 +41,8 @@ pub struct SendArguments {
     expire_after_read: bool,
     /// Send the message after this delay, such as 2h
     ///
-    /// `carillon schedule` lists and cancels scheduled messages.
+    /// `carillon call` lists scheduled messages with ListScheduledMessages, and cancels one with
+    /// CancelScheduledMessage.
     #[arg(long, value_name = "TIME", value_parser = length)]
     delay: Option<Duration>,
     /// File to upload and attach; can be repeated
@@ -63,7 +64,7 @@ async fn schedule(
 ) -> anyhow::Result<()> {
     let wait_ms = i64::try_from(wait.as_millis()).unwrap_or(i64::MAX);
     let at_ms = format::now_ms().saturating_add(wait_ms);
-    // The message as `carillon schedule list` shows it.
+    // The message as `ListScheduledMessages` returns it.
     let scheduled = v1::ScheduledMessage {
         conversation_id: conversation.as_str().to_owned(),
         client_message_id: id.as_str().to_owned(),

@@ -1,25 +1,17 @@
 //! The commands, one file or folder each.
 
 pub mod admin;
-pub mod annotations;
 pub mod api_key;
 pub mod call;
 pub mod changes;
 pub mod chat;
-pub mod contact;
 pub mod conversation;
 pub mod dev;
-pub mod device;
-pub mod features;
 pub mod group;
 pub mod live_bench;
 pub mod media;
 pub mod messages;
-pub mod profile;
-pub mod schedule;
 pub mod search;
-pub mod settings;
-pub mod support;
 pub mod user;
 pub mod webhooks;
 
@@ -48,25 +40,11 @@ pub enum Command {
     Edit(changes::EditArguments),
     /// Delete a message for everyone
     Delete(changes::MessageArguments),
-    /// Show a message's edit history
-    Edits(changes::MessageArguments),
     /// Add or delete a reaction
-    React(annotations::ReactArguments),
-    /// List a message's reactions
-    Reactions(changes::MessageArguments),
-    /// Pin a message for everyone
-    Pin(changes::MessageArguments),
-    /// Unpin a message for everyone
-    Unpin(changes::MessageArguments),
-    /// List pinned messages
-    Pins(annotations::ConversationArguments),
-    /// Show read receipts
-    Receipts(annotations::ReceiptsArguments),
-    /// List your conversations and change your settings for them
+    React(changes::ReactArguments),
+    /// List your conversations and mark them as read
     #[command(subcommand)]
     Conversation(conversation::ConversationCommand),
-    /// Hide messages for yourself only
-    Hide(conversation::HideArguments),
     /// Show a conversation's messages
     History(messages::HistoryArguments),
     /// Search messages
@@ -80,30 +58,6 @@ pub enum Command {
     /// Download files from messages
     #[command(subcommand)]
     Media(media::MediaCommand),
-    /// List and cancel scheduled messages
-    #[command(subcommand)]
-    Schedule(schedule::ScheduleCommand),
-    /// Assign, close and rate support conversations
-    #[command(subcommand)]
-    Support(support::SupportCommand),
-    /// Show new messages in a user's channels
-    Feed(schedule::FeedArguments),
-    /// Manage contacts and blocked users
-    #[command(subcommand)]
-    Contact(contact::ContactCommand),
-    /// List and delete a user's devices
-    #[command(subcommand)]
-    Device(device::DeviceCommand),
-    /// Show whether users are online
-    Presence(device::PresenceArguments),
-    /// Show the cluster's release and features
-    Features(features::FeaturesArguments),
-    /// Show user profiles and set your own
-    #[command(subcommand)]
-    Profile(profile::ProfileCommand),
-    /// Show and change your privacy and notification settings
-    #[command(subcommand)]
-    Settings(settings::SettingsCommand),
     /// Manage users as the application backend
     ///
     /// Outside of development mode this needs an API key with the scope `users` (--token-file).
@@ -150,17 +104,8 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Send(arguments) => messages::send(arguments, &cluster, output).await?,
         Command::Edit(arguments) => changes::edit(arguments, &cluster, output).await?,
         Command::Delete(arguments) => changes::delete(arguments, &cluster, output).await?,
-        Command::Edits(arguments) => changes::edits(arguments, &cluster, output).await?,
-        Command::React(arguments) => annotations::react(arguments, &cluster, output).await?,
-        Command::Reactions(arguments) => {
-            annotations::reactions(arguments, &cluster, output).await?
-        }
-        Command::Pin(arguments) => annotations::pin(arguments, &cluster, output).await?,
-        Command::Unpin(arguments) => annotations::unpin(arguments, &cluster, output).await?,
-        Command::Pins(arguments) => annotations::pins(arguments, &cluster, output).await?,
-        Command::Receipts(arguments) => annotations::receipts(arguments, &cluster, output).await?,
+        Command::React(arguments) => changes::react(arguments, &cluster, output).await?,
         Command::Conversation(command) => conversation::run(command, &cluster, output).await?,
-        Command::Hide(arguments) => conversation::hide(arguments, &cluster, output).await?,
         Command::History(arguments) => messages::history(arguments, &cluster, output).await?,
         Command::Search(arguments) => search::run(arguments, &cluster, output).await?,
         Command::Sync(arguments) => messages::sync(arguments, &cluster, output).await?,
@@ -168,15 +113,6 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
             return Err(become_program("carillon-import-export"));
         }
         Command::Media(command) => media::run(command, &cluster, output).await?,
-        Command::Schedule(command) => schedule::run(command, &cluster, output).await?,
-        Command::Support(command) => support::run(command, &cluster, output).await?,
-        Command::Feed(arguments) => schedule::feed(arguments, &cluster, output).await?,
-        Command::Contact(command) => contact::run(command, &cluster, output).await?,
-        Command::Device(command) => device::run(command, &cluster, output).await?,
-        Command::Presence(arguments) => device::presence(arguments, &cluster, output).await?,
-        Command::Features(arguments) => features::run(arguments, &cluster, output).await?,
-        Command::Profile(command) => profile::run(command, &cluster, output).await?,
-        Command::Settings(command) => settings::run(command, &cluster, output).await?,
         Command::User(command) => user::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,

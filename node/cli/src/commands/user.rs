@@ -9,9 +9,8 @@ use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
-use super::profile::{UpdateArguments, row};
-use crate::arguments::{Cluster, Output, length};
-use crate::format::{format_time, printable};
+use crate::arguments::{Cluster, Output, attribute, length};
+use crate::format::{format_time, now_ms, printable};
 use crate::output;
 
 /// Subcommands of `carillon user`.
@@ -27,12 +26,6 @@ pub enum UserCommand {
     Ban(BanArguments),
     /// Lift a ban or restore a deleted user
     Reactivate(UserArguments),
-    /// Delete a user but keep their messages
-    Delete(UserArguments),
-    /// Close all of a user's streams
-    ///
-    /// Revoke the user's tokens first: otherwise their devices connect again.
-    SignOut(UserArguments),
 }
 
 #[derive(Debug, Args)]
@@ -71,6 +64,44 @@ pub struct SetArguments {
     /// removes all tags.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
+}
+
+/// The parts of a profile that the application backend sets.
+#[derive(Debug, Args)]
+struct UpdateArguments {
+    /// Display name
+    #[arg(long)]
+    name: Option<String>,
+    /// URL of the picture
+    #[arg(long, value_name = "URL")]
+    avatar_url: Option<String>,
+    /// Status text; an empty text removes it
+    #[arg(long, value_name = "TEXT")]
+    status: Option<String>,
+    /// Remove the status after this time, such as 45m
+    #[arg(long, value_name = "TIME", value_parser = length, requires = "status")]
+    status_for: Option<Duration>,
+    /// Attribute for your application; `NAME=` removes it
+    ///
+    /// Repeat the option for several attributes.
+    #[arg(long = "attribute", value_name = "NAME=VALUE", value_parser = attribute)]
+    attributes: Vec<(String, String)>,
+}
+
+impl UpdateArguments {
+    /// Converts the options to the protocol's form.
+    fn wire(self) -> v1::ProfileUpdate {
+        let until_ms = self.status_for.map_or(0, |length| {
+            let length_ms = i64::try_from(length.as_millis()).unwrap_or(i64::MAX);
+            now_ms().saturating_add(length_ms)
+        });
+        v1::ProfileUpdate {
+            name: self.name,
+            avatar_url: self.avatar_url,
+            status: self.status.map(|text| v1::UserStatus { text, until_ms }),
+            attributes: self.attributes.into_iter().collect(),
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -140,18 +171,6 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             "reactivate",
             server.reactivate_user(&user).await,
         ),
-        UserCommand::Delete(UserArguments { user }) => {
-            changed(output, &user, "delete", server.delete_user(&user).await)
-        }
-        UserCommand::SignOut(UserArguments { user }) => {
-            let ended = server.sign_out_user(&user).await;
-            ended.with_context(|| format!("cannot sign {user} out"))?;
-            let shown = match output {
-                Output::Table => output::line(&format!("signed out {}", printable(&user))),
-                Output::Json => output::json(&to_value(&v1::SignOutUserRequest { user_id: user })),
-            };
-            Ok(shown?)
-        }
     }
 }
 
@@ -205,4 +224,32 @@ fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {
         Output::Json => output::json(&to_value(&v1::GetUsersResponse { users })),
     };
     Ok(shown?)
+}
+
+/// Returns a table row: user, name, status and attributes.
+fn row(profile: &v1::Profile) -> [String; 4] {
+    let name = if profile.deleted {
+        "(deleted)".to_owned()
+    } else {
+        printable(&profile.name)
+    };
+    let status = profile.status.as_ref().map_or_else(String::new, |status| {
+        let text = printable(&status.text);
+        match status.until_ms {
+            0 => text,
+            until_ms => format!("{text} (until {})", format_time(until_ms)),
+        }
+    });
+    let mut attributes: Vec<_> = profile.attributes.iter().collect();
+    attributes.sort();
+    let attributes = attributes
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"));
+    let attributes = attributes.collect::<Vec<_>>().join(", ");
+    [
+        printable(&profile.user_id),
+        name,
+        status,
+        printable(&attributes),
+    ]
 }

@@ -69,7 +69,7 @@ pub fn is_shown(message: &v1::Message) -> bool {
 }
 
 /// Formats a content, and names the message that it replies to.
-pub fn content_text(content: Option<&v1::Content>) -> String {
+fn content_text(content: Option<&v1::Content>) -> String {
     let Some(content) = content else {
         return UNKNOWN.to_owned();
     };

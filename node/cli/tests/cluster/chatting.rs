@@ -1,6 +1,6 @@
 //! Steps of the cluster test: files, lists, settings, and changes in a running chat.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{CarillonProcess, Place, texts};
 
@@ -41,7 +41,7 @@ pub fn files_share_a_caption(place: &Place) {
 }
 
 pub fn list_has_names_and_previews(place: &Place) {
-    ask(place, "profile set --as lea --name Leandra");
+    ask(place, "user set lea --name Leandra");
     deliver(place, "lea", "lou", "lunch?");
     let output = place
         .carillon(&["conversation", "list", "--as", "lou"])
@@ -58,10 +58,10 @@ pub fn list_has_names_and_previews(place: &Place) {
     let token = list["change_token"].as_str().expect("a token");
     let changes = format!("conversation list --as lou --changed-after {token}");
     assert_eq!(ask(place, &changes)["conversations"], Value::Null);
-    ask(
-        place,
-        "conversation set --as lou --with lea --notifications mentions --for 1h",
-    );
+    let in_2100_ms = 4_102_444_800_000_i64;
+    let mentions = json!({"level": "NOTIFICATION_LEVEL_MENTIONS", "until_ms": in_2100_ms});
+    let request = json!({"conversation_id": "@lea", "notifications": mentions});
+    place.call("lou", "UpdateConversationState", &request);
     let changed = ask(place, &changes);
     let setting = &changed["conversations"][0]["state"]["notifications"];
     assert_eq!(
@@ -75,16 +75,16 @@ pub fn list_has_names_and_previews(place: &Place) {
 }
 
 pub fn settings_and_private_reads_apply(place: &Place) {
-    ask(
-        place,
-        "settings set --as sam --presence=false --notifications none",
-    );
-    ask(
-        place,
-        "settings set --as sam --quiet-hours 22:00-07:00 --time-zone Europe/Berlin",
-    );
-    let settings = ask(place, "settings show --as sam");
-    let expected = serde_json::json!({
+    let changes = [
+        json!({"presence": false, "notifications": {"level": "NOTIFICATION_LEVEL_NONE"}}),
+        json!({"quiet_hours": {"from_minute": 1_320, "to_minute": 420}}),
+        json!({"time_zone": "Europe/Berlin"}),
+    ];
+    for update in changes {
+        place.call("sam", "UpdateSettings", &json!({"update": update}));
+    }
+    let settings = &ask(place, "call --as sam GetSettings")["settings"];
+    let expected = json!({
         "can_message": "WHO_EVERYONE",
         "can_add": "WHO_EVERYONE",
         "read_receipts": true,
@@ -93,12 +93,12 @@ pub fn settings_and_private_reads_apply(place: &Place) {
         "quiet_hours": {"from_minute": 1_320, "to_minute": 420},
         "time_zone": "Europe/Berlin",
     });
-    assert_eq!(settings, expected);
+    assert_eq!(settings, &expected);
 
     deliver(place, "sue", "sam", "hello");
     let read = ask(place, "conversation read --as sam --with sue --private");
     assert_eq!(read["read_seq"], 1);
-    let receipts = ask(place, "receipts --as sue --with sam");
+    let receipts = place.call("sue", "ListReceipts", &json!({"conversation_id": "@sam"}));
     assert!(receipts["read_count"].is_null(), "{receipts:#}");
 }
 
@@ -112,7 +112,10 @@ pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
     chat.wait_for("cal  first");
     for (command, shown) in [
         ("react --as cal --to cleo 1 👍", "cal  first  👍 1"),
-        ("pin --as cal --to cleo 1", "cal  first (pinned)  👍 1"),
+        (
+            r#"call --as cal PinMessage {"conversation_id":"@cleo","seq":1}"#,
+            "cal  first (pinned)  👍 1",
+        ),
         (
             "edit --as cal --to cleo 1 second",
             "cal  second (edited) (pinned)  👍 1",
@@ -137,7 +140,10 @@ pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
 
     chat.type_line("/with cleo");
     chat.wait_for("no messages yet");
-    ask(place, "unpin --as cal --to cleo 1");
+    ask(
+        place,
+        r#"call --as cal UnpinMessage {"conversation_id":"@cleo","seq":1}"#,
+    );
     chat.type_line("/switch cal");
     chat.wait_for("cal  second (edited)  👍 1");
     let lines = chat.finish();

@@ -1,21 +1,15 @@
-//! `carillon group show|set|role|mute|unmute|delete`: a group's settings, and the roles of its
-//! members.
-
-use std::time::Duration;
+//! `carillon group show|set`: a group's settings.
 
 use anyhow::{Context, bail};
 use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
 use clap::{Args, ValueEnum};
 
-use super::{GroupId, role};
-use crate::arguments::{Actor, Cluster, Output, attribute, length};
+use super::GroupId;
+use crate::arguments::{Actor, Cluster, Output, attribute};
 use crate::commands::api;
 use crate::format;
 use crate::output;
-
-/// Maximum duration of a mute in the protocol, which stands for "until unmuted".
-const MUTE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 #[derive(Debug, Args)]
 pub struct GroupArguments {
@@ -96,44 +90,6 @@ enum HistoryVisibility {
     FromStart,
 }
 
-#[derive(Debug, Args)]
-pub struct RoleArguments {
-    #[command(flatten)]
-    group: GroupArguments,
-    /// User ID
-    member: String,
-    /// New role of the member
-    ///
-    /// A new owner replaces the present one, who becomes an admin.
-    role: Role,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Role {
-    Member,
-    Admin,
-    Owner,
-}
-
-#[derive(Debug, Args)]
-pub struct MuteArguments {
-    #[command(flatten)]
-    group: GroupArguments,
-    /// User ID
-    member: String,
-    /// Duration, such as 8h (default: until unmuted)
-    #[arg(long = "for", value_name = "TIME", value_parser = length)]
-    duration: Option<Duration>,
-}
-
-#[derive(Debug, Args)]
-pub struct UnmuteArguments {
-    #[command(flatten)]
-    group: GroupArguments,
-    /// User ID
-    member: String,
-}
-
 impl GroupPermission {
     fn wire(self) -> v1::GroupPermission {
         match self {
@@ -204,96 +160,6 @@ pub async fn set(arguments: SetArguments, cluster: &Cluster, output: Output) -> 
         .await
         .with_context(|| format!("cannot change {group}"))?;
     shown(output, &changed)
-}
-
-pub async fn set_role(
-    arguments: RoleArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let GroupArguments {
-        actor,
-        group: GroupId { group, .. },
-    } = arguments.group;
-    let wanted = match arguments.role {
-        Role::Member => v1::MemberRole::Member,
-        Role::Admin => v1::MemberRole::Admin,
-        Role::Owner => v1::MemberRole::Owner,
-    };
-    let member = arguments.member;
-    let changed = api(cluster, &actor.user)?
-        .set_member_role(&group, &member, wanted)
-        .await
-        .with_context(|| format!("cannot change the role of {member}"))?;
-    let said = format!("{member} is {} of {group}", role(wanted));
-    done(output, &said, &changed)
-}
-
-pub async fn mute(
-    arguments: MuteArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let GroupArguments {
-        actor,
-        group: GroupId { group, .. },
-    } = arguments.group;
-    let member = arguments.member;
-    let changed = api(cluster, &actor.user)?
-        .mute_member(&group, &member, arguments.duration.unwrap_or(MUTE_MAX))
-        .await
-        .with_context(|| format!("cannot mute {member}"))?;
-    let until = match arguments.duration {
-        Some(duration) => format!("for {}", format::duration(duration.as_secs())),
-        None => "until unmuted".to_owned(),
-    };
-    let said = format!("muted {member} in {group} {until}");
-    done(output, &said, &changed)
-}
-
-pub async fn unmute(
-    arguments: UnmuteArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let GroupArguments {
-        actor,
-        group: GroupId { group, .. },
-    } = arguments.group;
-    let member = arguments.member;
-    let changed = api(cluster, &actor.user)?
-        .mute_member(&group, &member, Duration::ZERO)
-        .await
-        .with_context(|| format!("cannot unmute {member}"))?;
-    done(output, &format!("unmuted {member} in {group}"), &changed)
-}
-
-pub async fn delete(
-    arguments: GroupArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let GroupArguments {
-        actor,
-        group: GroupId { group, .. },
-    } = arguments;
-    let ended = api(cluster, &actor.user)?
-        .delete_group(&group)
-        .await
-        .with_context(|| format!("cannot delete {group}"))?;
-    match output {
-        Output::Table => output::line(&format!("deleted {}", format::printable(&group)))?,
-        Output::Json => output::json(&to_value(&ended))?,
-    }
-    Ok(())
-}
-
-fn done(output: Output, said: &str, group: &v1::Conversation) -> anyhow::Result<()> {
-    match output {
-        Output::Table => output::line(&format::printable(said))?,
-        Output::Json => output::json(&to_value(group))?,
-    }
-    Ok(())
 }
 
 fn shown(output: Output, group: &v1::Conversation) -> anyhow::Result<()> {
