@@ -16,6 +16,13 @@ reserved_prefixes = ["general"]
 /// The default of `clients.new_contacts_per_day`.
 const BUDGET: usize = 50;
 
+fn add_contact(user: &str) -> v1::AddContactRequest {
+    v1::AddContactRequest {
+        user_id: user.to_owned(),
+        message: String::new(),
+    }
+}
+
 /// The reason of a rejected call, and the limit that it names.
 fn rejected<T>(outcome: Result<T, ClientError>) -> Result<String> {
     let error = outcome.err().context("the call was allowed")?;
@@ -56,10 +63,10 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
     ann.create_group(id(), "", &strangers[..BUDGET - 2]).await?;
     for _attempt in 0..2 {
         ann.send_with_id(to("cy"), "first", text("hello")).await?;
-        ann.add_contact("di", "").await?;
+        ann.call(add_contact("di")).await?;
     }
     assert_eq!(rejected(ann.send(to("ed"), text("hello")).await)?, spent);
-    assert_eq!(rejected(ann.add_contact("ed", "").await)?, spent);
+    assert_eq!(rejected(ann.call(add_contact("ed")).await)?, spent);
     assert_eq!(rejected(ann.add_members("club", &["ed"]).await)?, spent);
     let stream = client("ann", secured.token("ann")?)
         .device("phone")
@@ -80,7 +87,9 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
     };
     client("ed", secured.token("ed")?)
         .api()?
-        .update_settings(closed)
+        .call(v1::UpdateSettingsRequest {
+            update: Some(closed),
+        })
         .await?;
     for _group in 0..RECENT_GROUPS_MAX {
         bob.create_group(None, "", &["ed"]).await?;
@@ -95,16 +104,19 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         ["ed", "flo"]
     );
 
+    let team = v1::ConversationKind::SupportTeam;
     let general = || Some("General-2".into());
     assert_eq!(
         rejected(ann.create_group(general(), "", &[]).await)?,
         "NOT_ALLOWED"
     );
     assert_eq!(
-        rejected(ann.create_team(None, "", &[]).await)?,
+        rejected(ann.create_conversation(team, None, "", &[]).await)?,
         "NOT_ALLOWED"
     );
-    backend.create_team(general(), "", &[]).await?;
+    backend
+        .create_conversation(team, general(), "", &[])
+        .await?;
     assert_eq!(
         rejected(bob.create_group(general(), "", &[]).await)?,
         "NOT_ALLOWED"

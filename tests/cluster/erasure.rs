@@ -143,7 +143,10 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
         name: Some("Al".to_owned()),
         ..Default::default()
     };
-    al.update_profile(named).await?;
+    let request = v1::UpdateProfileRequest {
+        update: Some(named),
+    };
+    al.call(request).await?;
 
     let first = admin(&cluster)?;
     let found = erase(&first, "al", true).await?;
@@ -217,11 +220,21 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     assert_eq!(before, [("🎉".into(), 1), ("👍".into(), 2)], "a dry run");
 
     erase(&admin, "al", false).await?;
-    assert_eq!(bo.list_invitations("left", "").await?.invitations, []);
+    let request = v1::ListInvitationsRequest {
+        conversation_id: "left".to_owned(),
+        ..Default::default()
+    };
+    assert_eq!(bo.call(request).await?.invitations, []);
     for (conversation, seq, revision) in messages {
         let left = reactions(&bo, conversation, seq).await?;
         assert_eq!(left, [("👍".into(), 1)], "{conversation}");
-        let users = bo.list_reactions(conversation, seq, "👍", "").await?.users;
+        let request = v1::ListReactionsRequest {
+            conversation_id: conversation.to_owned(),
+            seq,
+            reaction: "👍".to_owned(),
+            ..Default::default()
+        };
+        let users = bo.call(request).await?.users;
         ensure!(
             users.iter().map(|user| &user.user_id).eq(["bo"]),
             "{users:?}"

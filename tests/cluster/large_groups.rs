@@ -116,6 +116,7 @@ async fn large_group_delivers_each_message_once_across_node_failures() -> Result
     let members: Vec<&str> = readers.iter().map(String::as_str).collect();
     let owner = as_user("owner").connect().await?;
     owner
+        .api()
         .create_group(Some(GROUP.into()), GROUP, &members)
         .await?;
     let away = (0..AWAY).map(|number| format!("away{number}"));
@@ -151,7 +152,15 @@ async fn room_visitors_stay_in_room_across_node_failures() -> Result<()> {
     let mut cluster = Cluster::start(ClusterOptions::default()).await?;
     let as_user = |user: &str| Client::builder(cluster.client_addresses()).user(user);
     let owner = as_user("owner").connect().await?;
-    owner.api().create_room(Some(ROOM.into()), ROOM).await?;
+    owner
+        .api()
+        .create_conversation(
+            carillon_proto::v1::ConversationKind::Room,
+            Some(ROOM.into()),
+            ROOM,
+            &[],
+        )
+        .await?;
     let mut visitors = Vec::new();
     for number in 0..READERS {
         let visitor = as_user(&format!("visitor{number}")).connect().await?;

@@ -58,7 +58,7 @@ async fn page(api: &Api, query: &str, token: &str, size: u32) -> Result<v1::Sear
         page_size: size,
         ..v1::SearchRequest::default()
     };
-    Ok(api.search(request).await?)
+    Ok(api.call(request).await?)
 }
 
 /// Returns the hits as `conversation/seq`, newest first.
@@ -133,7 +133,7 @@ async fn search_returns_only_messages_user_may_read() -> Result<()> {
             conversation_id: conversation.to_owned(),
             ..v1::SearchRequest::default()
         };
-        let found = server.search_messages(request).await?;
+        let found = server.call(request).await?;
         ensure!(found.hits.len() == expected, "{conversation}: {found:?}");
     }
 
@@ -145,7 +145,7 @@ async fn search_returns_only_messages_user_may_read() -> Result<()> {
     ann.delete_message("team", 2).await?;
     finds(&ann, "cafe", &[]).await?;
     finds(&bea, "cafe", &["direct:bea,cem/1"]).await?;
-    cem.hide_messages_through("direct:bea,cem", 1).await?;
+    cem.call(hide("direct:bea,cem", Vec::new(), 1)).await?;
     finds(&cem, "secret", &[]).await?;
     finds(&bea, "secret", &["direct:bea,cem/1"]).await?;
     ann.remove_members("team", &["bea"]).await?;
@@ -163,7 +163,7 @@ async fn search_returns_only_messages_user_may_read() -> Result<()> {
             ..v1::SearchRequest::default()
         };
         let rejected = ann
-            .search(request)
+            .call(request)
             .await
             .err()
             .context("an invalid request was accepted")?;
@@ -175,7 +175,7 @@ async fn search_returns_only_messages_user_may_read() -> Result<()> {
         ..v1::SearchRequest::default()
     };
     let rejected = cem
-        .search(elsewhere)
+        .call(elsewhere)
         .await
         .err()
         .context("a non-member could search the group")?;
@@ -369,6 +369,14 @@ async fn messages_sent_during_slow_pass_are_found_after_crash() -> Result<()> {
     finds(&ann, "needle", &expected).await
 }
 
+fn hide(conversation: &str, seqs: Vec<u64>, through_seq: u64) -> v1::HideMessagesRequest {
+    v1::HideMessagesRequest {
+        conversation_id: conversation.to_owned(),
+        seqs,
+        through_seq,
+    }
+}
+
 /// Executes a random action of a random user. It may be rejected.
 async fn step(rng: &mut StdRng, people: &[Api], sent: &mut Vec<(usize, &str, u64)>) {
     let (who, group) = (rng.random_range(0..PEOPLE.len()), *one(rng, &GROUPS));
@@ -378,7 +386,12 @@ async fn step(rng: &mut StdRng, people: &[Api], sent: &mut Vec<(usize, &str, u64
     match rng.random_range(0..15) {
         0 => _ = owner.remove_members(group, &[other]).await,
         1 | 2 => _ = owner.add_members(group, &[other]).await,
-        3 => _ = api.hide_conversation(group).await,
+        3 => {
+            let conversation_id = group.to_owned();
+            _ = api
+                .call(v1::HideConversationRequest { conversation_id })
+                .await;
+        }
         4 => {
             let history = match rng.random() {
                 true => v1::HistoryVisibility::FromStart,
@@ -388,16 +401,20 @@ async fn step(rng: &mut StdRng, people: &[Api], sent: &mut Vec<(usize, &str, u64
                 history_visibility: history.into(),
                 ..v1::ConversationUpdate::default()
             };
-            _ = owner.update_group(group, update).await;
+            let request = v1::UpdateConversationRequest {
+                conversation_id: group.to_owned(),
+                update: Some(update),
+            };
+            _ = owner.call(request).await;
         }
-        5 | 6 if let Some((_, group, seq)) = old => _ = api.hide_messages(group, &[seq]).await,
+        5 | 6 if let Some((_, group, seq)) = old => _ = api.call(hide(group, vec![seq], 0)).await,
         7 if let Some((who, group, seq)) = old => _ = people[who].delete_message(group, seq).await,
         8 if let Some((who, group, seq)) = old => {
             let said = text(one(rng, &WORDS).to_string());
             _ = people[who].edit_message(group, seq, said).await;
         }
         9 if let Some((_, group, seq)) = old => {
-            _ = api.hide_messages_through(group, seq).await;
+            _ = api.call(hide(group, Vec::new(), seq)).await;
         }
         _ => {
             let said = format!("{} {}", one(rng, &WORDS), one(rng, &WORDS));

@@ -304,7 +304,10 @@ async fn api_keys_are_limited_to_their_scopes() -> Result<()> {
         &cluster.client_addresses(),
         secured.anonymous().token(&reads),
     )?;
-    assert_eq!(rejected(users.get_users(&["bob"]).await)?, denied());
+    let request = carillon_proto::v1::GetUsersRequest {
+        user_ids: vec!["bob".to_owned()],
+    };
+    assert_eq!(rejected(users.call(request).await)?, denied());
     Ok(())
 }
 

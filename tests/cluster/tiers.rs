@@ -204,7 +204,11 @@ async fn offloaded_messages_can_be_read_and_changed() -> Result<()> {
         al.delete_message(GROUP, seq).await?;
     }
     al.pin_message(GROUP, 1_500).await?;
-    let pins = bo.list_pins(GROUP, "").await?;
+    let request = v1::ListPinsRequest {
+        conversation_id: GROUP.to_owned(),
+        ..Default::default()
+    };
+    let pins = bo.call(request).await?;
     ensure!(pins.pins.len() == 1, "{pins:?}");
     check(&bo, &deleted).await?;
     // The changed messages are offloaded again, and the rest of their segments is rewritten.

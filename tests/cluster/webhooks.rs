@@ -18,7 +18,7 @@ use axum::routing::post;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use carillon_client::proto::webhook_event::Event;
-use carillon_client::proto::{QuietHours, UserSettings};
+use carillon_client::proto::{self as v1, QuietHours, UserSettings};
 use carillon_client::{Api, BackendClient, Client, Credentials, Range, text};
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, since_epoch};
@@ -183,7 +183,11 @@ async fn rejected(server: &BackendClient) -> Result<Vec<(String, String)>> {
     let (mut all, mut token) = (Vec::new(), String::new());
     loop {
         // One event per page, to test that the next page continues where the last one ended.
-        let page = server.list_dead_letters(1, &token).await?;
+        let request = v1::ListDeadLettersRequest {
+            page_size: 1,
+            page_token: token,
+        };
+        let page = server.call(request).await?;
         for rejected in page.events {
             assert_eq!(rejected.status, 422);
             let event = rejected.event.context("no event")?;
@@ -266,10 +270,13 @@ async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
     let both = [first_rejected, event_of(last_rejected)];
     ensure!(told.ids.iter().all(|id| id.ends_with(&generation)));
     let of_lost_history = both[0].0.replace(&generation, "other");
-    server.delete_dead_letters(&[&of_lost_history]).await?;
+    let delete = |id: &str| v1::DeleteDeadLettersRequest {
+        ids: vec![id.to_owned()],
+    };
+    server.call(delete(&of_lost_history)).await?;
     assert_eq!(rejected(&server).await?, both);
     for _ in 0..2 {
-        server.delete_dead_letters(&[&both[0].0]).await?;
+        server.call(delete(&both[0].0)).await?;
         assert_eq!(rejected(&server).await?, both[1..]);
     }
     Ok(())
@@ -333,7 +340,10 @@ async fn missed_events_are_quiet_in_the_time_zone_of_the_user() -> Result<()> {
             time_zone: Some(time_zone.to_owned()),
             ..Default::default()
         };
-        api(&cluster, user)?.update_settings(settings).await?;
+        let request = v1::UpdateSettingsRequest {
+            update: Some(settings),
+        };
+        api(&cluster, user)?.call(request).await?;
         ann.send(format!("@{user}"), text("awake?")).await?;
         let missed = told.next_of("message_missed").await?;
         assert_eq!(missed["user_id"], user);
@@ -364,9 +374,19 @@ async fn annotated_events_report_each_reaction_and_pin() -> Result<()> {
     bob.add_reaction(GROUP, seq, "👍").await?;
     ann.pin_message(GROUP, seq).await?;
     expect("ann", 2, "pinned", true.into()).await?;
-    bob.delete_reaction(GROUP, seq, "👍").await?;
+    let delete = v1::DeleteReactionRequest {
+        conversation_id: GROUP.to_owned(),
+        seq,
+        reaction: "👍".to_owned(),
+        ..Default::default()
+    };
+    bob.call(delete).await?;
     expect("bob", 3, "reaction_deleted", "👍".into()).await?;
-    ann.unpin_message(GROUP, seq).await?;
+    let unpin = v1::UnpinMessageRequest {
+        conversation_id: GROUP.to_owned(),
+        seq,
+    };
+    ann.call(unpin).await?;
     expect("ann", 4, "pinned", false.into()).await
 }
 
@@ -476,7 +496,7 @@ async fn read_and_presence_events_are_sent_and_unreviewed_messages_accepted() ->
     ann.send(GROUP, text("spam"))
         .await
         .expect_err("the review webhook works again");
-    bob.mark_read(GROUP, 2).await?;
+    bob.api().mark_read(GROUP, 2).await?;
     let read = told.next_of("message_read").await?;
     assert_eq!(
         (&read["user_id"], &read["read_seq"]),

@@ -30,15 +30,47 @@ async fn choose(user: &Api, can_message: Who, can_add: Who) -> Result<v1::UserSe
         can_add: can_add.into(),
         ..Default::default()
     };
-    Ok(user.update_settings(update).await?)
+    let request = v1::UpdateSettingsRequest {
+        update: Some(update),
+    };
+    user.call(request).await?.settings.context("no settings")
 }
 
 async fn invitations(user: &Api) -> Result<Vec<v1::ConversationSummary>> {
     let which = Which::Filter(v1::ConversationFilter::Invitations.into());
-    Ok(user
-        .list_conversations_with(Some(which), 0, "")
-        .await?
-        .conversations)
+    let request = v1::ListConversationsRequest {
+        which: Some(which),
+        ..Default::default()
+    };
+    Ok(user.call(request).await?.conversations)
+}
+
+/// Joins a group. Returns `None` if that needs an approval.
+async fn join(
+    user: &Api,
+    group: &str,
+    code: &str,
+) -> Result<Option<v1::Conversation>, ClientError> {
+    let request = v1::JoinConversationRequest {
+        conversation_id: group.to_owned(),
+        invite_code: code.to_owned(),
+        ..Default::default()
+    };
+    Ok(user.call(request).await?.conversation)
+}
+
+async fn create_invite_code(user: &Api, group: &str) -> Result<String, ClientError> {
+    let request = v1::CreateInviteCodeRequest {
+        conversation_id: group.to_owned(),
+    };
+    Ok(user.call(request).await?.invite_code)
+}
+
+fn add_contact(user: &str) -> v1::AddContactRequest {
+    v1::AddContactRequest {
+        user_id: user.to_owned(),
+        message: String::new(),
+    }
 }
 
 #[tokio::test]
@@ -87,16 +119,13 @@ async fn user_is_invited_when_setting_does_not_allow_adding() -> Result<()> {
         "CONVERSATION_NOT_FOUND"
     );
 
-    let joined = as_bob
-        .join_conversation(&group, "")
-        .await?
-        .context("no member")?;
+    let joined = join(&as_bob, &group, "").await?.context("no member")?;
     cast.delivered(&bob, &group, joined.last_seq).await?;
     assert_eq!(invitations(&as_bob).await?, []);
     assert_eq!(state(&cast.row(&bob, &group).await?).unread, 0);
 
-    as_bob.add_contact(&alice, "").await?;
-    as_alice.add_contact(&bob, "").await?;
+    as_bob.call(add_contact(&alice)).await?;
+    as_alice.call(add_contact(&bob)).await?;
     let second = as_alice.create_group(None, "", &[&bob]).await?;
     assert_eq!(second.member_count, 2, "a contact adds");
     Ok(())
@@ -123,7 +152,7 @@ async fn user_who_left_is_only_invited_and_once_by_each_member() -> Result<()> {
         assert!(matches!(change(&entry), Some(Change::InvitationsEnded(_))));
         assert_eq!(invitations(&as_bob).await?, []);
         assert_eq!(
-            reason(as_bob.join_conversation(&group, "").await),
+            reason(join(&as_bob, &group, "").await),
             "CONVERSATION_NOT_FOUND"
         );
         assert_eq!(
@@ -195,13 +224,17 @@ async fn blocked_inviter_sees_an_invitation_that_is_never_made() -> Result<()> {
         (answer.added_ids, answer.invited_ids),
         (vec![], vec![bob.clone()])
     );
-    let listed = as_alice.list_invitations(&group, "").await?.invitations;
+    let request = v1::ListInvitationsRequest {
+        conversation_id: group.clone(),
+        ..Default::default()
+    };
+    let listed = as_alice.call(request).await?.invitations;
     assert_eq!(
         listed.iter().map(|one| &one.user_id).collect::<Vec<_>>(),
         [&bob]
     );
     assert_eq!(
-        reason(as_bob.join_conversation(&group, "").await),
+        reason(join(&as_bob, &group, "").await),
         "CONVERSATION_NOT_FOUND"
     );
 
@@ -222,11 +255,11 @@ async fn invite_code_lets_users_in_until_it_is_replaced() -> Result<()> {
     let (as_alice, as_bob, as_carol) =
         (api(&cast, &alice)?, api(&cast, &bob)?, api(&cast, &carol)?);
     let group = cast.group("club", &alice, &[]).await?;
-    let code = as_alice.create_invite_code(&group).await?;
-    assert!(as_bob.join_with_code(&group, &code).await?.is_some());
+    let code = create_invite_code(&as_alice, &group).await?;
+    assert!(join(&as_bob, &group, &code).await?.is_some());
     assert_eq!(as_bob.get_conversation(&group).await?.invite_code, code);
     assert_eq!(
-        reason(as_bob.create_invite_code(&group).await),
+        reason(create_invite_code(&as_bob, &group).await),
         "INSUFFICIENT_ROLE"
     );
     let admins_add = v1::ConversationUpdate {
@@ -238,20 +271,14 @@ async fn invite_code_lets_users_in_until_it_is_replaced() -> Result<()> {
 
     let not_found = "CONVERSATION_NOT_FOUND";
     cast.remove(&alice, &group, &bob).await?;
-    assert_eq!(
-        reason(as_bob.join_with_code(&group, &code).await),
-        not_found
-    );
-    let second = as_alice.create_invite_code(&group).await?;
-    assert_eq!(
-        reason(as_carol.join_with_code(&group, &code).await),
-        not_found
-    );
-    as_alice.delete_invite_code(&group).await?;
-    assert_eq!(
-        reason(as_carol.join_with_code(&group, &second).await),
-        not_found
-    );
+    assert_eq!(reason(join(&as_bob, &group, &code).await), not_found);
+    let second = create_invite_code(&as_alice, &group).await?;
+    assert_eq!(reason(join(&as_carol, &group, &code).await), not_found);
+    let request = v1::DeleteInviteCodeRequest {
+        conversation_id: group.clone(),
+    };
+    as_alice.call(request).await?;
+    assert_eq!(reason(join(&as_carol, &group, &second).await), not_found);
     Ok(())
 }
 
@@ -273,7 +300,7 @@ async fn first_message_needs_consent_of_recipient() -> Result<()> {
     for request in requests {
         assert_eq!(phone.rejected(request).await?.reason, "NOT_A_CONTACT");
     }
-    as_bob.add_contact(&alice, "").await?;
+    as_bob.call(add_contact(&alice)).await?;
     phone.say(&direct, "4", "hello").await?;
     choose(&as_bob, Who::Nobody, Who::Unspecified).await?;
     as_alice
@@ -325,7 +352,10 @@ async fn blocked_user_sees_no_status_and_no_read_position() -> Result<()> {
         }),
         ..Default::default()
     };
-    as_bob.update_profile(update).await?;
+    let request = v1::UpdateProfileRequest {
+        update: Some(update),
+    };
+    as_bob.call(request).await?;
     let group = cast.group("club", &alice, &[&bob, &carol]).await?;
     for conversation in [&direct, &group] {
         let seq = cast.say(&bob, conversation, "m", "hello").await?.seq;
@@ -339,14 +369,21 @@ async fn blocked_user_sees_no_status_and_no_read_position() -> Result<()> {
     cast.read(&bob, &direct, 1, false).await?;
     cast.shadow_block(&bob, &alice).await?;
 
+    let presence = v1::GetPresenceRequest {
+        user_ids: vec![bob.clone()],
+    };
+    let search = v1::SearchConversationsRequest {
+        query: "bob".to_owned(),
+        ..Default::default()
+    };
     let answers = [
         format!("{:?}", as_alice.get_profiles(&[&bob]).await?),
-        format!("{:?}", as_alice.get_presence(&[&bob]).await?),
+        format!("{:?}", as_alice.call(presence).await?),
         format!(
             "{:?}",
             as_alice.list_messages(&group, Range::newest(9)).await?
         ),
-        format!("{:?}", as_alice.search_conversations("bob", 0, "").await?),
+        format!("{:?}", as_alice.call(search).await?),
         format!("{:?}", cast.rows(&alice).await?),
     ];
     for answer in answers {
@@ -384,7 +421,10 @@ async fn blocked_user_sees_no_status_and_no_read_position() -> Result<()> {
     assert_eq!(seen(&alice, &direct).await?, (0, 0));
     assert_eq!(seen(&alice, &group).await?, (0, 0));
     assert_eq!(seen(&carol, &group).await?, (2, 1));
-    as_bob.unblock_user(&alice).await?;
+    let unblock = v1::UnblockUserRequest {
+        user_id: alice.clone(),
+    };
+    as_bob.call(unblock).await?;
     assert_eq!(seen(&alice, &group).await?, (2, 1));
     Ok(())
 }

@@ -31,7 +31,12 @@ async fn call(server: &BackendClient, user: &str, name: &str, team: &str) -> Res
 async fn users(server: &BackendClient, words: &str, page_size: u32) -> Result<Vec<String>> {
     let (mut found, mut token) = (Vec::new(), String::new());
     loop {
-        let page = server.search_users(words, page_size, &token).await?;
+        let request = v1::SearchUsersRequest {
+            query: words.to_owned(),
+            page_size,
+            page_token: token,
+        };
+        let page = server.call(request).await?;
         assert!(page.users.len() <= page_size as usize);
         let profiles = page.users.into_iter().filter_map(|user| user.profile);
         found.extend(profiles.map(|profile| profile.user_id));
@@ -63,7 +68,12 @@ async fn backend_finds_users_and_groups_by_name_and_attributes() -> Result<()> {
     assert!(ids.iter().all(|id| all.contains(id)));
 
     let group = cast.group("quagmire", &ids[0], &[&ids[1]]).await?;
-    let found = server.search_groups("quag", 50, "").await?.groups;
+    let request = v1::SearchGroupsRequest {
+        query: "quag".to_owned(),
+        page_size: 50,
+        ..Default::default()
+    };
+    let found = server.call(request).await?.groups;
     let found: Vec<&str> = found
         .iter()
         .map(|one| one.conversation_id.as_str())
@@ -73,7 +83,12 @@ async fn backend_finds_users_and_groups_by_name_and_attributes() -> Result<()> {
         ("x".repeat(101), "", "TOO_LARGE"),
         (String::new(), "wrong", "INVALID_PAGE_TOKEN"),
     ] {
-        let rejected = server.search_users(&words, 0, token).await;
+        let request = v1::SearchUsersRequest {
+            query: words,
+            page_size: 0,
+            page_token: token.to_owned(),
+        };
+        let rejected = server.call(request).await;
         let rejected = rejected.err().context("the invalid request was accepted")?;
         assert_eq!(rejected.reason(), Some(reason), "{rejected}");
     }
@@ -96,7 +111,12 @@ async fn user_finds_only_own_conversations() -> Result<()> {
         async move {
             let (api, mut found, mut page_token) = (api?, Vec::new(), String::new());
             loop {
-                let page = api.search_conversations(words, 1, &page_token).await?;
+                let request = v1::SearchConversationsRequest {
+                    query: words.to_owned(),
+                    page_size: 1,
+                    page_token,
+                };
+                let page = api.call(request).await?;
                 found.extend(page.conversations);
                 page_token = page.next_page_token;
                 if page_token.is_empty() {

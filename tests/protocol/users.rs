@@ -118,7 +118,9 @@ async fn banned_user_is_disconnected_and_rejected_until_reactivated() -> Result<
         let status = rpc::assert_rejected(rejected, Code::PermissionDenied, "BANNED");
         assert!(status.message().contains("spam"), "{status:?}");
     }
-    assert_eq!(server.reactivate_user(&alice).await?.restriction, None);
+    let user_id = alice.clone();
+    let reactivated = server.call(v1::ReactivateUserRequest { user_id }).await?;
+    assert_eq!(reactivated.user.context("no user")?.restriction, None);
     for node in [1, 2, 3] {
         call(node).await?;
     }
@@ -151,12 +153,14 @@ async fn deleted_user_keeps_messages_and_loses_profile() -> Result<()> {
     assert_eq!(names.collect::<Vec<_>>(), ["Alice", "Bob"]);
     cast.say(&alice, &direct, "m1", "hello").await?;
     assert_eq!(status(&cast, &bob, &alice).await?, "at lunch");
-    server.delete_user(&alice).await?;
+    let user_id = alice.clone();
+    server.call(v1::DeleteUserRequest { user_id }).await?;
     assert_eq!(status(&cast, &bob, &alice).await?, "");
     let gone = profile(&cast, &bob, &alice).await?;
     assert!(gone.deleted && gone.name.is_empty(), "{gone:?}");
     assert_eq!(cast.history(&bob, &direct).await?.len(), 1);
-    let kept = server.get_users(&[&alice]).await?;
+    let user_ids = vec![alice.clone()];
+    let kept = server.call(v1::GetUsersRequest { user_ids }).await?.users;
     let kept = kept.first().and_then(|user| user.profile.as_ref());
     assert_eq!(kept.context("a profile")?.name, "Alice");
     Ok(())

@@ -200,7 +200,7 @@ async fn first(api: &Api, query: &str) -> anyhow::Result<Option<v1::SearchHit>> 
         query: query.to_owned(),
         ..v1::SearchRequest::default()
     };
-    let found = api.search(request).await.context("cannot search")?;
+    let found = api.call(request).await.context("cannot search")?;
     Ok(found.hits.into_iter().next())
 }
 

@@ -1,7 +1,6 @@
-//! The unary calls of `carillon.v1`, as one user. The calls about messages are here.
+//! The unary calls of `carillon.v1`, as one user.
 
 mod conversations;
-mod users;
 
 use std::any::Any;
 use std::time::Duration;
@@ -16,12 +15,16 @@ use crate::error::ClientError;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
 use crate::range::Range;
-use crate::stubs::{ChatRequest, chat};
+use crate::stubs::ChatRequest;
 
 /// The maximum wait time of one `sync` call in the protocol.
 const SYNC_WAIT_MAX: Duration = Duration::from_millis(SYNC_WAIT_MS_MAX as u64);
+
 /// Calls without a session, for programs that send or read once. Created by
 /// [`crate::ClientBuilder::api`]. Cheap to clone. Connects at the first call.
+///
+/// [`Api::call`] makes any call. The other methods are shortcuts for frequent calls, or do more than
+/// one call.
 ///
 /// After a transient failure, a call is retried on the other endpoints until its deadline.
 #[derive(Debug, Clone)]
@@ -70,38 +73,16 @@ impl Api {
         id: impl Into<ClientMessageId>,
         content: v1::Content,
     ) -> Result<SentMessage, ClientError> {
-        self.send_request(conversation.into(), id.into(), content, None)
-            .await
-    }
-
-    /// Like [`Api::send_with_id`], for a message that disappears after some time.
-    pub async fn send_expiring(
-        &self,
-        conversation: impl Into<ConversationId>,
-        id: impl Into<ClientMessageId>,
-        content: v1::Content,
-        expiry: v1::Expiry,
-    ) -> Result<SentMessage, ClientError> {
-        self.send_request(conversation.into(), id.into(), content, Some(expiry))
-            .await
-    }
-
-    async fn send_request(
-        &self,
-        conversation: ConversationId,
-        id: ClientMessageId,
-        content: v1::Content,
-        expiry: Option<v1::Expiry>,
-    ) -> Result<SentMessage, ClientError> {
+        let (conversation, id) = (conversation.into(), id.into());
         let request = v1::SendMessageRequest {
             conversation_id: conversation.as_str().to_owned(),
             client_message_id: id.as_str().to_owned(),
             content: Some(content),
-            expiry,
+            expiry: None,
             // All attempts of a call are within seconds.
             first_attempt_ms: 0,
         };
-        let answer = chat::send_message(&self.caller, request).await?;
+        let answer = self.call(request).await?;
         Ok(SentMessage {
             conversation,
             client_message_id: id,
@@ -109,54 +90,6 @@ impl Api {
             sent_at_ms: answer.sent_at_ms,
             duplicate: answer.duplicate,
         })
-    }
-
-    /// Returns the release, the features and the limits of the cluster.
-    pub async fn server_info(&self) -> Result<v1::GetServerInfoResponse, ClientError> {
-        chat::get_server_info(&self.caller, v1::GetServerInfoRequest {}).await
-    }
-
-    /// Schedules a message for a time (milliseconds since the Unix epoch) at most a year from now.
-    /// Calling this again with the same id replaces the content and the time.
-    pub async fn schedule_message(
-        &self,
-        conversation: impl Into<ConversationId>,
-        id: impl Into<ClientMessageId>,
-        content: v1::Content,
-        send_at_ms: i64,
-    ) -> Result<v1::ScheduleMessageResponse, ClientError> {
-        let request = v1::ScheduleMessageRequest {
-            conversation_id: conversation.into().into(),
-            client_message_id: id.into().as_str().to_owned(),
-            content: Some(content),
-            expiry: None,
-            send_at_ms,
-        };
-        chat::schedule_message(&self.caller, request).await
-    }
-
-    /// Returns a page of the user's scheduled messages, including those that could not be sent.
-    /// `page_token` is empty for the first page.
-    pub async fn list_scheduled_messages(
-        &self,
-        page_token: &str,
-    ) -> Result<v1::ListScheduledMessagesResponse, ClientError> {
-        let request = v1::ListScheduledMessagesRequest {
-            page_size: 0,
-            page_token: page_token.to_owned(),
-        };
-        chat::list_scheduled_messages(&self.caller, request).await
-    }
-
-    /// Cancels a scheduled message.
-    pub async fn cancel_scheduled_message(
-        &self,
-        id: impl Into<ClientMessageId>,
-    ) -> Result<v1::CancelScheduledMessageResponse, ClientError> {
-        let request = v1::CancelScheduledMessageRequest {
-            client_message_id: id.into().as_str().to_owned(),
-        };
-        chat::cancel_scheduled_message(&self.caller, request).await
     }
 
     /// Replaces the content of one of the user's own messages. This is possible for a limited time
@@ -172,7 +105,7 @@ impl Api {
             seq,
             content: Some(content),
         };
-        chat::edit_message(&self.caller, request).await
+        self.call(request).await
     }
 
     /// Deletes a message for all members. Users can delete their own messages for a limited time.
@@ -186,20 +119,7 @@ impl Api {
             conversation_id: conversation.into().into(),
             seq,
         };
-        chat::delete_message(&self.caller, request).await
-    }
-
-    /// Returns the earlier contents of an edited message, oldest first.
-    pub async fn list_edits(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seq: u64,
-    ) -> Result<v1::ListEditsResponse, ClientError> {
-        let request = v1::ListEditsRequest {
-            conversation_id: conversation.into().into(),
-            seq,
-        };
-        chat::list_edits(&self.caller, request).await
+        self.call(request).await
     }
 
     /// Adds a reaction of the user to a message. A user may have several.
@@ -214,42 +134,7 @@ impl Api {
             seq,
             reaction: reaction.to_owned(),
         };
-        chat::add_reaction(&self.caller, request).await
-    }
-
-    /// Deletes a reaction of the user to a message.
-    pub async fn delete_reaction(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seq: u64,
-        reaction: &str,
-    ) -> Result<v1::DeleteReactionResponse, ClientError> {
-        let request = v1::DeleteReactionRequest {
-            conversation_id: conversation.into().into(),
-            seq,
-            reaction: reaction.to_owned(),
-            user_id: String::new(),
-        };
-        chat::delete_reaction(&self.caller, request).await
-    }
-
-    /// Returns a page of the users with this reaction to a message, sorted by user id. `page_token`
-    /// is empty for the first page.
-    pub async fn list_reactions(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seq: u64,
-        reaction: &str,
-        page_token: &str,
-    ) -> Result<v1::ListReactionsResponse, ClientError> {
-        let request = v1::ListReactionsRequest {
-            conversation_id: conversation.into().into(),
-            seq,
-            reaction: reaction.to_owned(),
-            page_size: 0,
-            page_token: page_token.to_owned(),
-        };
-        chat::list_reactions(&self.caller, request).await
+        self.call(request).await
     }
 
     /// Pins a message for all members of the conversation. In a group, only the owner and admins
@@ -263,99 +148,16 @@ impl Api {
             conversation_id: conversation.into().into(),
             seq,
         };
-        chat::pin_message(&self.caller, request).await
+        self.call(request).await
     }
 
-    /// Unpins a message for all members of the conversation. In a group, only the owner and admins
-    /// can do this.
-    pub async fn unpin_message(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seq: u64,
-    ) -> Result<v1::UnpinMessageResponse, ClientError> {
-        let request = v1::UnpinMessageRequest {
-            conversation_id: conversation.into().into(),
-            seq,
+    /// Returns the profiles of up to 100 users, in the given order.
+    pub async fn get_profiles(&self, users: &[&str]) -> Result<Vec<v1::Profile>, ClientError> {
+        let request = v1::GetProfilesRequest {
+            user_ids: owned(users),
         };
-        chat::unpin_message(&self.caller, request).await
-    }
-
-    /// Returns a page of the pinned messages, newest first. `page_token` is empty for the first
-    /// page.
-    pub async fn list_pins(
-        &self,
-        conversation: impl Into<ConversationId>,
-        page_token: &str,
-    ) -> Result<v1::ListPinsResponse, ClientError> {
-        let request = v1::ListPinsRequest {
-            conversation_id: conversation.into().into(),
-            page_size: 0,
-            page_token: page_token.to_owned(),
-        };
-        chat::list_pins(&self.caller, request).await
-    }
-
-    /// Hides up to 100 messages from this user only, on all of their devices.
-    pub async fn hide_messages(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seqs: &[u64],
-    ) -> Result<v1::ConversationState, ClientError> {
-        self.hide(conversation.into(), seqs.to_vec(), 0).await
-    }
-
-    /// Hides all messages through `seq` from this user only, on all of their devices.
-    pub async fn hide_messages_through(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seq: u64,
-    ) -> Result<v1::ConversationState, ClientError> {
-        self.hide(conversation.into(), Vec::new(), seq).await
-    }
-
-    async fn hide(
-        &self,
-        conversation: ConversationId,
-        seqs: Vec<u64>,
-        through_seq: u64,
-    ) -> Result<v1::ConversationState, ClientError> {
-        let request = v1::HideMessagesRequest {
-            conversation_id: conversation.into(),
-            seqs,
-            through_seq,
-        };
-        let answer = chat::hide_messages(&self.caller, request).await?;
-        present(answer.state, "hide_messages")
-    }
-
-    /// Hides all present messages of a conversation from this user only, and the conversation from
-    /// the user's list until a new message arrives.
-    pub async fn hide_conversation(
-        &self,
-        conversation: impl Into<ConversationId>,
-    ) -> Result<v1::ConversationState, ClientError> {
-        let request = v1::HideConversationRequest {
-            conversation_id: conversation.into().into(),
-        };
-        let answer = chat::hide_conversation(&self.caller, request).await?;
-        present(answer.state, "hide_conversation")
-    }
-
-    /// Returns a page of the read positions of the other members, sorted by user id, and the number
-    /// of them who have read `seq` (0: the last entry). `page_token` is empty for the first page.
-    pub async fn list_receipts(
-        &self,
-        conversation: impl Into<ConversationId>,
-        seq: u64,
-        page_token: &str,
-    ) -> Result<v1::ListReceiptsResponse, ClientError> {
-        let request = v1::ListReceiptsRequest {
-            conversation_id: conversation.into().into(),
-            seq,
-            page_size: 0,
-            page_token: page_token.to_owned(),
-        };
-        chat::list_receipts(&self.caller, request).await
+        let answer = self.call(request).await?;
+        Ok(answer.profiles)
     }
 
     /// Returns a page of a conversation's messages, or of their changes. Pages leave out unlisted
@@ -365,7 +167,7 @@ impl Api {
         conversation: impl Into<ConversationId>,
         range: Range,
     ) -> Result<v1::ListMessagesResponse, ClientError> {
-        chat::list_messages(&self.caller, range.request(conversation.into().into())).await
+        self.call(range.request(conversation.into().into())).await
     }
 
     /// Returns up to `page_size` inbox entries after `cursor` (0: the server's default of 100). If
@@ -381,7 +183,7 @@ impl Api {
 
     /// Like [`Api::sync`], for a cursor of this history generation. If the response has another
     /// generation, it starts at the beginning of the inbox.
-    pub async fn sync_in(
+    pub(crate) async fn sync_in(
         &self,
         history_generation: String,
         cursor: u64,
@@ -397,18 +199,6 @@ impl Api {
             history_generation,
         };
         self.call(request).await
-    }
-
-    /// Returns the state of the user's large groups, whose messages are in no inbox. `last_seq` of
-    /// each is the end of its timeline. A [`crate::Client`] follows these groups automatically.
-    pub async fn large_groups(&self) -> Result<Vec<v1::ConversationState>, ClientError> {
-        let request = v1::SyncRequest {
-            page_size: 1,
-            large_groups: true,
-            ..Default::default()
-        };
-        let answer = chat::sync(&self.caller, request).await?;
-        Ok(answer.large_groups)
     }
 
     /// Follows the inbox from `cursor` until the stream is dropped: catches up, then waits for new

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use carillon_proto::v1;
 
-use crate::api::{owned, present};
+use crate::api::present;
 use crate::caller::Caller;
 use crate::credentials::Credentials;
 use crate::endpoints::Endpoints;
 use crate::error::ClientError;
 use crate::ids::ConversationId;
-use crate::stubs::{BackendRequest, backend};
+use crate::stubs::BackendRequest;
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,18 +50,10 @@ impl BackendClient {
         users: Vec<v1::UserUpdate>,
     ) -> Result<Vec<v1::User>, ClientError> {
         let request = v1::UpdateUsersRequest { users };
-        Ok(backend::update_users(&self.caller, request).await?.users)
+        Ok(self.call(request).await?.users)
     }
 
-    /// Returns up to 100 users, in the given order.
-    pub async fn get_users(&self, users: &[&str]) -> Result<Vec<v1::User>, ClientError> {
-        let request = v1::GetUsersRequest {
-            user_ids: owned(users),
-        };
-        Ok(backend::get_users(&self.caller, request).await?.users)
-    }
-
-    /// Bans a user, either for `duration` or until [`BackendClient::reactivate_user`]. The user
+    /// Bans a user, either for `duration` or until a [`v1::ReactivateUserRequest`]. The user
     /// sees the reason. The duration is rounded up to whole seconds.
     pub async fn ban_user(
         &self,
@@ -78,40 +70,7 @@ impl BackendClient {
             seconds,
             reason: reason.to_owned(),
         };
-        present(
-            backend::ban_user(&self.caller, request).await?.user,
-            "ban_user",
-        )
-    }
-
-    /// Reactivates a banned or deleted user.
-    pub async fn reactivate_user(&self, user: &str) -> Result<v1::User, ClientError> {
-        let request = v1::ReactivateUserRequest {
-            user_id: user.to_owned(),
-        };
-        present(
-            backend::reactivate_user(&self.caller, request).await?.user,
-            "reactivate_user",
-        )
-    }
-
-    /// Deletes a user: the user can no longer sign in and the profile becomes invisible. The user's
-    /// messages and memberships remain.
-    pub async fn delete_user(&self, user: &str) -> Result<v1::User, ClientError> {
-        let request = v1::DeleteUserRequest {
-            user_id: user.to_owned(),
-        };
-        let answer = backend::delete_user(&self.caller, request).await?;
-        present(answer.user, "delete_user")
-    }
-
-    /// Ends the streams of all devices of a user.
-    pub async fn sign_out_user(&self, user: &str) -> Result<(), ClientError> {
-        let request = v1::SignOutUserRequest {
-            user_id: user.to_owned(),
-        };
-        backend::sign_out_user(&self.caller, request).await?;
-        Ok(())
+        present(self.call(request).await?.user, "ban_user")
     }
 
     /// Imports up to 500 messages from another system into a conversation, starting at position
@@ -127,69 +86,7 @@ impl BackendClient {
             first_seq,
             messages,
         };
-        let answer = backend::import_messages(&self.caller, request).await?;
+        let answer = self.call(request).await?;
         Ok(answer.last_seq)
-    }
-
-    /// Searches users by name, id and attributes. An empty query returns all users with a stored
-    /// profile, restriction or tags. A page may have fewer users than requested, or none, although
-    /// there is a next page.
-    pub async fn search_users(
-        &self,
-        query: &str,
-        page_size: u32,
-        page_token: &str,
-    ) -> Result<v1::SearchUsersResponse, ClientError> {
-        let request = v1::SearchUsersRequest {
-            query: query.to_owned(),
-            page_size,
-            page_token: page_token.to_owned(),
-        };
-        backend::search_users(&self.caller, request).await
-    }
-
-    /// Like [`BackendClient::search_users`], for groups, channels and rooms.
-    pub async fn search_groups(
-        &self,
-        query: &str,
-        page_size: u32,
-        page_token: &str,
-    ) -> Result<v1::SearchGroupsResponse, ClientError> {
-        let request = v1::SearchGroupsRequest {
-            query: query.to_owned(),
-            page_size,
-            page_token: page_token.to_owned(),
-        };
-        backend::search_groups(&self.caller, request).await
-    }
-
-    /// Searches the messages of all conversations, or of one, regardless of its members.
-    pub async fn search_messages(
-        &self,
-        request: v1::SearchRequest,
-    ) -> Result<v1::SearchResponse, ClientError> {
-        backend::search_messages(&self.caller, request).await
-    }
-
-    /// Returns a page of the webhook events that the application backend has rejected, oldest
-    /// rejection first. `page_token` is empty for the first page. `page_size` 0 means the server's
-    /// default of 50. The API key also needs the scope `chat.read`.
-    pub async fn list_dead_letters(
-        &self,
-        page_size: u32,
-        page_token: &str,
-    ) -> Result<v1::ListDeadLettersResponse, ClientError> {
-        let request = v1::ListDeadLettersRequest {
-            page_size,
-            page_token: page_token.to_owned(),
-        };
-        backend::list_dead_letters(&self.caller, request).await
-    }
-
-    /// Deletes up to 100 events from the dead-letter list, by their ids. Unknown ids are ignored.
-    pub async fn delete_dead_letters(&self, events: &[&str]) -> Result<(), ClientError> {
-        let request = v1::DeleteDeadLettersRequest { ids: owned(events) };
-        backend::delete_dead_letters(&self.caller, request).await?;
-        Ok(())
     }
 }

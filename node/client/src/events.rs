@@ -64,7 +64,7 @@ pub enum Event {
         endpoint: String,
         /// The id of the session in the server's logs.
         session_id: String,
-        /// The features of the cluster, as in [`crate::Api::server_info`].
+        /// The features of the cluster, as in [`crate::proto::GetServerInfoResponse`].
         features: Vec<String>,
         /// How far the cluster's clock is ahead of this device's.
         clock_offset_ms: i64,
@@ -92,7 +92,7 @@ pub enum Event {
         reconnecting: bool,
     },
     /// The device was offline for so long that inbox entries have expired. The following events
-    /// continue after them. [`crate::Api::list_conversations_with`] returns the changed
+    /// continue after them. [`crate::proto::ListConversationsRequest`] returns the changed
     /// conversations, and [`crate::Api::list_messages`] returns their messages.
     InboxExpired {
         /// The last entry that was delivered before the expired ones.

@@ -4,7 +4,7 @@
 //! * [`Client`]: a session. A send is acknowledged when a majority of the replicas has it on disk,
 //!   and it survives reconnects with the same id. Inbox entries arrive as [`Event`]s, once each, in
 //!   order and without gaps. They start after a cursor that the application stores.
-//! * [`Api`]: the unary calls without a session. A [`Client`] has them, too.
+//! * [`Api`]: the unary calls without a session. [`Client::api`] returns them for a session.
 //! * [`BackendClient`]: the API for application backends.
 //! * [`AdminClient`]: the API for operators.
 //!
@@ -30,7 +30,7 @@
 //!         Event::Message(entry) => {
 //!             let message = entry.message.unwrap_or_default();
 //!             println!("{}: {:?}", message.sender_id, message.content());
-//!             client.mark_read(message.conversation_id, message.seq).await?;
+//!             client.api().mark_read(message.conversation_id, message.seq).await?;
 //!         }
 //!         Event::Disconnected { error, .. } => println!("reconnecting: {error}"),
 //!         _ => {}
@@ -61,7 +61,6 @@ mod api;
 mod backend;
 mod backoff;
 mod caller;
-mod calls;
 mod client;
 mod connection;
 mod credentials;

@@ -25,7 +25,6 @@ use tonic::body::Body;
 
 use crate::Api;
 use crate::error::{ApiError, ClientError};
-use crate::stubs::chat;
 
 /// Number of bytes that are read and sent at a time.
 const PIECE_BYTES: usize = 64 << 10;
@@ -45,7 +44,7 @@ impl Api {
             mime_type: mime_type.to_owned(),
             size_bytes,
         };
-        let upload = chat::create_upload(&self.caller, request).await?;
+        let upload = self.call(request).await?;
         send_file(&upload, size_bytes, data).await??;
         Ok(v1::Media {
             url: upload.url,
@@ -56,23 +55,16 @@ impl Api {
         })
     }
 
-    /// Returns URLs at which up to 100 files can be downloaded with HTTP GET for a limited time, in
-    /// the given order. `urls` are the values from messages, `media:…`.
-    pub async fn media_urls(&self, urls: &[&str]) -> Result<Vec<String>, ClientError> {
-        let request = v1::GetMediaUrlsRequest {
-            urls: crate::api::owned(urls),
-        };
-        let answer = chat::get_media_urls(&self.caller, request).await?;
-        Ok(answer.urls)
-    }
-
     /// Downloads a file of a message, `media:…`, in chunks. If the file is deleted, the error has
     /// the reason `MEDIA_NOT_FOUND`.
     pub async fn download(
         &self,
         url: &str,
     ) -> Result<BoxStream<'static, Result<Bytes, ClientError>>, ClientError> {
-        let urls = self.media_urls(&[url]).await?;
+        let request = v1::GetMediaUrlsRequest {
+            urls: vec![url.to_owned()],
+        };
+        let urls = self.call(request).await?.urls;
         let url = crate::api::present(urls.into_iter().next(), "get_media_urls")?;
         let request = Request::get(url).body(Body::empty()).map_err(unusable)?;
         let (host, status, mut body) = ask("download", request).await?;

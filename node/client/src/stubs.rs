@@ -33,7 +33,7 @@ macro_rules! stubs {
     };
 }
 
-pub(crate) mod chat {
+mod chat {
     use super::{ANSWER_BYTES_MAX, BoxFuture, Caller, ChatClient as Stub, ClientError};
     carillon_proto::chat_methods!(stubs);
 }
@@ -60,7 +60,7 @@ macro_rules! chat_requests {
 }
 carillon_proto::chat_methods!(chat_requests);
 
-pub(crate) mod backend {
+mod backend {
     use super::{ANSWER_BYTES_MAX, BackendClient as Stub, BoxFuture, Caller, ClientError};
     carillon_proto::backend_methods!(stubs);
 }

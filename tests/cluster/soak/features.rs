@@ -114,7 +114,11 @@ impl FeatureLoad {
             large_group_threshold: Some(OFFLINE_MEMBERS),
             ..Default::default()
         };
-        author.update_group(LARGE_GROUP, update).await?;
+        let request = v1::UpdateConversationRequest {
+            conversation_id: LARGE_GROUP.to_owned(),
+            update: Some(update),
+        };
+        author.call(request).await?;
         let offline = (0..OFFLINE_MEMBERS).map(|number| format!("offline{number}"));
         author
             .add_many_members(LARGE_GROUP, offline, |_| {})
@@ -312,8 +316,12 @@ impl FeatureLoad {
                     messages.insert((group.to_owned(), message.seq), MessageState::of(&message));
                 }
             }
+            let request = v1::ListPinsRequest {
+                conversation_id: group.to_owned(),
+                ..Default::default()
+            };
             let pinned = reader
-                .list_pins(group, "")
+                .call(request)
                 .await?
                 .pins
                 .into_iter()
@@ -364,7 +372,7 @@ async fn wait_found(reader: &Api, word: &str, position: &Position) -> Result<()>
     let began = Instant::now();
     let mut lag_seen = began;
     loop {
-        let response = retried("search", async || reader.search(request.clone()).await).await?;
+        let response = retried("search", async || reader.call(request.clone()).await).await?;
         let found = response.hits.into_iter().filter_map(|hit| hit.message);
         let found: Vec<Position> = found.map(|one| (one.conversation_id, one.seq)).collect();
         if response.incomplete {

@@ -113,7 +113,13 @@ pub async fn react(
     let (api, reaction) = (api(cluster, &actor.user)?, &arguments.reaction);
     let shown = format::printable(reaction);
     if arguments.delete {
-        let deleted = api.delete_reaction(&conversation, seq, reaction).await;
+        let request = v1::DeleteReactionRequest {
+            conversation_id: conversation.to_string(),
+            seq,
+            reaction: reaction.clone(),
+            ..Default::default()
+        };
+        let deleted = api.call(request).await;
         let deleted = deleted.with_context(|| {
             format!("cannot delete the reaction to message {seq} of {conversation}")
         })?;

@@ -64,11 +64,12 @@ async fn read(arguments: ReadArguments, cluster: &Cluster, output: Output) -> an
             page.with_context(doing)?.last_seq
         }
     };
-    let read = match arguments.private {
-        true => api.mark_read_privately(&conversation, seq).await,
-        false => api.mark_read(&conversation, seq).await,
+    let request = v1::MarkReadRequest {
+        conversation_id: conversation.to_string(),
+        read_seq: seq,
+        private: arguments.private,
     };
-    let read = read.with_context(doing)?;
+    let read = api.call(request).await.with_context(doing)?;
     let shown = match output {
         Output::Table => output::line(&format!(
             "{conversation}: read through {}, {} unread",
@@ -132,12 +133,13 @@ impl ListFilter {
 /// Shows a user's conversations.
 async fn list(arguments: ListArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let user = &arguments.actor.user;
+    let request = v1::ListConversationsRequest {
+        which: arguments.filter.request(),
+        page_size: arguments.limit,
+        page_token: arguments.page_token,
+    };
     let page = api(cluster, user)?
-        .list_conversations_with(
-            arguments.filter.request(),
-            arguments.limit,
-            &arguments.page_token,
-        )
+        .call(request)
         .await
         .with_context(|| format!("cannot list the conversations of {user}"))?;
     match output {

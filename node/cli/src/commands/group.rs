@@ -154,12 +154,16 @@ async fn create(
     let members: Vec<&str> = arguments.members.iter().map(String::as_str).collect();
     let api = api(cluster, &arguments.actor.user)?;
     let (id, name) = (arguments.id.as_ref().map(Into::into), &arguments.name);
-    let group = match (arguments.channel, arguments.room, arguments.team) {
-        (true, ..) => api.create_channel(id, name, &members).await,
-        (_, true, _) => api.create_room(id, name).await,
-        (.., true) => api.create_team(id, name, &members).await,
-        _ => api.create_group(id, name, &members).await,
+    let kind = if arguments.channel {
+        v1::ConversationKind::Channel
+    } else if arguments.room {
+        v1::ConversationKind::Room
+    } else if arguments.team {
+        v1::ConversationKind::SupportTeam
+    } else {
+        v1::ConversationKind::Group
     };
+    let group = api.create_conversation(kind, id, name, &members).await;
     let group = group.context("cannot create the group")?;
     let named: BTreeSet<&str> = members
         .into_iter()
@@ -363,9 +367,12 @@ pub async fn all_members(
     let mut list = Vec::new();
     let mut token = String::new();
     for _ in 0..MEMBER_PAGES_MAX {
-        let page = api
-            .list_members(conversation, PAGE_ENTRIES_MAX, &token)
-            .await?;
+        let request = v1::ListMembersRequest {
+            conversation_id: conversation.to_owned(),
+            page_size: PAGE_ENTRIES_MAX,
+            page_token: token,
+        };
+        let page = api.call(request).await?;
         list.extend(page.members);
         token = page.next_page_token;
         if token.is_empty() {

@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use carillon_client::{Api, ClientError, ConversationId, text};
+use carillon_client::{Api, ClientError, ConversationId, proto as v1, text};
 use clap::{Args, value_parser};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::json;
@@ -72,7 +72,7 @@ pub async fn run(
     let mut round_trip = Duration::MAX;
     for _ in 0..ROUND_TRIPS {
         let began = Instant::now();
-        backend.server_info().await?;
+        backend.call(v1::GetServerInfoRequest {}).await?;
         round_trip = round_trip.min(began.elapsed());
     }
     let (mut groups, mut measurement) = (Vec::new(), Measurement::default());
@@ -92,7 +92,10 @@ pub async fn run(
         interrupted = ctrl_c() => interrupted.map(|()| true).map_err(Into::into),
     };
     for (owner, group) in groups {
-        if let Err(error) = owner.delete_group(group).await {
+        let request = v1::DeleteConversationRequest {
+            conversation_id: group.to_string(),
+        };
+        if let Err(error) = owner.call(request).await {
             output::note(&format!("groups named {prefix} remain: {error}"))?;
             break;
         }

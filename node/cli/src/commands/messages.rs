@@ -72,7 +72,14 @@ async fn schedule(
         send_at_ms: at_ms,
         ..v1::ScheduledMessage::default()
     };
-    api.schedule_message(conversation, id.clone(), content, at_ms)
+    let request = v1::ScheduleMessageRequest {
+        conversation_id: conversation.to_string(),
+        client_message_id: id.to_string(),
+        content: Some(content),
+        expiry: None,
+        send_at_ms: at_ms,
+    };
+    api.call(request)
         .await
         .with_context(|| format!("cannot schedule a message to {conversation}"))?;
     match output {
@@ -113,16 +120,18 @@ pub async fn send(
     if let Some(delay) = arguments.delay {
         return schedule(&api, &conversation, id, content, delay, output).await;
     }
-    let sent = match arguments.expires_in {
-        None => api.send_with_id(&conversation, id, content).await,
-        Some(after) => {
-            let expiry = v1::Expiry {
-                after_seconds: u32::try_from(after.as_secs().max(1)).unwrap_or(u32::MAX),
-                starts_on_read: arguments.expire_after_read,
-            };
-            api.send_expiring(&conversation, id, content, expiry).await
-        }
+    let expiry = arguments.expires_in.map(|after| v1::Expiry {
+        after_seconds: u32::try_from(after.as_secs().max(1)).unwrap_or(u32::MAX),
+        starts_on_read: arguments.expire_after_read,
+    });
+    let request = v1::SendMessageRequest {
+        conversation_id: conversation.to_string(),
+        client_message_id: id.to_string(),
+        content: Some(content),
+        expiry,
+        first_attempt_ms: 0,
     };
+    let sent = api.call(request).await;
     let sent = sent.with_context(|| format!("cannot send to {conversation}"))?;
     match output {
         Output::Table => {
@@ -138,14 +147,10 @@ pub async fn send(
             ))?;
         }
         Output::Json => {
-            let mut value = to_value(&v1::SendMessageResponse {
-                seq: sent.seq,
-                sent_at_ms: sent.sent_at_ms,
-                duplicate: sent.duplicate,
-            });
+            let mut value = to_value(&sent);
             // The command may have chosen these IDs.
             value["conversation_id"] = conversation.as_str().into();
-            value["client_message_id"] = sent.client_message_id.as_str().into();
+            value["client_message_id"] = id.as_str().into();
             output::json(&value)?;
         }
     }

@@ -107,10 +107,10 @@ pub async fn all(
     mut request: v1::SearchRequest,
     limit: usize,
 ) -> anyhow::Result<v1::SearchResponse> {
-    let mut all = api.search(request.clone()).await?;
+    let mut all = api.call(request.clone()).await?;
     while all.hits.len() < limit && !all.next_page_token.is_empty() {
         request.page_token = std::mem::take(&mut all.next_page_token);
-        let next = api.search(request.clone()).await?;
+        let next = api.call(request.clone()).await?;
         all.hits.extend(next.hits);
         all.next_page_token = next.next_page_token;
     }

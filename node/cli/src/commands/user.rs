@@ -121,16 +121,20 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
     match command {
         UserCommand::Show(ShowArguments { users }) => {
-            let users: Vec<&str> = users.iter().map(String::as_str).collect();
-            let found = server.get_users(&users).await;
-            show(output, found.context("cannot read the users")?)
+            let found = server.call(v1::GetUsersRequest { user_ids: users }).await;
+            show(output, found.context("cannot read the users")?.users)
         }
         UserCommand::Search(SearchArguments { words, limit }) => {
             let (words, limit) = (words.join(" "), limit as usize);
             let (mut found, mut page_token) = (Vec::new(), String::new());
             loop {
                 let left = (limit - found.len()).min(PAGE_ENTRIES_MAX as usize) as u32;
-                let page = server.search_users(&words, left, &page_token).await;
+                let request = v1::SearchUsersRequest {
+                    query: words.clone(),
+                    page_size: left,
+                    page_token,
+                };
+                let page = server.call(request).await;
                 let page = page.context("cannot search users")?;
                 found.extend(page.users);
                 page_token = page.next_page_token;
@@ -165,12 +169,12 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             let banned = server.ban_user(&user, duration, &reason).await;
             changed(output, &user, "ban", banned)
         }
-        UserCommand::Reactivate(UserArguments { user }) => changed(
-            output,
-            &user,
-            "reactivate",
-            server.reactivate_user(&user).await,
-        ),
+        UserCommand::Reactivate(UserArguments { user }) => {
+            let user_id = user.clone();
+            let response = server.call(v1::ReactivateUserRequest { user_id }).await;
+            let reactivated = response.map(|response| response.user.unwrap_or_default());
+            changed(output, &user, "reactivate", reactivated)
+        }
     }
 }
 

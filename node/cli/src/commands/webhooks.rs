@@ -63,8 +63,8 @@ pub async fn run(
                 false => ids,
             };
             for ids in ids.chunks(DEAD_LETTERS_MAX) {
-                let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
-                let deleted = server.delete_dead_letters(&ids).await;
+                let request = v1::DeleteDeadLettersRequest { ids: ids.to_vec() };
+                let deleted = server.call(request).await;
                 deleted.context("cannot delete the events")?;
             }
             let shown = match (output, ids.len()) {
@@ -80,7 +80,11 @@ pub async fn run(
 async fn dead_letters(server: &BackendClient) -> anyhow::Result<Vec<v1::DeadLetter>> {
     let (mut all, mut token) = (Vec::new(), String::new());
     loop {
-        let page = server.list_dead_letters(PAGE_ENTRIES_MAX, &token).await;
+        let request = v1::ListDeadLettersRequest {
+            page_size: PAGE_ENTRIES_MAX,
+            page_token: token,
+        };
+        let page = server.call(request).await;
         let page = page.context("cannot list the rejected events")?;
         all.extend(page.events);
         token = page.next_page_token;

@@ -63,7 +63,10 @@ async fn create_once(users: &[Api; 4], picture_url: Option<String>) -> Result<()
             name: Some(name.to_owned()),
             ..Default::default()
         };
-        user.update_profile(update).await?;
+        user.call(v1::UpdateProfileRequest {
+            update: Some(update),
+        })
+        .await?;
     }
     // Fixed message ids make a second attempt store nothing twice.
     let mut count = 0;
@@ -102,7 +105,10 @@ async fn create_once(users: &[Api; 4], picture_url: Option<String>) -> Result<()
         attributes: [(COMPLETE.to_owned(), "true".to_owned())].into(),
         ..Default::default()
     };
-    dave.update_profile(update).await.map(drop)
+    let request = v1::UpdateProfileRequest {
+        update: Some(update),
+    };
+    dave.call(request).await.map(drop)
 }
 
 /// Waits for the delivery first: until then the user's list may not have the conversation.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::fake::FakeCluster;
-use carillon_client::{Api, Client, ClientError, ConversationId, Range, text};
+use carillon_client::{Api, Client, ClientError, ConversationId, Range, proto as v1, text};
 use futures_util::StreamExt;
 use tokio::net::TcpListener;
 
@@ -96,7 +96,7 @@ async fn call_fails_at_its_deadline() {
     let cluster = FakeCluster::start(1).await;
     let began = Instant::now();
     let error = builder(cluster.endpoints())
-        .list_members("team", 0, "")
+        .call(v1::ListMembersRequest::default())
         .await
         .expect_err("the node does not answer");
     assert!(matches!(error, ClientError::Timeout { .. }), "{error}");

@@ -415,16 +415,20 @@ async fn positions_are_of_old_history_until_application_has_processed_change() {
     pending.expect("queued").await.expect("sent again");
     while !matches!(next(&mut events).await, Event::HistoryChanged { .. }) {}
 
-    let deleted = bob.delete_message(CONVERSATION, 1).await;
+    let deleted = bob.api().delete_message(CONVERSATION, 1).await;
     assert_eq!(deleted.expect_err("old").reason(), Some("HISTORY_CHANGED"));
     // The fake has no messages to edit or delete.
-    let read = bob.list_edits(CONVERSATION, 1).await;
+    let request = v1::ListEditsRequest {
+        conversation_id: CONVERSATION.to_owned(),
+        seq: 1,
+    };
+    let read = bob.api().call(request).await;
     assert_eq!(read.expect_err("none").reason(), Some("MESSAGE_NOT_FOUND"));
     bob.send(CONVERSATION, reply()).await.expect("sent");
     bob.api().send(CONVERSATION, reply()).await.expect("sent");
 
     events.commit();
-    let deleted = bob.delete_message(CONVERSATION, 1).await;
+    let deleted = bob.api().delete_message(CONVERSATION, 1).await;
     assert_eq!(
         deleted.expect_err("none").reason(),
         Some("MESSAGE_NOT_FOUND")

@@ -91,7 +91,9 @@ async fn slow_response_arrives_and_the_stream_stays_open() {
         .expect("connected");
     let mut events = client.events().expect("taken once");
     assert!(matches!(next(&mut events).await, Event::Connected { .. }));
-    let page = client.list_messages(CONVERSATION, Range::newest(MESSAGES));
+    let page = client
+        .api()
+        .list_messages(CONVERSATION, Range::newest(MESSAGES));
     assert_eq!(page.await.expect("read").messages.len(), MESSAGES as usize);
     cluster.post("bob", "direct:bob,carol", "after the page");
     message_arrives_without_disconnect(&mut events).await;

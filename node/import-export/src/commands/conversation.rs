@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
 use carillon_client::proto as v1;
+use carillon_client::proto::update_member_request::Change;
 use carillon_client::{Api, ClientError};
 use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
 use carillon_proto::errors::Reason;
@@ -177,7 +178,8 @@ impl ConversationImport<'_> {
             kind: kind.into(),
             update,
         };
-        Ok(self.owner.create_conversation(request).await?)
+        let created = self.owner.call(request).await?.conversation;
+        created.context("the response to CreateConversation has no conversation")
     }
 
     /// Returns the members of the file whom the group lacks.
@@ -205,10 +207,8 @@ impl ConversationImport<'_> {
         }
         let admins = self.conversation.admins.iter();
         for admin in admins.filter(|user| !self.progress.has_role.contains(*user)) {
-            let set = self
-                .owner
-                .set_member_role(self.id, admin, v1::MemberRole::Admin);
-            self.change_member(admin, may_change.then_some(set)).await?;
+            let role = Change::Role(v1::MemberRole::Admin.into());
+            self.change_member(admin, role, may_change).await?;
         }
         Ok(())
     }
@@ -218,26 +218,32 @@ impl ConversationImport<'_> {
             let until = Duration::from_millis((*until_ms).try_into().unwrap_or_default());
             let left = until.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH)?);
             if !left.is_zero() && !self.progress.has_mute.contains(user) {
-                let muted = self.owner.mute_member(self.id, user, left);
-                self.change_member(user, may_change.then_some(muted))
-                    .await?;
+                let seconds = left.as_millis().div_ceil(1_000);
+                let mute = Change::MuteSeconds(seconds.try_into().unwrap_or(u32::MAX));
+                self.change_member(user, mute, may_change).await?;
             }
         }
         Ok(())
     }
 
-    /// Makes a call that changes a member. Counts the change if there is no call.
+    /// Changes a member. Counts the change as omitted unless `may_change` is set.
     async fn change_member(
         &self,
         user: &str,
-        call: Option<impl Future<Output = Result<v1::Conversation, ClientError>>>,
+        change: Change,
+        may_change: bool,
     ) -> Result<(), ClientError> {
         let location = format!("{}, user {user}", self.id);
-        match call {
-            Some(call) => return self.count_rejection(call.await, Omission::Role, &location),
-            None => self.import.omissions.add(Omission::Role, &location),
+        if !may_change {
+            self.import.omissions.add(Omission::Role, &location);
+            return Ok(());
         }
-        Ok(())
+        let request = v1::UpdateMemberRequest {
+            conversation_id: self.id.to_owned(),
+            member_id: user.to_owned(),
+            change: Some(change),
+        };
+        self.count_rejection(self.owner.call(request).await, Omission::Role, &location)
     }
 
     /// Counts a part that the cluster rejected. Returns errors that another run may not have.

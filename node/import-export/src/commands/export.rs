@@ -173,8 +173,13 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
     let (mut ids, mut page_token) = (Vec::new(), String::new());
     loop {
         let which = Which::Filter(v1::ConversationFilter::All.into());
-        let page = user.list_conversations_with(Some(which), PAGE_ENTRIES_MAX, &page_token);
-        let page = page.await.context("cannot list the conversations")?;
+        let request = v1::ListConversationsRequest {
+            which: Some(which),
+            page_size: PAGE_ENTRIES_MAX,
+            page_token,
+        };
+        let page = user.call(request).await;
+        let page = page.context("cannot list the conversations")?;
         let listed = page.conversations.into_iter();
         ids.extend(listed.map(|one| one.conversation_id));
         page_token = page.next_page_token;
@@ -263,8 +268,14 @@ impl Export<'_> {
     async fn reactors(&self, id: &str, seq: u64, reaction: &str) -> anyhow::Result<Vec<String>> {
         let (mut users, mut page_token) = (Vec::new(), String::new());
         loop {
-            let page = self.user.list_reactions(id, seq, reaction, &page_token);
-            let page = page.await?;
+            let request = v1::ListReactionsRequest {
+                conversation_id: id.to_owned(),
+                seq,
+                reaction: reaction.to_owned(),
+                page_size: 0,
+                page_token,
+            };
+            let page = self.user.call(request).await?;
             users.extend(page.users.into_iter().map(|user| user.user_id));
             page_token = page.next_page_token;
             if page_token.is_empty() {

@@ -140,10 +140,13 @@ impl<'a> Import<'a> {
         let users = self.export.users();
         let users = users.filter(|user| !user.name.is_empty() || user.profile.is_some());
         for users in users.collect::<Vec<_>>().chunks(USERS_MAX) {
-            let ids: Vec<&str> = users.iter().map(|user| user.id.as_str()).collect();
-            let known = self.backend.get_users(&ids).await;
+            let user_ids = users.iter().map(|user| user.id.clone()).collect();
+            let known = self.backend.call(v1::GetUsersRequest { user_ids }).await;
             let mut updates = Vec::new();
-            for (user, known) in users.iter().zip(known.context("cannot get the users")?) {
+            for (user, known) in users
+                .iter()
+                .zip(known.context("cannot get the users")?.users)
+            {
                 updates.extend(self.profile_update(user, known).await?);
             }
             let updated = self.update_users(updates).await;

@@ -26,7 +26,7 @@ const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 /// Returns the API for a user. Fails quickly if the cluster is unreachable.
 async fn connect(cluster: &Cluster, user: &str) -> anyhow::Result<Api> {
     let probe = carillon_cli::commands::api(cluster, user)?;
-    let reached = probe.server_info().await;
+    let reached = probe.call(v1::GetServerInfoRequest {}).await;
     reached.context("cannot reach the cluster")?;
     let builder = Client::builder(&cluster.endpoints).credentials(cluster.credentials()?);
     let builder = builder
@@ -45,7 +45,12 @@ fn has_reason(error: &ClientError, reasons: &[Reason]) -> bool {
 async fn members(user: &Api, id: &str) -> Result<Vec<v1::Member>, ClientError> {
     let (mut members, mut page_token) = (Vec::new(), String::new());
     loop {
-        let page = user.list_members(id, PAGE_ENTRIES_MAX, &page_token).await?;
+        let request = v1::ListMembersRequest {
+            conversation_id: id.to_owned(),
+            page_size: PAGE_ENTRIES_MAX,
+            page_token,
+        };
+        let page = user.call(request).await?;
         members.extend(page.members);
         page_token = page.next_page_token;
         if page_token.is_empty() {

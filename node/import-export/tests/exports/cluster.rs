@@ -8,6 +8,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use carillon_client::proto::update_member_request::Change;
 use carillon_client::{Api, BackendClient, Client, Credentials, Range, proto as v1};
 use carillon_import_export::{Omission, visit_files};
 use futures_util::TryStreamExt as _;
@@ -345,7 +346,11 @@ async fn snapshot(api: &Api, ids: &[&str]) -> Result<Vec<String>> {
         (conversation.created_at_ms, conversation.last_seq) = (0, 0);
         conversation.avatar_url = file(&conversation.avatar_url).await?;
         seen.push(format!("{conversation:?}"));
-        for member in api.list_members(*id, 0, "").await?.members {
+        let request = v1::ListMembersRequest {
+            conversation_id: (*id).to_owned(),
+            ..Default::default()
+        };
+        for member in api.call(request).await?.members {
             let mut profile = api.get_profiles(&[&member.user_id]).await?.remove(0);
             (profile.changed_at_ms, profile.avatar_url) = (0, file(&profile.avatar_url).await?);
             seen.push(format!(
@@ -398,15 +403,42 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
         .await?;
     let settings = json!({"avatar_url": upload(20).await?, "announcement": "Friday!",
         "attributes": {"c": "d"}, "join_rule": "JOIN_RULE_ON_REQUEST", "retention_days": 900});
-    jon.update_group("band", carillon_proto::json::from_value(settings)?)
-        .await?;
-    jon.set_member_role("band", "ida", v1::MemberRole::Admin)
-        .await?;
-    ida.create_channel(Some("news".into()), "", &["jon"])
-        .await?;
-    ida.create_room(Some("stage".into()), "Stage").await?;
-    ida.create_team(Some("desk".into()), "Desk", &["jon"])
-        .await?;
+    let request = v1::UpdateConversationRequest {
+        conversation_id: "band".to_owned(),
+        update: Some(carillon_proto::json::from_value(settings)?),
+    };
+    jon.call(request).await?;
+    let update_member = |member: &str, change| v1::UpdateMemberRequest {
+        conversation_id: "band".to_owned(),
+        member_id: member.to_owned(),
+        change: Some(change),
+    };
+    jon.call(update_member(
+        "ida",
+        Change::Role(v1::MemberRole::Admin.into()),
+    ))
+    .await?;
+    ida.create_conversation(
+        v1::ConversationKind::Channel,
+        Some("news".into()),
+        "",
+        &["jon"],
+    )
+    .await?;
+    ida.create_conversation(
+        v1::ConversationKind::Room,
+        Some("stage".into()),
+        "Stage",
+        &[],
+    )
+    .await?;
+    ida.create_conversation(
+        v1::ConversationKind::SupportTeam,
+        Some("desk".into()),
+        "Desk",
+        &["jon"],
+    )
+    .await?;
     let image = json!({"image": {"media": {"url": upload(500_000).await?, "size_bytes": 500_000}}});
     let forwarded = json!({"fallback": "f", "forwarded": {"messages": [{"sender_id": "kai",
         "content": {"attachments": [{"file": {"media": {"url": upload(30).await?}}}]}}]}});
@@ -430,7 +462,7 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
         .await?
         .seq;
     kai.add_reaction("band", seq, "🎸").await?;
-    jon.mute_member("band", "kai", Duration::from_secs(3_600))
+    jon.call(update_member("kai", Change::MuteSeconds(3_600)))
         .await?;
 
     let file = source.file("export.jsonl", "")?;

@@ -155,11 +155,15 @@ pub async fn set(arguments: SetArguments, cluster: &Cluster, output: Output) -> 
     if update == v1::ConversationUpdate::default() {
         bail!("no setting is given; see carillon group set --help");
     }
+    let request = v1::UpdateConversationRequest {
+        conversation_id: group.clone(),
+        update: Some(update),
+    };
     let changed = api(cluster, &actor.user)?
-        .update_group(&group, update)
+        .call(request)
         .await
         .with_context(|| format!("cannot change {group}"))?;
-    shown(output, &changed)
+    shown(output, &changed.conversation.unwrap_or_default())
 }
 
 fn shown(output: Output, group: &v1::Conversation) -> anyhow::Result<()> {
