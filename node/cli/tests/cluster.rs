@@ -11,7 +11,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Timeout for the start of a cluster, and for its recovery after a loss, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -162,6 +162,11 @@ impl Place {
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 
+    /// Makes a call as `user` that must succeed, and returns its response.
+    fn call(&self, user: &str, method: &str, request: &Value) -> Value {
+        self.ask(&["call", "--as", user, method, &request.to_string()])
+    }
+
     /// Runs a command that must fail, and returns its error.
     fn rejected(&self, arguments: &[&str]) -> String {
         let output = self.carillon(arguments).output().expect("it runs");
@@ -270,6 +275,7 @@ fn commands_work(place: &Place) {
     place.ask(&["group", "add", "--as", "bob", "weekend-trip", "cleo"]);
     let members = place.ask(&["group", "members", "--as", "cleo", "-c", "weekend-trip"]);
     assert_eq!(members["members"].as_array().map(Vec::len), Some(5));
+    any_method_can_be_called(place);
     send_can_reply(place);
     messages_can_be_changed(place);
     chatting::files_share_a_caption(place);
@@ -292,12 +298,24 @@ fn commands_work(place: &Place) {
         &["conversation", "list", "--as", "bob"],
         &["history", "--as", "bob", "-c", "weekend-trip"],
         &["sync", "--as", "bob"],
-        &["settings", "show", "--as", "bob"],
         &["webhooks", "dead-letters", "list"],
     ] {
         let output = place.carillon(table).output().expect("it runs");
         assert!(output.status.success() && !output.stdout.is_empty());
     }
+}
+
+fn any_method_can_be_called(place: &Place) {
+    let mut update = CarillonProcess::start(&mut place.carillon(&["call", "UpdateUsers", "-"]));
+    update.type_line(r#"{"users": [{"user_id": "kim", "update": {"attributes": {"a": "b"}}}]}"#);
+    update.finish();
+    let found = place.call("kai", "GetProfiles", &json!({"userIds": ["kim"]}));
+    assert_eq!(found["profiles"][0]["attributes"]["a"], "b", "{found:#}");
+    // The wait is longer than the time limit of other calls.
+    let page = place.call("kai", "Sync", &json!({"wait_ms": 5_500}));
+    assert!(page["entries"].is_null(), "{page:#}");
+    let error = place.rejected(&["call", "--as", "kai", "ListPins"]);
+    assert!(error.contains("cannot call ListPins"), "{error}");
 }
 
 fn send_can_reply(place: &Place) {
@@ -315,7 +333,8 @@ fn messages_can_be_changed(place: &Place) {
     let of = ["--as", "alice", "--to", "cleo", "1"];
     let edited = place.ask(&[&["edit"][..], &of, &["hi", "here"]].concat());
     assert_eq!(edited["revision"], 1);
-    let edits = place.ask(&[&["edits"][..], &of].concat());
+    let message = json!({"conversation_id": "@cleo", "seq": 1});
+    let edits = place.call("alice", "ListEdits", &message);
     assert_eq!(edits["edits"][0]["content"]["text"], "hi there");
     let deleted = place.ask(&[&["delete"][..], &of].concat());
     assert_eq!(deleted["revision"], 2);
@@ -356,11 +375,15 @@ fn group_settings_apply(place: &Place) {
     );
     let rejected = place.rejected(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
     assert!(rejected.contains("role"), "{rejected}");
-    group("role", owner, &[other, "admin"]);
+    let update_member = |field: &str, value: Value| {
+        let request = json!({"conversation_id": "weekend-trip", "member_id": other, field: value});
+        place.call(owner, "UpdateMember", &request);
+    };
+    update_member("role", json!("MEMBER_ROLE_ADMIN"));
     place.ask(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
-    group("mute", owner, &[other, "--for", "1h"]);
+    update_member("mute_seconds", json!(3_600));
     place.rejected(&["send", "--as", other, "-c", "weekend-trip", "ho"]);
-    group("unmute", owner, &[other]);
+    update_member("mute_seconds", json!(0));
     group("set", owner, &["--send-permission", "everyone"]);
 }
 
@@ -368,12 +391,12 @@ fn group_settings_apply(place: &Place) {
 /// rejected.
 fn import_and_export_work(place: &Place) {
     const MESSAGES: usize = 1_201;
-    let conversation = serde_json::json!({"conversation": {"conversation_id": "old-team",
+    let conversation = json!({"conversation": {"conversation_id": "old-team",
         "kind": "group", "name": "The old team", "member_ids": ["ina", "ivo"]}});
     let mut lines = vec![conversation.to_string()];
     let mut say = |conversation: &str, number: usize| {
         let sender = ["ina", "ivo"][number % 2];
-        let said = serde_json::json!({"message": {"conversation_id": conversation,
+        let said = json!({"message": {"conversation_id": conversation,
             "id": number.to_string(), "sender_id": sender,
             "sent_at_ms": 1_600_000_000_000_u64 + number as u64,
             "reply_to": number.checked_sub(1_000).map(|answered| answered.to_string()),
@@ -453,7 +476,7 @@ fn import_and_export_work(place: &Place) {
 
 fn telegram_import_works(place: &Place) {
     let said = |id: u32, from: u32, text: &str| {
-        serde_json::json!({"id": id, "type": "message", "date_unixtime": (1_500_000_000 + id).to_string(),
+        json!({"id": id, "type": "message", "date_unixtime": (1_500_000_000 + id).to_string(),
             "from": format!("No. {from}"), "from_id": format!("user{from}"), "text": text})
     };
     let (asked, answered) = (said(1, 1, "is anybody there?"), said(2, 2, "here"));

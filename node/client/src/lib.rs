@@ -4,7 +4,7 @@
 //! * [`Client`]: a session. A send is acknowledged when a majority of the replicas has it on disk,
 //!   and it survives reconnects with the same id. Inbox entries arrive as [`Event`]s, once each, in
 //!   order and without gaps. They start after a cursor that the application stores.
-//! * [`Api`]: the unary calls without a session. A [`Client`] has them, too.
+//! * [`Api`]: the unary calls without a session. [`Client::api`] returns them for a session.
 //! * [`BackendClient`]: the API for application backends.
 //! * [`AdminClient`]: the API for operators.
 //!
@@ -30,7 +30,7 @@
 //!         Event::Message(entry) => {
 //!             let message = entry.message.unwrap_or_default();
 //!             println!("{}: {:?}", message.sender_id, message.content());
-//!             client.mark_read(message.conversation_id, message.seq).await?;
+//!             client.api().mark_read(message.conversation_id, message.seq).await?;
 //!         }
 //!         Event::Disconnected { error, .. } => println!("reconnecting: {error}"),
 //!         _ => {}
@@ -61,7 +61,6 @@ mod api;
 mod backend;
 mod backoff;
 mod caller;
-mod calls;
 mod client;
 mod connection;
 mod credentials;
@@ -95,7 +94,7 @@ pub use ids::{ClientMessageId, ConversationId, attaching, custom, mentioning, re
 pub use media::send_file;
 pub use pending::SentMessage;
 pub use range::Range;
-pub use stubs::ChatRequest;
+pub use stubs::{BackendRequest, ChatRequest};
 
 /// The generated types of the protocol.
 pub use carillon_proto::{admin as admin_proto, v1 as proto};

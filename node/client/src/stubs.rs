@@ -33,7 +33,7 @@ macro_rules! stubs {
     };
 }
 
-pub(crate) mod chat {
+mod chat {
     use super::{ANSWER_BYTES_MAX, BoxFuture, Caller, ChatClient as Stub, ClientError};
     carillon_proto::chat_methods!(stubs);
 }
@@ -60,10 +60,32 @@ macro_rules! chat_requests {
 }
 carillon_proto::chat_methods!(chat_requests);
 
-pub(crate) mod backend {
+mod backend {
     use super::{ANSWER_BYTES_MAX, BackendClient as Stub, BoxFuture, Caller, ClientError};
     carillon_proto::backend_methods!(stubs);
 }
+
+/// The request of a call of `carillon.v1.Backend`, for [`crate::BackendClient::call`].
+pub trait BackendRequest {
+    /// The response of the call.
+    type Response;
+
+    #[doc(hidden)]
+    fn send(self, caller: &Caller) -> BoxFuture<'_, Result<Self::Response, ClientError>>;
+}
+
+macro_rules! backend_requests {
+    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {$(
+        impl BackendRequest for $request {
+            type Response = $response;
+
+            fn send(self, caller: &Caller) -> BoxFuture<'_, Result<$response, ClientError>> {
+                backend::$name(caller, self)
+            }
+        }
+    )*};
+}
+carillon_proto::backend_methods!(backend_requests);
 
 #[expect(dead_code, reason = "the SDK does not offer `BenchmarkReplication`")]
 pub(crate) mod admin {

@@ -1,6 +1,5 @@
 //! `carillon group`: groups and their members.
 
-mod joining;
 mod settings;
 
 use std::collections::BTreeSet;
@@ -9,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -18,8 +18,6 @@ use crate::commands::api;
 use crate::format;
 use crate::output;
 
-/// Maximum number of entries on one page of the protocol.
-const PAGE_ENTRIES_MAX: u32 = 500;
 /// Maximum number of pages for all members: a group has at most 100,000.
 const MEMBER_PAGES_MAX: usize = 201;
 
@@ -42,19 +40,7 @@ pub enum GroupCommand {
     /// Join a group, or request to join it
     ///
     /// This also accepts an invitation.
-    Join(joining::JoinArguments),
-    /// List join requests
-    ///
-    /// `carillon group add` accepts a request, `carillon group reject` rejects it.
-    JoinRequests(MembersArguments),
-    /// Reject join requests
-    Reject(ChangeArguments),
-    /// List pending invitations
-    Invitations(MembersArguments),
-    /// Replace or delete the code with which users join
-    ///
-    /// Only the owner and admins may do it.
-    InviteCode(joining::InviteCodeArguments),
+    Join(JoinArguments),
     /// List members
     Members(MembersArguments),
     /// Show a group's settings
@@ -63,20 +49,6 @@ pub enum GroupCommand {
     ///
     /// Only the owner and admins may do it.
     Set(settings::SetArguments),
-    /// Change a member's role
-    ///
-    /// Only the owner may do it.
-    Role(settings::RoleArguments),
-    /// Mute a member
-    ///
-    /// A muted member cannot send messages. Only the owner and admins may do it.
-    Mute(settings::MuteArguments),
-    /// Unmute a member
-    Unmute(settings::UnmuteArguments),
-    /// Delete a group for everyone
-    ///
-    /// Only the owner may do it.
-    Delete(settings::GroupArguments),
 }
 
 #[derive(Debug, Args)]
@@ -95,9 +67,7 @@ pub struct CreateArguments {
     /// Create a room: users enter and leave without membership
     #[arg(long, conflicts_with_all = ["channel", "members"])]
     room: bool,
-    /// Create a support team
-    ///
-    /// Its members answer customers with `carillon support`.
+    /// Create a support team, whose members answer customers
     #[arg(long, conflicts_with_all = ["channel", "room"])]
     team: bool,
     /// User IDs of the other members
@@ -149,30 +119,30 @@ pub struct MembersArguments {
     group: GroupId,
 }
 
+#[derive(Debug, Args)]
+pub struct JoinArguments {
+    #[command(flatten)]
+    actor: Actor,
+    /// Message for the join request
+    #[arg(long, default_value = "")]
+    message: String,
+    /// Invite code of the group
+    #[arg(long, value_name = "CODE", conflicts_with = "message")]
+    invite_code: Option<String>,
+    #[command(flatten)]
+    group: GroupId,
+}
+
 /// Runs `carillon group …`.
 pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(arguments) => create(arguments, cluster, output).await,
         GroupCommand::Add(arguments) => add(arguments, cluster, output).await,
         GroupCommand::Remove(arguments) => remove(arguments, cluster, output).await,
-        GroupCommand::Join(arguments) => joining::join(arguments, cluster, output).await,
-        GroupCommand::JoinRequests(arguments) => {
-            joining::join_requests(arguments, cluster, output).await
-        }
-        GroupCommand::Reject(arguments) => joining::reject(arguments, cluster, output).await,
-        GroupCommand::Invitations(arguments) => {
-            joining::invitations(arguments, cluster, output).await
-        }
-        GroupCommand::InviteCode(arguments) => {
-            joining::invite_code(arguments, cluster, output).await
-        }
+        GroupCommand::Join(arguments) => join(arguments, cluster, output).await,
         GroupCommand::Members(arguments) => members(arguments, cluster, output).await,
         GroupCommand::Show(arguments) => settings::show(arguments, cluster, output).await,
         GroupCommand::Set(arguments) => settings::set(arguments, cluster, output).await,
-        GroupCommand::Role(arguments) => settings::set_role(arguments, cluster, output).await,
-        GroupCommand::Mute(arguments) => settings::mute(arguments, cluster, output).await,
-        GroupCommand::Unmute(arguments) => settings::unmute(arguments, cluster, output).await,
-        GroupCommand::Delete(arguments) => settings::delete(arguments, cluster, output).await,
     }
 }
 
@@ -184,12 +154,16 @@ async fn create(
     let members: Vec<&str> = arguments.members.iter().map(String::as_str).collect();
     let api = api(cluster, &arguments.actor.user)?;
     let (id, name) = (arguments.id.as_ref().map(Into::into), &arguments.name);
-    let group = match (arguments.channel, arguments.room, arguments.team) {
-        (true, ..) => api.create_channel(id, name, &members).await,
-        (_, true, _) => api.create_room(id, name).await,
-        (.., true) => api.create_team(id, name, &members).await,
-        _ => api.create_group(id, name, &members).await,
+    let kind = if arguments.channel {
+        v1::ConversationKind::Channel
+    } else if arguments.room {
+        v1::ConversationKind::Room
+    } else if arguments.team {
+        v1::ConversationKind::SupportTeam
+    } else {
+        v1::ConversationKind::Group
     };
+    let group = api.create_conversation(kind, id, name, &members).await;
     let group = group.context("cannot create the group")?;
     let named: BTreeSet<&str> = members
         .into_iter()
@@ -323,6 +297,25 @@ async fn remove(
     Ok(())
 }
 
+async fn join(arguments: JoinArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let group = &arguments.group.group;
+    let request = v1::JoinConversationRequest {
+        conversation_id: group.clone(),
+        message: arguments.message,
+        invite_code: arguments.invite_code.unwrap_or_default(),
+    };
+    let joined = api(cluster, &arguments.actor.user)?.call(request).await;
+    let joined = joined.with_context(|| format!("cannot join {group}"))?;
+    match output {
+        Output::Table if joined.conversation.is_some() => {
+            output::line(&format!("joined {}", format::printable(group)))?;
+        }
+        Output::Table => output::line("sent a join request; a member of the group must accept it")?,
+        Output::Json => output::json(&to_value(&joined))?,
+    }
+    Ok(())
+}
+
 /// Describes a change of the members.
 fn changed(verb: &str, ids: &[String], group: Option<&v1::Conversation>) -> String {
     let who = match ids {
@@ -374,9 +367,12 @@ pub async fn all_members(
     let mut list = Vec::new();
     let mut token = String::new();
     for _ in 0..MEMBER_PAGES_MAX {
-        let page = api
-            .list_members(conversation, PAGE_ENTRIES_MAX, &token)
-            .await?;
+        let request = v1::ListMembersRequest {
+            conversation_id: conversation.to_owned(),
+            page_size: PAGE_ENTRIES_MAX,
+            page_token: token,
+        };
+        let page = api.call(request).await?;
         list.extend(page.members);
         token = page.next_page_token;
         if token.is_empty() {

@@ -7,6 +7,7 @@ use anyhow::Context;
 use carillon_client::proto as v1;
 use carillon_client::{Api, ClientMessageId, ConversationId, Range, mentioning, reply, text};
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::Args;
 use futures_util::StreamExt;
 
@@ -14,9 +15,6 @@ use crate::arguments::{Actor, Cluster, Output, Target, length};
 use crate::commands::{api, media};
 use crate::format;
 use crate::output;
-
-/// Maximum number of entries on one page of the protocol.
-pub const PAGE_ENTRIES_MAX: u32 = 500;
 
 #[derive(Debug, Args)]
 pub struct SendArguments {
@@ -43,7 +41,8 @@ pub struct SendArguments {
     expire_after_read: bool,
     /// Send the message after this delay, such as 2h
     ///
-    /// `carillon schedule` lists and cancels scheduled messages.
+    /// `carillon call` lists scheduled messages with ListScheduledMessages, and cancels one with
+    /// CancelScheduledMessage.
     #[arg(long, value_name = "TIME", value_parser = length)]
     delay: Option<Duration>,
     /// File to upload and attach; can be repeated
@@ -65,7 +64,7 @@ async fn schedule(
 ) -> anyhow::Result<()> {
     let wait_ms = i64::try_from(wait.as_millis()).unwrap_or(i64::MAX);
     let at_ms = format::now_ms().saturating_add(wait_ms);
-    // The message as `carillon schedule list` shows it.
+    // The message as `ListScheduledMessages` returns it.
     let scheduled = v1::ScheduledMessage {
         conversation_id: conversation.as_str().to_owned(),
         client_message_id: id.as_str().to_owned(),
@@ -73,7 +72,14 @@ async fn schedule(
         send_at_ms: at_ms,
         ..v1::ScheduledMessage::default()
     };
-    api.schedule_message(conversation, id.clone(), content, at_ms)
+    let request = v1::ScheduleMessageRequest {
+        conversation_id: conversation.to_string(),
+        client_message_id: id.to_string(),
+        content: Some(content),
+        expiry: None,
+        send_at_ms: at_ms,
+    };
+    api.call(request)
         .await
         .with_context(|| format!("cannot schedule a message to {conversation}"))?;
     match output {
@@ -114,16 +120,18 @@ pub async fn send(
     if let Some(delay) = arguments.delay {
         return schedule(&api, &conversation, id, content, delay, output).await;
     }
-    let sent = match arguments.expires_in {
-        None => api.send_with_id(&conversation, id, content).await,
-        Some(after) => {
-            let expiry = v1::Expiry {
-                after_seconds: u32::try_from(after.as_secs().max(1)).unwrap_or(u32::MAX),
-                starts_on_read: arguments.expire_after_read,
-            };
-            api.send_expiring(&conversation, id, content, expiry).await
-        }
+    let expiry = arguments.expires_in.map(|after| v1::Expiry {
+        after_seconds: u32::try_from(after.as_secs().max(1)).unwrap_or(u32::MAX),
+        starts_on_read: arguments.expire_after_read,
+    });
+    let request = v1::SendMessageRequest {
+        conversation_id: conversation.to_string(),
+        client_message_id: id.to_string(),
+        content: Some(content),
+        expiry,
+        first_attempt_ms: 0,
     };
+    let sent = api.call(request).await;
     let sent = sent.with_context(|| format!("cannot send to {conversation}"))?;
     match output {
         Output::Table => {
@@ -139,14 +147,10 @@ pub async fn send(
             ))?;
         }
         Output::Json => {
-            let mut value = to_value(&v1::SendMessageResponse {
-                seq: sent.seq,
-                sent_at_ms: sent.sent_at_ms,
-                duplicate: sent.duplicate,
-            });
+            let mut value = to_value(&sent);
             // The command may have chosen these IDs.
             value["conversation_id"] = conversation.as_str().into();
-            value["client_message_id"] = sent.client_message_id.as_str().into();
+            value["client_message_id"] = id.as_str().into();
             output::json(&value)?;
         }
     }

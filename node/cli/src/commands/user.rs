@@ -6,15 +6,12 @@ use anyhow::{Context as _, bail};
 use carillon_client::proto::{self as v1, user::Restriction};
 use carillon_client::{BackendClient, ClientError};
 use carillon_proto::json::to_value;
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
-use super::profile::{UpdateArguments, row};
-use crate::arguments::{Cluster, Output, length};
-use crate::format::{format_time, printable};
+use crate::arguments::{Cluster, Output, attribute, length};
+use crate::format::{format_time, now_ms, printable};
 use crate::output;
-
-/// Number of users on one page.
-const PAGE_USERS: usize = 500;
 
 /// Subcommands of `carillon user`.
 #[derive(Debug, Subcommand)]
@@ -29,12 +26,6 @@ pub enum UserCommand {
     Ban(BanArguments),
     /// Lift a ban or restore a deleted user
     Reactivate(UserArguments),
-    /// Delete a user but keep their messages
-    Delete(UserArguments),
-    /// Close all of a user's streams
-    ///
-    /// Revoke the user's tokens first: otherwise their devices connect again.
-    SignOut(UserArguments),
 }
 
 #[derive(Debug, Args)]
@@ -75,6 +66,44 @@ pub struct SetArguments {
     tags: Vec<String>,
 }
 
+/// The parts of a profile that the application backend sets.
+#[derive(Debug, Args)]
+struct UpdateArguments {
+    /// Display name
+    #[arg(long)]
+    name: Option<String>,
+    /// URL of the picture
+    #[arg(long, value_name = "URL")]
+    avatar_url: Option<String>,
+    /// Status text; an empty text removes it
+    #[arg(long, value_name = "TEXT")]
+    status: Option<String>,
+    /// Remove the status after this time, such as 45m
+    #[arg(long, value_name = "TIME", value_parser = length, requires = "status")]
+    status_for: Option<Duration>,
+    /// Attribute for your application; `NAME=` removes it
+    ///
+    /// Repeat the option for several attributes.
+    #[arg(long = "attribute", value_name = "NAME=VALUE", value_parser = attribute)]
+    attributes: Vec<(String, String)>,
+}
+
+impl UpdateArguments {
+    /// Converts the options to the protocol's form.
+    fn wire(self) -> v1::ProfileUpdate {
+        let until_ms = self.status_for.map_or(0, |length| {
+            let length_ms = i64::try_from(length.as_millis()).unwrap_or(i64::MAX);
+            now_ms().saturating_add(length_ms)
+        });
+        v1::ProfileUpdate {
+            name: self.name,
+            avatar_url: self.avatar_url,
+            status: self.status.map(|text| v1::UserStatus { text, until_ms }),
+            attributes: self.attributes.into_iter().collect(),
+        }
+    }
+}
+
 #[derive(Debug, Args)]
 pub struct BanArguments {
     /// User ID
@@ -92,16 +121,20 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
     match command {
         UserCommand::Show(ShowArguments { users }) => {
-            let users: Vec<&str> = users.iter().map(String::as_str).collect();
-            let found = server.get_users(&users).await;
-            show(output, found.context("cannot read the users")?)
+            let found = server.call(v1::GetUsersRequest { user_ids: users }).await;
+            show(output, found.context("cannot read the users")?.users)
         }
         UserCommand::Search(SearchArguments { words, limit }) => {
             let (words, limit) = (words.join(" "), limit as usize);
             let (mut found, mut page_token) = (Vec::new(), String::new());
             loop {
-                let left = (limit - found.len()).min(PAGE_USERS) as u32;
-                let page = server.search_users(&words, left, &page_token).await;
+                let left = (limit - found.len()).min(PAGE_ENTRIES_MAX as usize) as u32;
+                let request = v1::SearchUsersRequest {
+                    query: words.clone(),
+                    page_size: left,
+                    page_token,
+                };
+                let page = server.call(request).await;
                 let page = page.context("cannot search users")?;
                 found.extend(page.users);
                 page_token = page.next_page_token;
@@ -136,23 +169,11 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             let banned = server.ban_user(&user, duration, &reason).await;
             changed(output, &user, "ban", banned)
         }
-        UserCommand::Reactivate(UserArguments { user }) => changed(
-            output,
-            &user,
-            "reactivate",
-            server.reactivate_user(&user).await,
-        ),
-        UserCommand::Delete(UserArguments { user }) => {
-            changed(output, &user, "delete", server.delete_user(&user).await)
-        }
-        UserCommand::SignOut(UserArguments { user }) => {
-            let ended = server.sign_out_user(&user).await;
-            ended.with_context(|| format!("cannot sign {user} out"))?;
-            let shown = match output {
-                Output::Table => output::line(&format!("signed out {}", printable(&user))),
-                Output::Json => output::json(&to_value(&v1::SignOutUserRequest { user_id: user })),
-            };
-            Ok(shown?)
+        UserCommand::Reactivate(UserArguments { user }) => {
+            let user_id = user.clone();
+            let response = server.call(v1::ReactivateUserRequest { user_id }).await;
+            let reactivated = response.map(|response| response.user.unwrap_or_default());
+            changed(output, &user, "reactivate", reactivated)
         }
     }
 }
@@ -207,4 +228,32 @@ fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {
         Output::Json => output::json(&to_value(&v1::GetUsersResponse { users })),
     };
     Ok(shown?)
+}
+
+/// Returns a table row: user, name, status and attributes.
+fn row(profile: &v1::Profile) -> [String; 4] {
+    let name = if profile.deleted {
+        "(deleted)".to_owned()
+    } else {
+        printable(&profile.name)
+    };
+    let status = profile.status.as_ref().map_or_else(String::new, |status| {
+        let text = printable(&status.text);
+        match status.until_ms {
+            0 => text,
+            until_ms => format!("{text} (until {})", format_time(until_ms)),
+        }
+    });
+    let mut attributes: Vec<_> = profile.attributes.iter().collect();
+    attributes.sort();
+    let attributes = attributes
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"));
+    let attributes = attributes.collect::<Vec<_>>().join(", ");
+    [
+        printable(&profile.user_id),
+        name,
+        status,
+        printable(&attributes),
+    ]
 }

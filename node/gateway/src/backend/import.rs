@@ -10,11 +10,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use crate::backend::Call;
 use crate::intake::{Actor, Draft};
 use carillon_base::error::Failure;
-use carillon_base::limits::QUERIES_CONCURRENT_MAX;
+use carillon_base::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
 use carillon_base::security::denied;
 
-/// Maximum number of messages in one import.
-const IMPORTED_MAX: usize = 500;
 /// Maximum number of imported messages in flight.
 const IMPORTS_IN_FLIGHT_MAX: usize = 64;
 

@@ -20,6 +20,7 @@ use carillon_import_export::{
     ExportSorter, Format, Omission, Omissions, ReadError, SortedExport, User, UserMap, read,
 };
 use carillon_proto::errors::Reason;
+use carillon_proto::limits::USERS_MAX;
 use clap::{Args, ValueEnum};
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::json;
@@ -27,7 +28,7 @@ use serde_json::json;
 use super::context::Import;
 use super::files::Files;
 use super::report::{self, ReportArguments};
-use super::{USERS_MAX, connect, conversation, has_reason, progress_bar};
+use super::{connect, conversation, has_reason, progress_bar};
 
 /// Number of conversations that are imported concurrently.
 const CONVERSATIONS_MAX: usize = 8;
@@ -139,10 +140,13 @@ impl<'a> Import<'a> {
         let users = self.export.users();
         let users = users.filter(|user| !user.name.is_empty() || user.profile.is_some());
         for users in users.collect::<Vec<_>>().chunks(USERS_MAX) {
-            let ids: Vec<&str> = users.iter().map(|user| user.id.as_str()).collect();
-            let known = self.backend.get_users(&ids).await;
+            let user_ids = users.iter().map(|user| user.id.clone()).collect();
+            let known = self.backend.call(v1::GetUsersRequest { user_ids }).await;
             let mut updates = Vec::new();
-            for (user, known) in users.iter().zip(known.context("cannot get the users")?) {
+            for (user, known) in users
+                .iter()
+                .zip(known.context("cannot get the users")?.users)
+            {
                 updates.extend(self.profile_update(user, known).await?);
             }
             let updated = self.update_users(updates).await;
