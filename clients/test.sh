@@ -8,10 +8,10 @@ cd "$(dirname "$0")/.."
 # scripts/install-tools.sh puts Go there if the machine has none.
 PATH=$CARILLON_CACHE/go/bin:$PATH
 
-PARTS=(core typescript examples python kotlin swift backend conformance)
+PARTS=(sdk typescript web-chat python kotlin swift backend conformance)
 runners=()
 if [ "${SUITE:-}" = short ]; then
-    PARTS=(core typescript) runners=(--runner rust --runner node)
+    PARTS=(sdk typescript) runners=(--runner rust --runner node)
 fi
 
 if [[ $# != 0 && ($* != --write-table || ${SUITE:-} = short) ]]; then

@@ -50,7 +50,7 @@ LAYERS = {
     ),
     "clients and commands": (
         ["formats and contract"],
-        [["node/client", "node/load"], ["clients/core"], ["node/cli"], ["node/bench", "node/import-export"]],
+        [["clients/rust", "node/load"], ["clients/sdk"], ["clients/tools/cli"], ["clients/tools/bench", "clients/tools/import-export"]],
     ),
     "SDKs for apps": (
         ["clients and commands"],

@@ -34,7 +34,7 @@ git ls-files -z | tar --null --files-from - -cf - | tar -C "$work/source" -xf -
 (cd "$work/source" && "$CARILLON_CACHE/bin/cargo-cyclonedx" cyclonedx --format json --all-features --quiet)
 sboms=$work/sbom
 mkdir "$sboms"
-for manifest in node/server node/cli node/import-export node/bench operator/kubectl operator; do
+for manifest in node/server clients/tools/cli clients/tools/import-export clients/tools/bench operator/kubectl operator; do
     cp "$work/source/$manifest"/*.cdx.json "$sboms/"
 done
 

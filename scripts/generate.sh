@@ -14,5 +14,5 @@ run_cargo build "${select[@]}" --locked --quiet --example write_yaml
 "$CARGO_TARGET_DIR/debug/examples/write_yaml"
 scripts/render-charts.sh
 clients/backend/go/generate.sh
-clients/examples/web-chat/build.sh
+clients/web-chat/build.sh
 git status --short

@@ -26,7 +26,7 @@ class Platform(NamedTuple):
 SCENARIOS = "its own tests, and all scenarios"
 BACKEND = "its tests and its example, against a cluster"
 PLATFORMS = [
-    Platform("Rust", "tested", SCENARIOS, "core", "rust"),
+    Platform("Rust", "tested", SCENARIOS, "sdk", "rust"),
     Platform("Python", "tested", SCENARIOS, "python", "python"),
     Platform("Kotlin on the JVM", "tested", SCENARIOS, "kotlin", "kotlin"),
     Platform("Android", "compiled", "the Kotlin code, against the platform's jar", "kotlin"),

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures the Rust SDK, compiled as apps ship it, against one node. Needs `make build`.
-#   clients/core/benchmark.sh [CONVERSATIONS [MESSAGES]]
+#   clients/sdk/benchmark.sh [CONVERSATIONS [MESSAGES]]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh

@@ -9,10 +9,10 @@ PATH=$("$root/scripts/node.sh"):$PATH
 venv=$("$root/tests/compatibility/venv.sh")
 export CARILLON_NODE_BIN=${CARILLON_NODE_BIN:-$CARILLON_BIN_DIR/carillon-node} PYTHONDONTWRITEBYTECODE=1
 
-"$here/web-chat/build.sh" --check
+"$here/build.sh" --check
 cd "$root/clients/typescript"
 npm run --silent build
-npx prettier --config package.json --check --log-level warn "$here/web-chat"
+npx prettier --config package.json --check --log-level warn "$here"
 cd "$here/tests"
 "$venv/bin/ruff" check --quiet --no-cache .
 "$venv/bin/ruff" format --quiet --no-cache --check .

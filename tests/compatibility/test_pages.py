@@ -1,4 +1,4 @@
-"""The web chat and /carillon.js in the node's binary. clients/examples/tests tests the chat's functions."""
+"""The web chat and /carillon.js in the node's binary. clients/web-chat/tests tests the chat's functions."""
 
 import pathlib
 

@@ -50,7 +50,7 @@ else
         export SKIP_BUILD=1 CARILLON_DEMO_STATE=$work/demo PATH=$CARILLON_CACHE/bin:$CARILLON_CACHE/kubernetes/bin:$PATH
         unset CONTEXT REGISTRY
         scripts/run-kubernetes.sh install
-        [ $# != 0 ] || PYTHONPATH=tests/compatibility:clients/examples/tests \
+        [ $# != 0 ] || PYTHONPATH=tests/compatibility:clients/web-chat/tests \
             "$(tests/compatibility/venv.sh)/bin/python" -B -m pytest -ra --exitfirst -p no:cacheprovider \
             "$here/test_run_kubernetes.py" --durations 5 | tee "$work/pytest"
         # The tests kill the leader of two operators often, so its Lease is short. All tests wait for

@@ -1,5 +1,5 @@
 //! Measures the SDK against a cluster in development mode, which it fills with new users.
-//! `clients/core/benchmark.sh` starts the cluster and runs this program.
+//! `clients/sdk/benchmark.sh` starts the cluster and runs this program.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 async fn main() -> Result {
     let mut arguments = std::env::args().skip(1);
     let endpoint =
-        std::env::var("CARILLON_ENDPOINT").map_err(|_| "run clients/core/benchmark.sh")?;
+        std::env::var("CARILLON_ENDPOINT").map_err(|_| "run clients/sdk/benchmark.sh")?;
     let conversations = arguments.next().map_or(Ok(10_000), |count| count.parse())?;
     let messages = arguments
         .next()

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 const SOON: Duration = Duration::from_secs(60);
 
 fn options(user: &str, directory: &TempDir) -> Options {
-    let endpoint = std::env::var("CARILLON_ENDPOINT").expect("run clients/core/test.sh");
+    let endpoint = std::env::var("CARILLON_ENDPOINT").expect("run clients/sdk/test.sh");
     Options::new([endpoint], user, directory.path())
 }
 
@@ -52,7 +52,7 @@ async fn until_sent(timeline: &Timeline, count: usize) {
 }
 
 #[tokio::test]
-#[ignore = "needs a node: clients/core/test.sh"]
+#[ignore = "needs a node: clients/sdk/test.sh"]
 async fn file_is_downloaded_once_and_then_read_from_cache() {
     let ((ann, directory), (ben, _directory)) = tokio::join!(online("ann"), online("ben"));
     let (source, bytes) = (directory.path().join("data.bin"), vec![7; 300_000]);
@@ -87,7 +87,7 @@ async fn file_is_downloaded_once_and_then_read_from_cache() {
 }
 
 #[tokio::test]
-#[ignore = "needs a node: clients/core/test.sh"]
+#[ignore = "needs a node: clients/sdk/test.sh"]
 async fn views_show_names_receipts_and_presence() {
     let ((cat, _first), (dan, _second)) = tokio::join!(online("cat"), online("dan"));
     let named = cat
@@ -119,7 +119,7 @@ async fn views_show_names_receipts_and_presence() {
 }
 
 #[tokio::test]
-#[ignore = "needs a node: clients/core/test.sh"]
+#[ignore = "needs a node: clients/sdk/test.sh"]
 async fn rejected_edit_is_undone_and_reported() {
     let ((eve, _first), (fay, _second)) = tokio::join!(online("eve"), online("fay"));
     eve.timeline("@fay")
@@ -150,7 +150,7 @@ async fn rejected_edit_is_undone_and_reported() {
 }
 
 #[tokio::test]
-#[ignore = "needs a node: clients/core/test.sh"]
+#[ignore = "needs a node: clients/sdk/test.sh"]
 async fn store_ahead_of_cluster_starts_over_and_keeps_its_outbox() {
     let (gil, directory) = online("gil").await;
     let content = Some(proto::Content::plain("before"));
@@ -189,7 +189,7 @@ async fn store_ahead_of_cluster_starts_over_and_keeps_its_outbox() {
 }
 
 #[tokio::test]
-#[ignore = "needs a node: clients/core/test.sh"]
+#[ignore = "needs a node: clients/sdk/test.sh"]
 async fn item_shows_progress_of_its_upload() {
     // The SDK reports progress every 100 ms, and no node stores this much in that time.
     const SIZE_BYTES: u64 = 100 << 20;
@@ -215,7 +215,7 @@ async fn item_shows_progress_of_its_upload() {
 }
 
 #[tokio::test]
-#[ignore = "needs a node: clients/core/test.sh"]
+#[ignore = "needs a node: clients/sdk/test.sh"]
 async fn full_database_keeps_only_the_newest_messages() {
     let (writer, directory) = online("diarist").await;
     let timeline = writer.timeline("@reader").await.expect("opened");

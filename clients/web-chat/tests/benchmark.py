@@ -1,4 +1,4 @@
-"""Measures the frames of the web chat while it scrolls: `clients/examples/test.sh -s benchmark.py`."""
+"""Measures the frames of the web chat while it scrolls: `clients/web-chat/test.sh -s benchmark.py`."""
 
 import statistics
 

@@ -1,6 +1,6 @@
 """The first screen of `make run`. This also takes the picture of the README:
 
-    CARILLON_SAVE_PICTURE=1 clients/examples/test.sh test_demo.py
+    CARILLON_SAVE_PICTURE=1 clients/web-chat/test.sh test_demo.py
 
 The picture has the fonts of the machine, so it needs one with emoji.
 """

@@ -13,7 +13,7 @@ from page import SDK, png
 from servers import serve
 
 DOCS = SDK.parents[1] / "docs/clients"
-WEB_CHAT = SDK.parent / "examples/web-chat"
+WEB_CHAT = SDK.parent / "web-chat"
 # The addresses in the pages: those of the nodes of `make run`.
 ENDPOINTS = re.compile(r"127\.0\.0\.1:780\d")
 # What src/main.tsx of Vite's template does.

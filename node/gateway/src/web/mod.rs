@@ -36,7 +36,7 @@ use crate::web::contract::Contract;
 pub use crate::web::origins::Origins;
 use carillon_base::listen::GuardedListener;
 
-/// The demo chat page, built from `clients/examples/web-chat`.
+/// The demo chat page, built from `clients/web-chat`.
 const CHAT: &str = include_str!("generated/index.html");
 /// Lets the demo chat page open without a network.
 const CHAT_WORKER: &str = include_str!("generated/service-worker.js");
