@@ -29,7 +29,7 @@ LAYERS = {
             ["node/codec/derive"],
             ["node/codec"],
             ["node/core", "node/proto", "node/auth"],
-            ["node/backup", "node/segment"],
+            ["node/formats"],
         ],
     ),
     "replication and storage": (
@@ -50,7 +50,12 @@ LAYERS = {
     ),
     "clients and commands": (
         ["formats and contract"],
-        [["clients/rust", "node/load"], ["clients/sdk"], ["clients/tools/cli"], ["clients/tools/bench", "clients/tools/import-export"]],
+        [
+            ["clients/rust"],
+            ["clients/sdk"],
+            ["clients/tools/cli"],
+            ["clients/tools/bench", "clients/tools/import-export"],
+        ],
     ),
     "SDKs for apps": (
         ["clients and commands"],

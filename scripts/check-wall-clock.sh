@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 allowed=(
     # Programs for users, and tests.
-    ':!clients/tools/bench' ':!clients/tools/cli' ':!clients/rust' ':!clients/tools/import-export' ':!node/load' ':!*tests*'
+    ':!clients/tools/bench' ':!clients/tools/cli' ':!clients/rust' ':!clients/tools/import-export' ':!clients/tools/bench' ':!*tests*'
     # The source of the cluster time, and the default for programs without one.
     ':!node/base/src/clock/machine.rs' ':!node/auth/src/tls.rs'
     # Traces belong beside the logs of the machine.

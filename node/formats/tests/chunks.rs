@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_backup::{Chunk, ChunkError, ChunkName, Content, Cutter, Manifest, Part};
 use carillon_core::{Slot, SlotRange};
+use carillon_formats::backup::{Chunk, ChunkError, ChunkName, Content, Cutter, Manifest, Part};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 

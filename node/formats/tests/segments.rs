@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use carillon_core::annotations::Revision;
 use carillon_core::records::{EditRecord, MessageChanges, MessageRecord, Record as _};
 use carillon_core::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
-use carillon_segment::{
+use carillon_formats::segment::{
     AppendError, BLOCK_BYTES, Block, Entry, Index, Part, SegmentError, Trailer, VALUE_BYTES_MAX,
     Writer,
 };

@@ -2,7 +2,7 @@
 
 use carillon_core::offloading::BlockSize;
 use carillon_core::{ConversationId, Seq};
-use carillon_segment::{Block, Entry, Index, Part, Trailer, Writer, check};
+use carillon_formats::segment::{Block, Entry, Index, Part, Trailer, Writer, check};
 
 use crate::input::{compressed, named, split_name};
 

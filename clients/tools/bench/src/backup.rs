@@ -11,8 +11,8 @@ use serde::Serialize;
 use super::moves::fill;
 use super::steady::{SteadyArguments, SteadyLoad, SteadyReport, seconds};
 use super::{Targets, say};
+use crate::load::meter::Nanos;
 use carillon_cli::output;
-use carillon_load::meter::Nanos;
 
 #[derive(Debug, Args)]
 pub struct BackupArguments {

@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep};
 use super::report::latency_row;
 use super::steady::{SteadyArguments, SteadyLoad, SteadyReport, seconds};
 use super::{Targets, say};
+use crate::load::fleet::Clock;
+use crate::load::meter::{Latencies, Quantiles};
 use carillon_cli::output;
-use carillon_load::fleet::Clock;
-use carillon_load::meter::{Latencies, Quantiles};
 
 /// Fixed seed, so that each run has the same messages.
 const SEED: u64 = 1;

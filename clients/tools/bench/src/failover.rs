@@ -21,11 +21,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use super::nodes::{self, NodeProcess, Signal};
 use super::population::direct;
 use super::{Targets, say};
+use crate::load::fleet::{Clock, Fleet, Listener, Reasons};
+use crate::load::meter::{Meter, Nanos, STAMP_BYTES};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::failure::advised;
 use carillon_cli::output;
-use carillon_load::fleet::{Clock, Fleet, Listener, Reasons};
-use carillon_load::meter::{Meter, Nanos, STAMP_BYTES};
 
 /// Interval between two sends to each shard.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);

@@ -18,10 +18,10 @@ use tonic::transport::Channel;
 use super::population::{channel, direct, request_as};
 use super::report::latency_row;
 use super::{Targets, say};
+use crate::load::fleet::Clock;
+use crate::load::meter::{Latencies, Quantiles};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
-use carillon_load::fleet::Clock;
-use carillon_load::meter::{Latencies, Quantiles};
 
 /// Number of conversations to read, so that all shards get reads.
 const ROOMS: usize = 48;

@@ -13,9 +13,9 @@ use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
 
 use super::population::direct;
-use carillon_load::fleet::{Clock, Fleet, Listener};
-use carillon_load::meter::{Meter, Nanos};
-use carillon_load::pacer::{Arrival, Schedule, Ticker};
+use crate::load::fleet::{Clock, Fleet, Listener};
+use crate::load::meter::{Meter, Nanos};
+use crate::load::pacer::{Arrival, Schedule, Ticker};
 
 /// The senders. Each has its own stream, and they write to each other.
 const WRITERS: [&str; 2] = ["bench-hot0", "bench-hot1"];

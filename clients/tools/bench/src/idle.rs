@@ -13,10 +13,10 @@ use serde::Serialize;
 use super::nodes::{self, Usage};
 use super::report::mib;
 use super::{Targets, say};
+use crate::load::fleet::{Clock, Fleet, Listener};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::failure::advised;
 use carillon_cli::output;
-use carillon_load::fleet::{Clock, Fleet, Listener};
 
 /// Number of open files of this process besides the sockets.
 const FILES_SPARE: u64 = 256;

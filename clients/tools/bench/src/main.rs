@@ -12,6 +12,7 @@ mod group;
 mod history;
 mod hot;
 mod idle;
+mod load;
 mod merge;
 mod moves;
 mod nodes;

@@ -16,9 +16,9 @@ use tokio::time::{Instant, sleep};
 
 use super::steady::{SteadyArguments, SteadyLoad, SteadyReport, seconds};
 use super::{Targets, say};
+use crate::load::meter::Nanos;
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
-use carillon_load::meter::Nanos;
 
 /// Interval between two queries of the moves.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -10,8 +10,6 @@ use std::time::Duration;
 use anyhow::ensure;
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
-use carillon_load::fleet::Clock;
-use carillon_load::meter::{Latencies, Quantiles};
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
 use clap::Args;
@@ -23,6 +21,8 @@ use super::group::{Group, REACTIONS};
 use super::nodes::idle_cpu;
 use super::report::latency_row;
 use super::{Targets, say};
+use crate::load::fleet::Clock;
+use crate::load::meter::{Latencies, Quantiles};
 
 /// Number of messages of each group, and of a page.
 const MESSAGES: usize = 50;

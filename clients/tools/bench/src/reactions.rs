@@ -13,8 +13,6 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
-use carillon_load::fleet::Clock;
-use carillon_load::meter::{Latencies, Quantiles};
 use clap::Args;
 use futures_util::future::try_join_all;
 use serde::Serialize;
@@ -24,6 +22,8 @@ use super::group::{Group, REACTIONS};
 use super::nodes::idle_cpu;
 use super::report::latency_row;
 use super::{Targets, say};
+use crate::load::fleet::Clock;
+use crate::load::meter::{Latencies, Quantiles};
 
 /// The text of the message.
 const TEXT: &str = "react";

@@ -19,10 +19,10 @@ use tonic::transport::Channel;
 use super::population::{channel, direct, request_as};
 use super::report::latency_row;
 use super::{Targets, say};
+use crate::load::fleet::Clock;
+use crate::load::meter::{Latencies, Quantiles};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
-use carillon_load::fleet::Clock;
-use carillon_load::meter::{Latencies, Quantiles};
 
 /// The user who reconnects.
 const RETURNER: &str = "bench-returner";

@@ -6,9 +6,9 @@ use std::io;
 use serde::Serialize;
 
 use super::nodes::{NodeProcess, Usage};
+use crate::load::meter::{Quantiles, SecondQuantiles};
+use crate::load::pacer::Arrival;
 use carillon_cli::output;
-use carillon_load::meter::{Quantiles, SecondQuantiles};
-use carillon_load::pacer::Arrival;
 
 const MIB: f64 = 1024.0 * 1024.0;
 

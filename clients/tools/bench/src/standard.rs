@@ -17,11 +17,11 @@ use super::nodes::{NodeProcess, Usage};
 use super::population::Population;
 use super::report::{Bytes, Shape, StandardReport, Step, usage_between};
 use super::{Targets, say};
+use crate::load::fleet::{Clock, Fleet};
+use crate::load::meter::{Meter, Nanos, STAMP_BYTES, Window};
+use crate::load::pacer::{Arrival, Schedule, Ticker};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::failure::advised;
-use carillon_load::fleet::{Clock, Fleet};
-use carillon_load::meter::{Meter, Nanos, STAMP_BYTES, Window};
-use carillon_load::pacer::{Arrival, Schedule, Ticker};
 
 /// Maximum number of sends before other tasks run.
 const SENDS_AT_ONCE_MAX: usize = 256;

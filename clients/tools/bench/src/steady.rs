@@ -19,11 +19,11 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::Targets;
+use crate::load::fleet::Clock;
+use crate::load::meter::{Latencies, Nanos, Quantiles};
+use crate::load::pacer::{Arrival, Schedule, Ticker};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::output;
-use carillon_load::fleet::Clock;
-use carillon_load::meter::{Latencies, Nanos, Quantiles};
-use carillon_load::pacer::{Arrival, Schedule, Ticker};
 
 /// Fixed seed, so that each run has the same schedule.
 const SEED: u64 = 1;

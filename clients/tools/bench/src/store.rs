@@ -18,11 +18,11 @@ use super::nodes::Usage;
 use super::population::direct;
 use super::report::{NodeUsage, latency_row, show_nodes, usage_between};
 use super::{Targets, say};
+use crate::load::fleet::{Clock, Fleet, Listener, SENDS_IN_FLIGHT_MAX, SendError};
+use crate::load::meter::{Meter, Nanos, Quantiles, STAMP_BYTES, Window};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::failure::advised;
 use carillon_cli::output;
-use carillon_load::fleet::{Clock, Fleet, Listener, SENDS_IN_FLIGHT_MAX, SendError};
-use carillon_load::meter::{Meter, Nanos, Quantiles, STAMP_BYTES, Window};
 
 /// Number of conversations of each sender, so that all shards get messages.
 const ROOMS_PER_SENDER: usize = 16;

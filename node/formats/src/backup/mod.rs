@@ -19,7 +19,7 @@
 //! A later backup refers to unchanged chunks and segments of earlier backups. The keys alone decide
 //! where a chunk ends, so most chunks are the same the next day.
 //!
-//! This crate does no I/O. Invariant: damaged bytes cause an error, never a wrong state.
+//! Invariant: damaged bytes cause an error, never a wrong state.
 
 mod catalog;
 mod chunk;

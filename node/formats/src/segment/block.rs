@@ -5,7 +5,7 @@ use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
 use carillon_core::offloading::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
-use crate::{BLOCK_BYTES_MAX, SegmentError, checksum};
+use crate::segment::{BLOCK_BYTES_MAX, SegmentError, checksum};
 
 const WHAT: &str = "segment block";
 

@@ -7,8 +7,8 @@ use carillon_codec::{DecodeError, Reader, put_bytes, put_varint};
 use carillon_core::offloading::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
-use crate::block::later;
-use crate::{BLOCK_BYTES_MAX, MAGIC, SegmentError, checksum};
+use crate::segment::block::later;
+use crate::segment::{BLOCK_BYTES_MAX, MAGIC, SegmentError, checksum};
 
 const WHAT: &str = "segment index";
 

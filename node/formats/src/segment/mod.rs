@@ -5,8 +5,8 @@
 //! messages, so a page of history needs one read of one range. `docs/segment-format.md` specifies
 //! the format.
 //!
-//! This crate does no I/O: [`Writer`] creates the bytes, [`Index`] tells which ranges are needed,
-//! and [`Block`] decodes them. Invariant: damaged bytes cause an error, never a wrong message.
+//! [`Writer`] creates the bytes, [`Index`] tells which ranges are needed, and [`Block`] decodes
+//! them. Invariant: damaged bytes cause an error, never a wrong message.
 
 mod block;
 mod index;

@@ -4,9 +4,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use carillon_core::offloading::BlockSize;
 use carillon_core::{ConversationId, Seq};
 
-use crate::block::{BlockBuilder, Part};
-use crate::index::{BlockLocation, ConversationRange, Index, Trailer};
-use crate::{BLOCK_BYTES, MAGIC, VALUE_BYTES_MAX, checksum};
+use crate::segment::block::{BlockBuilder, Part};
+use crate::segment::index::{BlockLocation, ConversationRange, Index, Trailer};
+use crate::segment::{BLOCK_BYTES, MAGIC, VALUE_BYTES_MAX, checksum};
 
 /// zstd level. The result is a fifth smaller than at level 1, and compression is still faster than
 /// the disks and networks in use.

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use carillon_backup::{Chunk, Cutter, entry_key};
 use carillon_base::clock::now;
 use carillon_base::failing::FailureStreak;
 use carillon_core::command::offloaded;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
+use carillon_formats::backup::{Chunk, Cutter, entry_key};
 use carillon_log::failpoint;
 use carillon_proto::internal::{BackupArchived, ShardLogIndex, TakeCheckpoint};
 use carillon_shard::ReplicaCheckpoint;

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use carillon_backup::Manifest;
 use carillon_base::clock::now;
+use carillon_formats::backup::Manifest;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};

@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use carillon_backup::{Chunk, ChunkLocation, Cutter, FORMAT, Part, Segment, ShardLogPosition};
 use carillon_base::clock::ago;
 use carillon_core::offloading::SegmentId;
 use carillon_core::read;
+use carillon_formats::backup::{
+    Chunk, ChunkLocation, Cutter, FORMAT, Part, Segment, ShardLogPosition,
+};
 use carillon_log::failpoint;
 use carillon_proto::internal::{BackupCopy, BackupProgress};
 use carillon_services::cold::ColdTier;

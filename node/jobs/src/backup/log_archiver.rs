@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use carillon_backup::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
 use carillon_base::clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
 use carillon_control::map::META_SHARD;
+use carillon_formats::backup::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
 use carillon_log::failpoint;
 use carillon_proto::internal::backup_command::Command;
 use carillon_proto::internal::backup_event::Event;

@@ -11,11 +11,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use carillon_backup::{FORMAT, Manifest, Part};
 use carillon_base::clock::now;
 use carillon_control::map::NodeState;
 use carillon_core::TimestampMs;
 use carillon_core::ids::NodeId;
+use carillon_formats::backup::{FORMAT, Manifest, Part};
 use carillon_log::failpoint;
 use carillon_proto::internal::backup_command::Command;
 use carillon_proto::internal::backup_event::Event;

@@ -1,5 +1,5 @@
 //! Backups: the state of all shards at one point in time, and the segments that it refers to, as
-//! files in an object store. `carillon_backup` defines the files.
+//! files in an object store. `carillon_formats::backup` defines the files.
 //!
 //! One node makes a backup ([`maker`]), and each node takes part with the shards that it leads
 //! ([`participant`], [`copier`]). Any node can list and delete backups ([`catalog`]), and verify
@@ -36,8 +36,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use carillon_backup::{FORMAT, Manifest, Part};
 use carillon_base::objects;
+use carillon_formats::backup::{FORMAT, Manifest, Part};
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};

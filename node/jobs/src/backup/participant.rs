@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use carillon_backup::ShardLogPosition;
 use carillon_control::map::META_SHARD;
 use carillon_core::SlotRange;
+use carillon_formats::backup::ShardLogPosition;
 use carillon_proto::internal::backup_command::Command;
 use carillon_proto::internal::backup_event::Event;
 use carillon_proto::internal::{

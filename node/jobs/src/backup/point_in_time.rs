@@ -9,10 +9,10 @@ use std::time::Instant;
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use carillon_backup::{Checkpoint, ChunkName, Content, FORMAT, Manifest, Part, Segment};
 use carillon_base::clock::now;
 use carillon_core::SlotRange;
 use carillon_core::slots::Slot;
+use carillon_formats::backup::{Checkpoint, ChunkName, Content, FORMAT, Manifest, Part, Segment};
 use carillon_log::failpoint;
 use carillon_proto::internal::BackupCopy;
 use carillon_store::{ShardSnapshot, SnapshotFile};

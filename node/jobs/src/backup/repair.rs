@@ -88,7 +88,7 @@ async fn check_segment(
             continue;
         };
         let check = bytes.clone();
-        let check = move || carillon_segment::check(&check).is_ok();
+        let check = move || carillon_formats::segment::check(&check).is_ok();
         if tokio::task::spawn_blocking(check).await? {
             cold.put(segment, bytes).await?;
             tracing::info!(%segment, %path, "restored cold tier segment from a backup");

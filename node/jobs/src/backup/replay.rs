@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use carillon_backup::{ChunkError, Content, Part, entry_of};
 use carillon_core::SlotRange;
 use carillon_core::apply::{ApplyContext, SideEffect, apply};
 use carillon_core::command::{BatchReader, Command};
@@ -17,6 +16,7 @@ use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::ShardClock;
 use carillon_core::slots::Slot;
+use carillon_formats::backup::{ChunkError, Content, Part, entry_of};
 use carillon_store::{
     ShardReader, ShardSnapshot, ShardStore, SnapshotFile, SplitOff, Store, StoreError, StoreOptions,
 };

@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use carillon_backup::Manifest;
 use carillon_config::RestoreConfig;
 use carillon_control::map::{ClusterVersion, RestoredFrom};
+use carillon_formats::backup::Manifest;
 
 use crate::backup::log_archiver::name_of;
 use crate::backup::point_in_time::{create_backup_at, find_base};

@@ -9,11 +9,11 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use carillon_backup::{ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment};
 use carillon_control::map::RestoredFrom;
 use carillon_core::SlotRange;
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::ShardClock;
+use carillon_formats::backup::{ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment};
 use carillon_services::cold::ColdTier;
 use carillon_store::{SnapshotFile, StateFiles, StoreError};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use carillon_backup::{Checkpoint, Manifest, Segment};
 use carillon_base::clock::now;
 use carillon_config::RestoreConfig;
 use carillon_control::map::{ClusterVersion, RestoredFrom, UpdateStandby};
 use carillon_core::TimestampMs;
 use carillon_core::offloading::SegmentId;
+use carillon_formats::backup::{Checkpoint, Manifest, Segment};
 use carillon_services::cold::ColdTier;
 use carillon_shard::replicas::StandbyShard;
 use carillon_store::ShardSnapshot;

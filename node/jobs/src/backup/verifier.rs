@@ -8,9 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use carillon_backup::{Checkpoint, ChunkError, ChunkName, Content, Manifest, Part};
 use carillon_base::clock::now;
 use carillon_core::SlotRange;
+use carillon_formats::backup::{Checkpoint, ChunkError, ChunkName, Content, Manifest, Part};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
@@ -306,7 +306,7 @@ impl BackupStore {
         let name = path.filename().and_then(ChunkName::parse);
         let check = move || {
             if kind == SEGMENTS {
-                return Ok(carillon_segment::check(&bytes).map(drop)?);
+                return Ok(carillon_formats::segment::check(&bytes).map(drop)?);
             }
             let name = name.context("the file name is not that of a chunk")?;
             let mut found = 0;

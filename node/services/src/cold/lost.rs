@@ -81,7 +81,7 @@ impl ColdTier {
                 return Err(failed(error.to_string()));
             }
         };
-        let check = move || carillon_segment::check(&bytes).map(|_| Some(bytes));
+        let check = move || carillon_formats::segment::check(&bytes).map(|_| Some(bytes));
         let checked = tokio::task::spawn_blocking(check).await;
         let checked = checked.map_err(|error| failed(error.to_string()))?;
         checked.map_err(|why| damaged(segment, &why.to_string()))

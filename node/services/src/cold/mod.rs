@@ -21,7 +21,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use carillon_core::offloading::{MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation};
 use carillon_core::records::{EditRecord, MessageRecord, Record as _};
-use carillon_segment::{Block, Part};
+use carillon_formats::segment::{Block, Part};
 use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
@@ -162,7 +162,7 @@ impl Weighter<BlocksKey, Arc<[Block]>> for Bytes {
 fn blocks_of(
     place: &SegmentLocation,
     bytes: &[u8],
-) -> Result<Arc<[Block]>, carillon_segment::SegmentError> {
+) -> Result<Arc<[Block]>, carillon_formats::segment::SegmentError> {
     let mut rest = bytes;
     let blocks = place.blocks.iter().map(|size| {
         let length = (size.bytes as usize).min(rest.len());
@@ -262,7 +262,7 @@ impl ColdTier {
     pub async fn put(&self, segment: SegmentId, bytes: ::bytes::Bytes) -> anyhow::Result<()> {
         let path = self.path(segment)?;
         let check = bytes.clone();
-        let checked = tokio::task::spawn_blocking(move || carillon_segment::check(&check));
+        let checked = tokio::task::spawn_blocking(move || carillon_formats::segment::check(&check));
         let checked = checked.await?;
         checked.with_context(|| format!("segment {segment} of the backup is damaged"))?;
         let written = self.store.put(&path, bytes.into()).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use carillon_config::ColdConfig;
 use carillon_core::offloading::SegmentId;
-use carillon_segment::{Index, SegmentError, Trailer};
+use carillon_formats::segment::{Index, SegmentError, Trailer};
 use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use tokio::sync::MutexGuard;

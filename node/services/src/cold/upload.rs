@@ -19,9 +19,9 @@ use carillon_core::command::Offload;
 use carillon_core::offloading::{MessageRange, SegmentId, SegmentLocation};
 use carillon_core::read::{self, OffloadCriteria};
 use carillon_core::{ConversationId, Seq};
+use carillon_formats::segment::{Index, Part, Writer};
 use carillon_log::failpoint;
 use carillon_routing::router::Router;
-use carillon_segment::{Index, Part, Writer};
 use carillon_store::ShardReader;
 use futures_util::StreamExt as _;
 use object_store::{ObjectStoreExt as _, PutMode, PutOptions, PutPayload};
@@ -191,7 +191,7 @@ fn write(
     for (conversation, ranges) in gathered {
         for range in ranges {
             // Keep a range in one block if it fits.
-            if writer.block_bytes() + bytes_of(&range) > carillon_segment::BLOCK_BYTES {
+            if writer.block_bytes() + bytes_of(&range) > carillon_formats::segment::BLOCK_BYTES {
                 writer.end_block();
             }
             let first = writer.block();
@@ -229,7 +229,7 @@ fn write(
 
 /// Checks that a stored segment is valid and has the expected index.
 fn verify(stored: &[u8], index: &Index) -> anyhow::Result<()> {
-    let found = carillon_segment::check(stored)?;
+    let found = carillon_formats::segment::check(stored)?;
     ensure!(found == *index, "the index differs");
     Ok(())
 }

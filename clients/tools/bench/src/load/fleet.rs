@@ -11,17 +11,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{StreamExt, TryStreamExt};
 use h2::{RecvStream, SendStream};
 use prost::Message;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::frames::{
+use crate::load::frames::{
     self, ClientFrameKind, Content, CursorAck, FrameReader, Heartbeat, Hello, Send, ServerFrame,
     ServerFrameKind, Watch, Welcome,
 };
-use crate::wire::{Connection, Traffic, WireError};
+use crate::load::wire::{Connection, Traffic, WireError};
 
 /// The protocol's limit for unanswered sends on one stream.
 pub const SENDS_IN_FLIGHT_MAX: u32 = 256;
@@ -119,21 +118,7 @@ struct WelcomedStream {
 impl Fleet {
     /// Connects each user once, over `channels` TCP connections that are distributed over the
     /// addresses. The streams then send heartbeats automatically.
-    ///
-    /// Boxed, so that all of it is compiled in this crate.
-    pub fn connect<'a>(
-        clock: Clock,
-        addresses: &'a [String],
-        users: &'a [String],
-        channels: usize,
-        listener: Arc<dyn Listener>,
-    ) -> LocalBoxFuture<'a, Result<Arc<Self>, WireError>> {
-        Box::pin(Self::connect_all(
-            clock, addresses, users, channels, listener,
-        ))
-    }
-
-    async fn connect_all(
+    pub async fn connect(
         clock: Clock,
         addresses: &[String],
         users: &[String],

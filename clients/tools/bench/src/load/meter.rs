@@ -13,8 +13,8 @@ use rand::Rng as _;
 use serde::Serialize;
 use tokio::sync::Notify;
 
-use crate::fleet::{Listener, Reasons, SendError};
-use crate::frames::{Content, Custom};
+use crate::load::fleet::{Listener, Reasons, SendError};
+use crate::load::frames::{Content, Custom};
 
 /// The highest latency that is distinguished, in microseconds.
 const LATENCY_US_MAX: u64 = 120_000_000;

@@ -9,7 +9,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::Notify;
 
-use crate::meter::Nanos;
+use crate::load::meter::Nanos;
 
 /// Interval at which due sends are checked. A send is late by at most this and the delay of the
 /// machine. The runtime's own timers have a resolution of only 1 ms.
