@@ -12,7 +12,6 @@ scripts/check-layers.py --check
 scripts/check-words.py
 git ls-files -z '*.md' | xargs -0 "$cache/bin/lychee" --offline --include-fragments --no-progress
 scripts/check-contract.sh
-scripts/check-wall-clock.sh
 scripts/check-base-images.sh
 scripts/unify-features.py --check
 scripts/rocksdb.sh --check

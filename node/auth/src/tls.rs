@@ -65,6 +65,10 @@ impl Tls {
     ///
     /// # Errors
     /// [`TlsError`].
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "for programs without a cluster time"
+    )]
     pub fn load(cluster: &str, files: TlsFiles) -> Result<Self, TlsError> {
         Self::with_clock(cluster, files, SystemTime::now)
     }

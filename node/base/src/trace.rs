@@ -280,6 +280,10 @@ impl Tracer {
         });
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "traces must match the machine's logs"
+    )]
     fn ended(&self, stage: Stage) {
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= QUEUE_SPANS_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);

@@ -53,6 +53,7 @@ impl MachineClocks {
 }
 
 /// The wall clock, since 1970.
+#[expect(clippy::disallowed_methods, reason = "the source of the cluster time")]
 pub(super) fn wall_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     millis(since.unwrap_or_default())

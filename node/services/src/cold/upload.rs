@@ -99,6 +99,7 @@ impl ColdTier {
     ///
     /// # Errors
     /// When the object store rejects the upload, or returns other data than was uploaded.
+    #[expect(clippy::disallowed_methods, reason = "a jump only restarts the upload")]
     pub async fn upload_and_offload(
         &self,
         reader: &ShardReader,

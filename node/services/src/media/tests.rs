@@ -64,6 +64,7 @@ impl Store {
     }
 
     /// Makes a file two days old.
+    #[expect(clippy::disallowed_methods, reason = "files have the machine's time")]
     fn age(&self, state: FileState, id: MediaId) {
         let path = self.media.path(state, id).to_string();
         let file = File::options()
