@@ -24,7 +24,7 @@ help:
 	@echo 'make clean  remove the build output and the demo cluster'
 
 run:
-	@scripts/build.sh run
+	@scripts/build/dev.sh run
 	@$(ENVIRONMENT) exec "$$CARILLON_BIN_DIR/carillon" dev --demo
 
 run-kubernetes:
@@ -34,82 +34,82 @@ clean-kubernetes:
 	@scripts/run-kubernetes.sh remove
 
 build:
-	@scripts/build.sh all
+	@scripts/build/dev.sh all
 
 test:
-	@scripts/install-tools.sh test
-	@scripts/build.sh all
-	@scripts/test.sh $(TESTS)
+	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh all
+	@scripts/test/run.sh $(TESTS)
 
 test-clients:
-	@scripts/install-tools.sh clients
-	@scripts/build.sh all
+	@scripts/build/install-tools.sh clients
+	@scripts/build/dev.sh all
 	@clients/test.sh
 
 # Starts a Kubernetes cluster of three nodes, or NODES=5. If KUBECONFIG is set, uses that cluster.
 e2e:
-	@scripts/install-tools.sh test
-	@scripts/install-tools.sh e2e
-	@scripts/install-tools.sh charts
-	@scripts/build.sh all
+	@scripts/build/install-tools.sh test
+	@scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh charts
+	@scripts/build/dev.sh all
 	@tests/kubernetes/run.sh
 
 # Runs docs/examples/kubernetes/gitops/fleet.sh on a test bed of its own.
 e2e-gitops:
-	@scripts/install-tools.sh e2e
-	@scripts/install-tools.sh charts
-	@scripts/build.sh all
+	@scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh charts
+	@scripts/build/dev.sh all
 	@tests/kubernetes/gitops/run.sh
 
 soak: MINUTES ?= 120
 soak:
-	@scripts/install-tools.sh test
-	@scripts/build.sh all
-	@scripts/soak.sh $(MINUTES) $(TEST)
+	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh all
+	@scripts/test/soak.sh $(MINUTES) $(TEST)
 
 planted-bugs:
-	@scripts/install-tools.sh test
-	@scripts/build.sh all
+	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh all
 	@$(ENVIRONMENT) tests/planted-bugs.py
 
 fuzz: MINUTES ?= 15
 fuzz:
-	@scripts/build.sh fuzz
-	@$(ENVIRONMENT) scripts/fuzz.py --minutes $(MINUTES) $(TARGETS)
+	@scripts/build/dev.sh fuzz
+	@$(ENVIRONMENT) scripts/test/fuzz.py --minutes $(MINUTES) $(TARGETS)
 
 bench:
-	@scripts/build-release.sh --package carillon-node --package carillon-cli --package carillon-bench \
+	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench \
 		--package carillon-tests --example bucket --package carillon-search --example measure
-	@scripts/bench.sh
+	@scripts/test/bench.sh
 
 generate:
-	@scripts/install-tools.sh build
-	@scripts/install-tools.sh helm
-	@scripts/install-tools.sh test
-	@scripts/configure.sh
-	@scripts/generate.sh
+	@scripts/build/install-tools.sh build
+	@scripts/build/install-tools.sh helm
+	@scripts/build/install-tools.sh test
+	@scripts/build/configure.sh
+	@scripts/build/generate.sh
 
 docs:
-	@scripts/install-tools.sh docs
+	@scripts/build/install-tools.sh docs
 	@$(ENVIRONMENT) "$$CARILLON_CACHE/docs/venv/bin/python" scripts/docs/build.py
 
 lint:
-	@scripts/install-tools.sh build
-	@scripts/install-tools.sh lint
-	@scripts/configure.sh
-	@scripts/lint.sh
+	@scripts/build/install-tools.sh build
+	@scripts/build/install-tools.sh lint
+	@scripts/build/configure.sh
+	@scripts/check/lint.sh
 
 lint-charts:
-	@scripts/install-tools.sh charts
-	@scripts/lint-charts.sh
+	@scripts/build/install-tools.sh charts
+	@scripts/check/lint-charts.sh
 
 test-release:
-	@scripts/install-tools.sh release
+	@scripts/build/install-tools.sh release
 	@tests/release/test_publish.py
 
 dist:
-	@scripts/install-tools.sh dist
-	@scripts/dist.sh
+	@scripts/build/install-tools.sh dist
+	@scripts/release/dist.sh
 
 clean:
 	-tests/kubernetes/cluster/down

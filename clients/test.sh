@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/environment.sh
-# scripts/install-tools.sh puts Go there if the machine has none.
+# scripts/build/install-tools.sh puts Go there if the machine has none.
 PATH=$CARILLON_CACHE/go/bin:$PATH
 
 PARTS=(sdk typescript web-chat python kotlin swift backend conformance)

@@ -1,6 +1,6 @@
 # The image of the operator. Build it in the root of the repository:
 #   docker build --file operator/Dockerfile --tag REGISTRY/carillon-operator:0.3.0 .
-# Without Docker, from existing binaries: scripts/build-image.sh operator.
+# Without Docker, from existing binaries: scripts/release/build-image.sh operator.
 FROM rust:1.95-bookworm@sha256:6258907abe69656e41cd992e0b705cdcfabcbbe3db374f92ed2d47121282d4a1 AS build
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends clang libclang-dev \
@@ -9,7 +9,7 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/target \
-    CARGO_TARGET_DIR=/target scripts/build-release.sh \
+    CARGO_TARGET_DIR=/target scripts/build/release.sh \
  && install -D --target-directory /root-of-image/usr/local/bin /target/release/carillon-operator
 
 # Has glibc and CA certificates, but no shell.

@@ -1,4 +1,4 @@
-# The parts of the ClusterServiceVersion that are not in the chart. scripts/render-olm.py adds the others.
+# The parts of the ClusterServiceVersion that are not in the chart. scripts/release/render-olm.py adds the others.
 apiVersion: operators.coreos.com/v1alpha1
 kind: ClusterServiceVersion
 metadata:

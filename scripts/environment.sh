@@ -1,7 +1,7 @@
 # Sourced by the other scripts. Sets the build directories, which are outside of the clone.
 export CARILLON_CACHE=${CARILLON_CACHE:-$HOME/.cache/carillon}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$CARILLON_CACHE/target}
-# The debug binaries, for the demo and the tests. scripts/build-release.sh builds those of releases and
+# The debug binaries, for the demo and the tests. scripts/build/release.sh builds those of releases and
 # benchmarks.
 export CARILLON_BIN_DIR=${CARILLON_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 
@@ -9,10 +9,10 @@ export CARILLON_BIN_DIR=${CARILLON_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 # it is selected, and then compiles all its users again.
 export CARILLON_TESTED="--workspace --exclude carillon-codec-derive"
 
-# Runs cargo. If Python is available, scripts/cargo.py avoids rebuilds in a new clone.
+# Runs cargo. If Python is available, scripts/build/cargo.py avoids rebuilds in a new clone.
 run_cargo() {
     if python3 -c '' 2>/dev/null && git rev-parse >/dev/null 2>&1; then
-        scripts/cargo.py "$@"
+        scripts/build/cargo.py "$@"
     else
         cargo "$@"
     fi

@@ -100,13 +100,13 @@ check_machine() {
     if [ "$provider" = test-bed ]; then
         local reason advice="create a cluster with kind, k3d or minikube, such as: kind create cluster"
         [ "$(id -u)" = 0 ] || fail "no Kubernetes context is chosen, and the test bed needs root" "$advice"
-        KUBECONFIG='' scripts/install-tools.sh e2e
+        KUBECONFIG='' scripts/build/install-tools.sh e2e
         reason=$($bed/lib/why-no-nodes.sh)
         [ -z "$reason" ] || fail "the test bed cannot run here: $reason" "$advice"
         $bed/lib/build.sh --check
     elif [[ -n ${CONTEXT:-} && -n ${REGISTRY:-} ]]; then
         provider=other
-        scripts/install-tools.sh crane
+        scripts/build/install-tools.sh crane
     elif [ "$provider" = other ]; then
         fail "the context $context is not a local cluster of kind, k3d or minikube; nothing was changed" \
             "to install there: make run-kubernetes CONTEXT=$context REGISTRY=registry.example.com/you
@@ -114,7 +114,7 @@ check_machine() {
     elif ! command -v "$provider" >/dev/null; then
         fail "$provider is not installed, and must load the images into $context" "put it on PATH"
     fi
-    command -v helm >/dev/null || scripts/install-tools.sh helm
+    command -v helm >/dev/null || scripts/build/install-tools.sh helm
 }
 
 check_cluster() {
@@ -143,7 +143,7 @@ build() {
         setsid nice $bed/lib/build.sh >/dev/null 2>&1 &
         bed_build=$!
     fi
-    scripts/build.sh kubernetes
+    scripts/build/dev.sh kubernetes
 }
 
 start_bed() {
@@ -171,7 +171,7 @@ minikube_images() { minikube image list --profile "$cluster" | sed -n "\|^$LOCAL
 # and `image`. The name follows from the content, so exactly the Pods with changed programs restart.
 provide_image() {
     local archive=$work/$1.tar sum
-    sum=$( (cat scripts/{build,pack}-image.sh && cd "$CARILLON_BIN_DIR" && cat "${@:2}") | checksum)
+    sum=$( (cat scripts/release/{build,pack}-image.sh && cd "$CARILLON_BIN_DIR" && cat "${@:2}") | checksum)
     if [ "$provider" = other ]; then
         repository=${REGISTRY%/}/carillon-$1
         image=$repository:$version-$sum
@@ -179,7 +179,7 @@ provide_image() {
         repository=$LOCAL_REGISTRY/$sum/carillon-$1
         image=$repository:$version
     fi
-    CARILLON_IMAGE_BIN_DIR=$CARILLON_BIN_DIR scripts/build-image.sh "$1" "$image" "$archive" >/dev/null
+    CARILLON_IMAGE_BIN_DIR=$CARILLON_BIN_DIR scripts/release/build-image.sh "$1" "$image" "$archive" >/dev/null
     digest=
     # Also on a second run: Kubernetes may have a new node, or may have deleted an unused image.
     # k3d and minikube report success after some failures.

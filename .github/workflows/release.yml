@@ -1,5 +1,5 @@
 # Builds, signs and publishes a release when a tag v* is pushed. `make dist` builds the files, and
-# scripts/publish.sh pushes and signs the images, their SBOMs, the chart and the OLM bundle.
+# scripts/release/publish.sh pushes and signs the images, their SBOMs, the chart and the OLM bundle.
 # NOT TESTED on GitHub. docs/releasing.md lists what was tested.
 name: release
 on:
@@ -30,7 +30,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag matches the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: scripts/install-tools.sh dist && scripts/check-advisories.sh
+      - run: scripts/build/install-tools.sh dist && scripts/check/advisories.sh
       - run: make dist
       - uses: actions/upload-artifact@v4
         with:
@@ -66,7 +66,7 @@ jobs:
           TOKEN: ${{ github.token }}
         run: docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       - name: Publish and sign the images, the SBOMs, the chart and the OLM bundle
-        run: scripts/publish.sh dist "$REGISTRY/${GITHUB_REPOSITORY_OWNER,,}"
+        run: scripts/release/publish.sh dist "$REGISTRY/${GITHUB_REPOSITORY_OWNER,,}"
       - name: Publish the files
         env:
           GH_TOKEN: ${{ github.token }}

@@ -65,7 +65,7 @@ build_java() {
 
 build_node() {
     local npm=(npm --loglevel=error --no-audit --no-fund --no-update-notifier --prefer-offline)
-    PATH=$("$root/scripts/node.sh"):$PATH
+    PATH=$("$root/scripts/build/node.sh"):$PATH
     (cd "$package" && "${npm[@]}" ci && "${npm[@]}" pack &&
         node_modules/.bin/prettier --config package.json --check src/*.ts examples "$runners/runner.ts")
     cp "$package"/examples/*.ts "$runners/runner.ts" .

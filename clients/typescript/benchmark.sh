@@ -3,11 +3,11 @@
 #
 #     clients/typescript/benchmark.sh [list] [timeline] [size]
 #
-# It uses the node in $CARILLON_BIN_DIR: for figures to publish, that of scripts/build-release.sh.
+# It uses the node in $CARILLON_BIN_DIR: for figures to publish, that of scripts/build/release.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../../scripts/environment.sh
-PATH=$(../../scripts/node.sh):$PATH
+PATH=$(../../scripts/build/node.sh):$PATH
 [ $# != 0 ] || set -- list timeline size
 
 ./build.sh

@@ -2,7 +2,7 @@
 # Installs the tools if they are missing or outdated, and builds the package into dist.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
-PATH=$(../../scripts/node.sh):$PATH
+PATH=$(../../scripts/build/node.sh):$PATH
 
 npm ls >/dev/null 2>&1 || npm ci
 npm run --silent build

@@ -4,7 +4,7 @@
 # only compares.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-PATH=$("$here/../../scripts/node.sh"):$PATH
+PATH=$("$here/../../scripts/build/node.sh"):$PATH
 
 cd "$here/../typescript"
 npm ls >/dev/null 2>&1 || npm ci

@@ -1,4 +1,4 @@
-# For scripts/check-contract.sh. Only carillon.v1 is a promise to clients.
+# For scripts/check/contract.sh. Only carillon.v1 is a promise to clients.
 version: v2
 modules:
   - path: proto

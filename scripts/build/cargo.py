@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs cargo so that it compiles only the changes since the last build, also in a new clone.
 
-    CARGO_TARGET_DIR=… scripts/cargo.py build …
+    CARGO_TARGET_DIR=… scripts/build/cargo.py build …
 
 Cargo detects changes by the modification times of files, and in a new clone all of them are new. So this
 script stores the hash and the time of each file beside the build output. At the next build it restores the

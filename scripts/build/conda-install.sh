@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Installs prebuilt programs from conda-forge, and links them into a directory. This saves minutes of
 # compiling. Fails if micromamba or the package is not available: the caller then compiles the programs.
-#   scripts/conda-install.sh DIRECTORY PACKAGE=VERSION PROGRAM...
+#   scripts/build/conda-install.sh DIRECTORY PACKAGE=VERSION PROGRAM...
 set -euo pipefail
-. "$(dirname "$0")/environment.sh"
-usage='usage: scripts/conda-install.sh DIRECTORY PACKAGE=VERSION PROGRAM...'
+. "$(dirname "$0")/../environment.sh"
+usage='usage: scripts/build/conda-install.sh DIRECTORY PACKAGE=VERSION PROGRAM...'
 directory=${1:?$usage}
 package=${2:?$usage}
 prefix=$CARILLON_CACHE/conda/${package/=/-}

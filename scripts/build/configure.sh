@@ -2,20 +2,20 @@
 # Writes .cargo/local.toml with the build directory and the RocksDB library. So cargo reuses the output of
 # make, also when you or an editor start it directly.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
-rocksdb=$(scripts/rocksdb.sh)
+rocksdb=$(scripts/build/rocksdb.sh)
 if [ -n "$rocksdb" ]; then
     variable="ROCKSDB_LIB_DIR = \"$rocksdb\""
 else
-    scripts/install-tools.sh rocksdb-source
+    scripts/build/install-tools.sh rocksdb-source
     # clang++ compiles RocksDB in about half the time of gcc.
     variable='CXX = "clang++"'
 fi
 new=$(
     cat <<END
-# Written by scripts/configure.sh.
+# Written by scripts/build/configure.sh.
 [build]
 target-dir = "$CARGO_TARGET_DIR"
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds the programs for `make run` or `make run-kubernetes`, all programs and tests, or the fuzzer.
-#   scripts/build.sh run|kubernetes|all|fuzz
+#   scripts/build/dev.sh run|kubernetes|all|fuzz
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
 # Duration of a first build on two cores; docs/performance.md has the measurements. The fuzzer is a part of all.
@@ -14,11 +14,11 @@ declare -A SELECTION=(
     # An example, so that its dependencies have the same features as those of the tests.
     [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
-what=${1:?usage: scripts/build.sh run|kubernetes|all|fuzz}
+what=${1:?usage: scripts/build/dev.sh run|kubernetes|all|fuzz}
 
 echo "[1/2] tools and libraries"
-scripts/install-tools.sh build
-scripts/configure.sh
+scripts/build/install-tools.sh build
+scripts/build/configure.sh
 if [ -e "$CARGO_TARGET_DIR/debug/.fingerprint" ]; then
     echo "[2/2] compiling changes"
 else
@@ -28,7 +28,7 @@ else
 fi
 read -ra selection <<<"${SELECTION[$what]}"
 if [ "$what" = fuzz ]; then
-    export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/rustc-with-coverage.sh
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/build/rustc-with-coverage.sh
 fi
 run_cargo build --locked "${selection[@]}"
 if [ "$what" = fuzz ]; then

@@ -2,17 +2,17 @@
 # make generate: writes all generated files that are committed, each after those that it is made from.
 # It leaves out the binary forms of stored values, because a change of these needs a decision.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
-# The selection of packages in scripts/build.sh, so that cargo compiles nothing twice.
+# The selection of packages in scripts/build/dev.sh, so that cargo compiles nothing twice.
 read -ra select <<<"$CARILLON_TESTED"
 
-scripts/unify-features.py
-scripts/check-layers.py
+scripts/build/unify-features.py
+scripts/check/layers.py
 CARILLON_WRITE_DOCS=1 run_cargo test "${select[@]}" --locked --quiet --test docs
 run_cargo build "${select[@]}" --locked --quiet --example write_yaml
 "$CARGO_TARGET_DIR/debug/examples/write_yaml"
-scripts/render-charts.sh
+scripts/build/render-charts.sh
 clients/backend/go/generate.sh
 clients/web-chat/build.sh
 git status --short

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Builds a tool from the Go module proxy into $CARILLON_CACHE/bin, unless that version is there.
-#   [GO=PATH] scripts/go-install.sh PACKAGE VERSION
+#   [GO=PATH] scripts/build/go-install.sh PACKAGE VERSION
 set -euo pipefail
-. "$(dirname "$0")/environment.sh"
-package=${1:?usage: scripts/go-install.sh PACKAGE VERSION}
-version=${2:?usage: scripts/go-install.sh PACKAGE VERSION}
+. "$(dirname "$0")/../environment.sh"
+package=${1:?usage: scripts/build/go-install.sh PACKAGE VERSION}
+version=${2:?usage: scripts/build/go-install.sh PACKAGE VERSION}
 # The program's name is the last part of the path, without a major version such as /v5.
 name=$(basename "${package%/v[0-9]}")
 bin=$CARILLON_CACHE/bin

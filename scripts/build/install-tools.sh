@@ -20,7 +20,7 @@ YQ_VERSION=4.53.2
 # lychee comes from conda-forge, or else from PyPI.
 LYCHEE_CONDA_VERSION=0.23.0
 LYCHEE_PYPI_VERSION=0.24.2
-scripts=$(dirname "$0")
+here=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|dist|release}
 
@@ -41,7 +41,7 @@ if [ "$what" != docs ] &&
     { ! ls /usr/lib/llvm-*/lib/libclang*.so* /usr/lib/*/libclang*.so* >/dev/null 2>&1 || ! ls -d /usr/lib/clang/*/include /usr/lib/llvm-*/lib/clang/*/include >/dev/null 2>&1; }; then
     packages+=(libclang-dev)
 fi
-# scripts/rocksdb.sh needs these to download RocksDB's library, once.
+# scripts/build/rocksdb.sh needs these to download RocksDB's library, once.
 if [ "$what" = build ] && ! compgen -G "$cache/rocksdb/*/librocksdb.so" >/dev/null &&
     { [ "$(id -u)" = 0 ] || command -v sudo >/dev/null; }; then
     command -v unzip >/dev/null || packages+=(unzip)
@@ -138,7 +138,7 @@ if [ "$what" = clients ] && [ ! -x "$cache/go/bin/go" ]; then
         echo "installs: go"
         python3 -m venv "$cache/go/venv"
         "$cache/go/venv/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: \
-            --requirement "$scripts/../tests/compatibility/requirements-go.txt"
+            --requirement "$here/../../tests/compatibility/requirements-go.txt"
         mkdir -p "$cache/go/bin"
         ln -sf ../venv/bin/go "$cache/go/bin/go"
     fi
@@ -158,11 +158,11 @@ cargo_program() {
 }
 
 if [[ $what = lint || $what = dist ]]; then
-    "$scripts/conda-install.sh" "$cache/bin" cargo-deny=$CARGO_DENY_VERSION cargo-deny ||
+    "$here/conda-install.sh" "$cache/bin" cargo-deny=$CARGO_DENY_VERSION cargo-deny ||
         cargo_program cargo-deny $CARGO_DENY_VERSION
 fi
 if [ "$what" = test ]; then
-    "$scripts/conda-install.sh" "$cache/bin" cargo-nextest=$CARGO_NEXTEST_VERSION cargo-nextest ||
+    "$here/conda-install.sh" "$cache/bin" cargo-nextest=$CARGO_NEXTEST_VERSION cargo-nextest ||
         cargo_program cargo-nextest $CARGO_NEXTEST_VERSION
 fi
 if [ "$what" = dist ]; then
@@ -193,24 +193,24 @@ pypi_program() {
 
 if [ "$what" = lint ]; then
     pypi_program buf "$BUF_VERSION"
-    "$scripts/conda-install.sh" "$cache/bin" lychee=$LYCHEE_CONDA_VERSION lychee ||
+    "$here/conda-install.sh" "$cache/bin" lychee=$LYCHEE_CONDA_VERSION lychee ||
         pypi_program lychee $LYCHEE_PYPI_VERSION
     # Vale's parsers of source code are in C, and fast enough without optimization.
-    CGO_ENABLED=1 CGO_CFLAGS=-O0 "$scripts/go-install.sh" github.com/vale-cli/vale/v3/cmd/vale "$VALE_VERSION"
+    CGO_ENABLED=1 CGO_CFLAGS=-O0 "$here/go-install.sh" github.com/vale-cli/vale/v3/cmd/vale "$VALE_VERSION"
 fi
 
-if [ "$what" = docs ] && ! { cmp -s "$scripts/docs/requirements.txt" "$cache/docs/venv/requirements.txt" &&
+if [ "$what" = docs ] && ! { cmp -s "$here/../docs/requirements.txt" "$cache/docs/venv/requirements.txt" &&
     "$cache/docs/venv/bin/python" -c 'import zensical' 2>/dev/null; }; then
     echo "installs: zensical"
     python3 -m venv --clear "$cache/docs/venv"
     "$cache/docs/venv/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: --no-compile \
-        --requirement "$scripts/docs/requirements.txt"
-    cp "$scripts/docs/requirements.txt" "$cache/docs/venv"
+        --requirement "$here/../docs/requirements.txt"
+    cp "$here/../docs/requirements.txt" "$cache/docs/venv"
 fi
 
 # go_program PROGRAM VERSION CONDA-PACKAGE GO-PACKAGE: installs a prebuilt program, or else compiles it.
 go_program() {
-    "$scripts/conda-install.sh" "$cache/bin" "$3=$2" "$1" || "$scripts/go-install.sh" "$4" "v$2"
+    "$here/conda-install.sh" "$cache/bin" "$3=$2" "$1" || "$here/go-install.sh" "$4" "v$2"
 }
 
 if [[ $what = helm || $what = charts || $what = release ]]; then

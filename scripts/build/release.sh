@@ -2,10 +2,10 @@
 # Compiles the release binaries from source into $CARGO_TARGET_DIR/release, with the release profile.
 # Arguments select packages and examples for cargo, in place of all programs. They must include the node.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
-scripts/install-tools.sh rocksdb-source
+scripts/build/install-tools.sh rocksdb-source
 # Compile RocksDB, too. This overrides .cargo/local.toml.
 export ROCKSDB_COMPILE=1 CXX=clang++
 # Allow SSE4.2, which speeds up RocksDB's checksums. All x86-64 servers since 2009 have it.

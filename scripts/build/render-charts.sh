@@ -3,7 +3,7 @@
 # (tests/golden, rendered with the values in charts/carillon/tests/cases). With --check it changes nothing,
 # and fails if a file is out of date.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 helm=${CARILLON_CACHE:-$HOME/.cache/carillon}/bin/helm
 chart=charts/carillon
 namespace=carillon-system
@@ -12,7 +12,7 @@ case ${1:-} in
     '') ;;
     --check) check=1 ;;
     *)
-        echo "usage: scripts/render-charts.sh [--check]" >&2
+        echo "usage: scripts/build/render-charts.sh [--check]" >&2
         exit 2
         ;;
 esac
@@ -50,6 +50,6 @@ for values in $chart/tests/cases/*.yaml; do
     current "$work/rendered.yaml" "$chart/tests/golden/$(basename "$values")"
 done
 if [ $stale = 1 ]; then
-    echo "  do:  run scripts/render-charts.sh, and review the changes" >&2
+    echo "  do:  run scripts/build/render-charts.sh, and review the changes" >&2
     exit 1
 fi

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Downloads the library of RocksDB from its published Java package, which saves 27 minutes of CPU time.
-# Releases and benchmarks never use it: scripts/build-release.sh compiles RocksDB from source.
+# Releases and benchmarks never use it: scripts/build/release.sh compiles RocksDB from source.
 # Prints the directory for ROCKSDB_LIB_DIR. If the library is not available, prints only the reason on stderr.
 #
 # If Maven is installed, it downloads the package with the settings and mirrors of this machine. Otherwise
@@ -8,7 +8,7 @@
 #
 # With --check it only checks that there is a checksum for the version in Cargo.lock.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
 MAVEN_DEPENDENCY_PLUGIN_VERSION=3.8.1
@@ -31,10 +31,10 @@ fail() {
     exit 0
 }
 
-has_checksum() { grep -q " $package\$" scripts/rocksdb.sha256; }
+has_checksum() { grep -q " $package\$" scripts/build/rocksdb.sha256; }
 if [ "${1:-}" = --check ]; then
     has_checksum && exit
-    echo "error: scripts/rocksdb.sha256 has no checksum of $package, so each build compiles RocksDB" >&2
+    echo "error: scripts/build/rocksdb.sha256 has no checksum of $package, so each build compiles RocksDB" >&2
     echo "  do:  add the line that sha256sum prints for that file of org.rocksdb:rocksdbjni" >&2
     exit 1
 fi
@@ -49,7 +49,7 @@ case $(uname -s)-$(uname -m) in
     *) fail "there is no published library for $(uname -s) on $(uname -m)" ;;
 esac
 getconf GNU_LIBC_VERSION >/dev/null 2>&1 || fail "the published library needs glibc"
-has_checksum || fail "scripts/rocksdb.sha256 has no checksum of $package"
+has_checksum || fail "scripts/build/rocksdb.sha256 has no checksum of $package"
 
 mkdir -p "$CARILLON_CACHE/rocksdb"
 work=$(mktemp -d "$CARILLON_CACHE/rocksdb/new.XXXXXX")
@@ -72,8 +72,8 @@ elif command -v mvn >/dev/null; then
 else
     fail "none of curl, wget and Maven is installed"
 fi
-(cd "$work" && grep " $package\$" "$OLDPWD/scripts/rocksdb.sha256" | sha256sum --check --status) ||
-    fail "the checksum of $package does not match scripts/rocksdb.sha256"
+(cd "$work" && grep " $package\$" "$OLDPWD/scripts/build/rocksdb.sha256" | sha256sum --check --status) ||
+    fail "the checksum of $package does not match scripts/build/rocksdb.sha256"
 unzip -q "$work/$package" "$library" -d "$work/library" >&2 || fail "cannot unpack $package"
 # The library has no soname. So programs that link with it store the path given here, and find the library
 # without a search path.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles a crate of the workspace with the coverage counters of libFuzzer. scripts/build.sh gives it to cargo as
+# Compiles a crate of the workspace with the coverage counters of libFuzzer. scripts/build/dev.sh gives it to cargo as
 # RUSTC_WORKSPACE_WRAPPER: so the output is beside that of other builds, and shares their dependencies.
 # Cargo does not notice changes of this file.
 set -euo pipefail

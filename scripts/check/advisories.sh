@@ -2,7 +2,7 @@
 # Checks the dependencies against the RustSec advisory database. Fails if that database is missing, or older
 # than deny.toml allows. On a machine that cannot reach GitHub, set CARILLON_ADVISORIES=optional.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 FETCH_SECONDS_MAX=60
 deny=$CARILLON_CACHE/bin/cargo-deny

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Fails if carillon.v1 differs from its promised copy in a way that breaks existing clients.
 # docs/protocol.md has the rules. --release adds new calls and fields to the promise.
-# Usage: check-contract.sh [--self-test|--release]
+# Usage: scripts/check/contract.sh [--self-test|--release]
 set -euo pipefail
 . scripts/environment.sh
 contract=node/proto

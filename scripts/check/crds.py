@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Checks that the CRDs accept all objects of the last release (decision 0062).
 
-    scripts/check-crds.py              compares crds/*.yaml with the last release tag
-    scripts/check-crds.py REVISION     compares them with this revision
-    scripts/check-crds.py --self-test  checks that the script finds incompatible changes
+    scripts/check/crds.py              compares crds/*.yaml with the last release tag
+    scripts/check/crds.py REVISION     compares them with this revision
+    scripts/check/crds.py --self-test  checks that the script finds incompatible changes
 """
 
 import copy
@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 YQ = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon")) / "bin/yq"
 
 # Findings that are compatible, such as a wider pattern: the printed line, and the reason.
@@ -107,7 +107,7 @@ def self_test(crds):
     def expect(text, old, new):
         found = findings({"crd": old}, {"crd": new} if new else {})
         if not (len(found) == 1 and text in found[0] if text else not found):
-            sys.exit(f"error: check-crds.py should find {text or 'nothing'}, but finds {found}")
+            sys.exit(f"error: scripts/check/crds.py should find {text or 'nothing'}, but finds {found}")
 
     def release(*versions, **spec):
         """A CRD with this schema of `spec`. The first version is the storage version."""

@@ -3,7 +3,7 @@
 # and panels. If METRICS names files with responses to GET /metrics, also checks that the metrics of the
 # alerts and the dashboard exist. Compares the CRDs with the last release. Needs no running cluster.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 bin=${CARILLON_CACHE:-$HOME/.cache/carillon}/bin
 chart=charts/carillon
 promtool=$(command -v promtool || echo "$bin/promtool")
@@ -13,9 +13,9 @@ required=(--values "$chart/tests/cases/default.yaml")
 for values in $chart/tests/cases/*.yaml; do
     "$bin/helm" lint --quiet --strict $chart --values "$values"
 done
-scripts/render-charts.sh --check
-scripts/check-crds.py --self-test
-scripts/check-crds.py
+scripts/build/render-charts.sh --check
+scripts/check/crds.py --self-test
+scripts/check/crds.py
 
 # rejects WHAT OPTION...: checks that helm rejects the options, and that the error names WHAT.
 rejects() {
@@ -78,5 +78,5 @@ for alert in $(grep -vxF "$kinds" <<<"$alerts"); do
     }
 done
 # shellcheck disable=SC2086
-scripts/check-metrics.py ${METRICS:-}
+scripts/check/metrics.py ${METRICS:-}
 echo "charts: ok"

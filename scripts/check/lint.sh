@@ -5,19 +5,19 @@ set -euo pipefail
 cache=$CARILLON_CACHE
 cargo fmt --all --check
 # A check that finds nothing may be broken. So each one first has to find the mistakes in its own examples.
-for check in scripts/check-layers.py scripts/check-words.py scripts/check-contract.sh; do
+for check in scripts/check/layers.py scripts/check/words.py scripts/check/contract.sh; do
     "$check" --self-test
 done
-scripts/check-layers.py --check
-scripts/check-words.py
+scripts/check/layers.py --check
+scripts/check/words.py
 git ls-files -z '*.md' | xargs -0 "$cache/bin/lychee" --offline --include-fragments --no-progress
-scripts/check-contract.sh
-scripts/check-base-images.sh
-scripts/unify-features.py --check
-scripts/rocksdb.sh --check
+scripts/check/contract.sh
+scripts/check/base-images.sh
+scripts/build/unify-features.py --check
+scripts/build/rocksdb.sh --check
 tests/planted-bugs.py --check
 run_cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
-scripts/check-core-is-pure.sh
+scripts/check/core-is-pure.sh
 "$cache/bin/cargo-deny" --log-level error --locked check licenses bans sources
-scripts/check-advisories.sh
+scripts/check/advisories.sh
 echo "lint: ok"

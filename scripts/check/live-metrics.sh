@@ -3,9 +3,9 @@
 # that both work in a real Prometheus.
 # Starts a demo cluster from existing binaries. For the metrics of the operator,
 # pass the text of its /metrics, saved after it has reconciled a cluster and lost its API server.
-# Usage: check-live-metrics.sh [OPERATORS-METRICS.txt]...
+# Usage: scripts/check/live-metrics.sh [OPERATORS-METRICS.txt]...
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 PORT_BASE=9400
 READY_SECONDS_MAX=120
 . scripts/environment.sh
@@ -61,11 +61,11 @@ sed -n 's/^ *"\(gateway_.*\)",$/carillon_\1/p' node/gateway/src/metrics.rs |
     tr -d '\\' | grep -E '^carillon_gateway_(resyncs|disconnects)_total\{' >"$work/seldom"
 # A healthy cluster has no problems. The check in Prometheus causes some.
 echo 'carillon_problems{kind="NodeDown",severity="warning"} 1' >>"$work/seldom"
-scripts/check-metrics.py "${pages[@]}" "$work/seldom" "$@"
+scripts/check/metrics.py "${pages[@]}" "$work/seldom" "$@"
 
 prometheus=$(command -v prometheus || echo "$CARILLON_CACHE/bin/prometheus")
 if [ -x "$prometheus" ]; then
-    scripts/check-prometheus.py "$prometheus" "$carillon" "$work"
+    scripts/check/prometheus.py "$prometheus" "$carillon" "$work"
 else
     echo "NOTE: the alerts did not run in Prometheus; install it"
 fi

@@ -2,7 +2,7 @@
 """Checks that the dashboard shows each metric that an alert uses, and that live processes export the
 metrics and labels of both.
 
-usage: check-metrics.py [METRICS.txt]...    responses to GET /metrics of nodes and of the operator
+usage: scripts/check/metrics.py [METRICS.txt]...    responses to GET /metrics of nodes and of the operator
 
 Without files, only the first check runs.
 Labels are checked only for metrics that have a sample. This file lists the labels that Prometheus adds
@@ -14,7 +14,7 @@ import pathlib
 import re
 import sys
 
-FILES = pathlib.Path(__file__).parent.parent / "charts/carillon/files"
+FILES = pathlib.Path(__file__).resolve().parents[2] / "charts/carillon/files"
 FROM_SCRAPING = {"namespace", "job", "pod", "instance", "container", "endpoint", "le"}
 # Metrics of Prometheus and the kubelets.
 FROM_OTHERS = {"up", "ALERTS", "kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes"}

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Checks the alerts and the dashboard in a Prometheus that scrapes a demo cluster. Kills its nodes.
 
-usage: check-prometheus.py PROMETHEUS CARILLON DIRECTORY
+usage: scripts/check/prometheus.py PROMETHEUS CARILLON DIRECTORY
 
 PROMETHEUS and CARILLON are the programs. DIRECTORY/out has the output of `carillon -o json dev --demo`.
-scripts/check-live-metrics.sh runs this script.
+scripts/check/live-metrics.sh runs this script.
 """
 
 import json
@@ -19,7 +19,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-FILES = pathlib.Path(__file__).resolve().parent.parent / "charts/carillon/files"
+FILES = pathlib.Path(__file__).resolve().parents[2] / "charts/carillon/files"
 ADDRESS = "127.0.0.1:9690"
 WAIT_SECONDS_MAX = 60
 HISTOGRAMS = ["gateway_send", "gateway_delivery", "gateway_call", "commit", "log_fsync"]

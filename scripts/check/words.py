@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
 """Checks that replaced terms do not return.
 
-    scripts/check-words.py              checks pages, comments, texts and names in the code
-    scripts/check-words.py --self-test  checks that the script finds old terms
+    scripts/check/words.py              checks pages, comments, texts and names in the code
+    scripts/check/words.py --self-test  checks that the script finds old terms
 
-Vale checks the prose: .vale.ini and styles/Carillon have its rules. NAMES has the rules for identifiers.
+Vale checks the prose: .vale.ini and scripts/check/styles/Carillon have its rules. NAMES has the rules for identifiers.
 """
 
 import functools
@@ -19,7 +19,7 @@ CACHE = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon"))
 PROSE = ["*.md", "*.rs", "*.proto", "*.js", "*.py"]
 # This script and Vale's rules have the old names themselves.
 CODE = ["*.rs", "*.proto", "*.js", "*.mjs", "*.html", "*.py", "*.sh", "*.go", "*.yaml", "*.yml", "*.tpl"]
-CODE += ["*.toml", "*.json", "*.txt", ":!scripts/check-words.py", ":!styles"]
+CODE += ["*.toml", "*.json", "*.txt", ":!scripts/check/words.py", ":!scripts/check/styles"]
 # Generated from the contract, whose own names are checked.
 CODE += [":!*.pb.go"]
 # The built web chat has the code of other projects.
@@ -77,8 +77,8 @@ def check_prose(files):
     """The old terms in prose, as lines for the reader."""
     vale = CACHE / "bin/vale"
     if not vale.exists():
-        sys.exit("error: Vale is not installed\n  do:  run scripts/install-tools.sh lint")
-    config = Path(__file__).parent.parent / ".vale.ini"
+        sys.exit("error: Vale is not installed\n  do:  run scripts/build/install-tools.sh lint")
+    config = Path(__file__).resolve().parents[2] / ".vale.ini"
     checked = subprocess.run(
         [vale, "--config", config, "--output", "line", *files], capture_output=True, text=True, check=False
     )
@@ -153,7 +153,7 @@ def self_test():
         assert not replacement(name), name
     assert len(KINDS.findall("CarillonClusterSpec, carillonbackups.carillon.dev, get ccl")) == 3
     assert not KINDS.search("ImCluster, a Carillon cluster, CarillonClusterNotReady, carillon_backup")
-    print("check-words.py finds old terms")
+    print("scripts/check/words.py finds old terms")
 
 
 def main():
@@ -164,7 +164,7 @@ def main():
         sys.exit(
             "\n".join(errors)
             + "\nerror: replaced terms returned\n"
-            + "  do:  use the terms above. Exceptions are in .vale.ini, and in NAMES in scripts/check-words.py"
+            + "  do:  use the terms above. Exceptions are in .vale.ini, and in NAMES in scripts/check/words.py"
         )
     print("no replaced terms")
 

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Creates a container image from existing binaries, without a daemon (scripts/pack-image.sh). The image
+# Creates a container image from existing binaries, without a daemon (scripts/release/pack-image.sh). The image
 # has the program, its libraries, CA certificates, and a user other than root. It is reproducible: the
 # same binaries give the same image. Load it with docker load, podman load or ctr images import.
-#   scripts/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]
+#   scripts/release/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 # By default the release binaries; tests use others.
 programs_dir=${CARILLON_IMAGE_BIN_DIR:-$CARGO_TARGET_DIR/release}
@@ -12,7 +12,7 @@ programs_dir=${CARILLON_IMAGE_BIN_DIR:-$CARGO_TARGET_DIR/release}
 # The user ID in the image; keep it equal to the Dockerfiles.
 USER_ID=65532
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
-what=${1:?usage: scripts/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]}
+what=${1:?usage: scripts/release/build-image.sh node|operator [NAME:TAG [FILE.tar [VARIABLE=VALUE]...]]}
 packing=()
 case $what in
     node)
@@ -47,7 +47,7 @@ fail() {
 }
 for program in "${programs[@]}"; do
     [ -x "$programs_dir/$program" ] ||
-        fail "$programs_dir/$program does not exist" "build it: scripts/build-release.sh"
+        fail "$programs_dir/$program does not exist" "build it: scripts/build/release.sh"
 done
 [ -r $ca_bundle ] || fail "$ca_bundle does not exist" "apt-get install ca-certificates"
 
@@ -77,7 +77,7 @@ install -d --mode 1777 "$root/tmp"
 
 mkdir -p "$(dirname "$out")"
 prefix=org.opencontainers.image
-digest=$(scripts/pack-image.sh --name "$name" --root "$root" --out "$out" --user $USER_ID \
+digest=$(scripts/release/pack-image.sh --name "$name" --root "$root" --out "$out" --user $USER_ID \
     --entrypoint "/usr/local/bin/${programs[0]}" \
     --label "$prefix.title=$image" --label "$prefix.description=$description" \
     --label "$prefix.version=$version" --label "$prefix.licenses=Apache-2.0" "${packing[@]}")

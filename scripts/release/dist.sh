@@ -2,7 +2,7 @@
 # Builds all files of a release for this machine's architecture, in $CARGO_TARGET_DIR/dist: an archive, a
 # Debian package, container images, SBOMs (CycloneDX) and checksums.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
 version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml)
@@ -15,7 +15,7 @@ step() {
     echo "[$1/5] $2"
 }
 step 1 "programs"
-scripts/build-release.sh
+scripts/build/release.sh
 for program in "${programs[@]}"; do
     if ldd "$programs_dir/$program" | grep rocksdb; then
         echo "error: $program is linked with the RocksDB library of this machine" >&2
@@ -53,7 +53,7 @@ step 4 "Debian package"
 
 step 5 "container images"
 for image in node operator; do
-    scripts/build-image.sh $image "carillon.test/carillon-$image:$version" "$out/carillon-$image-$version-$architecture.tar"
+    scripts/release/build-image.sh $image "carillon.test/carillon-$image:$version" "$out/carillon-$image-$version-$architecture.tar"
     cp "$sboms/carillon-$image.cdx.json" "$out/carillon-$image-$version-$architecture.cdx.json"
 done
 (cd "$out" && sha256sum -- * >"SHA256SUMS-$architecture")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Packs a directory into a container image, without a daemon: an OCI image layout in a tar file, which
 # docker load also accepts. The result is reproducible. Prints the digest of the image's manifest.
-#   scripts/pack-image.sh --name NAME:TAG --root DIR --out FILE.tar
+#   scripts/release/pack-image.sh --name NAME:TAG --root DIR --out FILE.tar
 #       [--entrypoint PROGRAM] [--command PROGRAM] [--user UID]
 #       [--writable DIR]...     created in the image, owned by the user
 #       [--label NAME=VALUE]... [--port PORT]... [--env NAME=VALUE]...
@@ -84,7 +84,7 @@ process+=",\"User\":$(quoted "$user")"
 [ -z "$command" ] || process+=",\"Cmd\":[$(quoted "$command")]"
 process+=",\"Labels\":{$(joined ${label_items[@]+"${label_items[@]}"})}"
 process+=",\"ExposedPorts\":{$(joined ${port_items[@]+"${port_items[@]}"})}"
-printf '{"architecture":"%s","os":"linux","created":"1970-01-01T00:00:00Z","config":{%s},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]},"history":[{"created":"1970-01-01T00:00:00Z","created_by":"scripts/pack-image.sh"}]}' \
+printf '{"architecture":"%s","os":"linux","created":"1970-01-01T00:00:00Z","config":{%s},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]},"history":[{"created":"1970-01-01T00:00:00Z","created_by":"scripts/release/pack-image.sh"}]}' \
     "$architecture" "$process" "$diff_id" >"$work/config.json"
 
 # blob MEDIA-TYPE FILE: moves a file into the layout, and prints its descriptor.

@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
 # Pushes and signs a release: the images with their SBOMs, the chart and the OLM bundle. Then adds the
 # installation files and the signed checksums to DIRECTORY. You can run it again after a failure.
-#   scripts/publish.sh DIRECTORY REGISTRY
+#   scripts/release/publish.sh DIRECTORY REGISTRY
 # DIRECTORY has the files of `make dist` for both architectures. REGISTRY is a prefix: ghcr.io/example.
-# Needs `scripts/install-tools.sh release`, and `docker login`. Signs with the OIDC identity of the
+# Needs `scripts/build/install-tools.sh release`, and `docker login`. Signs with the OIDC identity of the
 # workflow, or with the cosign key in CARILLON_SIGNING_KEY. A key's signatures enter no public log.
 set -euo pipefail
 shopt -s inherit_errexit
-usage='usage: scripts/publish.sh DIRECTORY REGISTRY'
+usage='usage: scripts/release/publish.sh DIRECTORY REGISTRY'
 dist=$(realpath "${1:?$usage}")
 registry=${2:?$usage}
-scripts=$(realpath "$(dirname "$0")")
-root=$(dirname "$scripts")
+here=$(realpath "$(dirname "$0")")
+root=$(realpath "$here/../..")
 # shellcheck source=scripts/environment.sh
-. "$scripts/environment.sh"
+. "$here/../environment.sh"
 PATH=$CARILLON_CACHE/bin:$PATH
 umask 022
 
@@ -42,7 +42,7 @@ check_image() {
         fail "$file is no image for $platform" "run make dist on $2"
     # Kubernetes can enforce runAsNonRoot only for a numeric user.
     [[ $(yq --unwrapScalar .config.User <<<"$config") =~ ^[1-9][0-9]*(:|$) ]] ||
-        fail "$file has no numeric user other than root" "build it with scripts/build-image.sh"
+        fail "$file has no numeric user other than root" "build it with scripts/release/build-image.sh"
     if published=$(crane config --platform "$platform" "$name" 2>"$work/error"); then
         [ "$published" = "$config" ] ||
             fail "$name exists with other content" "release a new version"
@@ -105,7 +105,7 @@ pushed=$(helm push "${transport[@]}" "$dist/carillon-$version.tgz" "oci://$regis
     fail "cannot push the chart: $pushed" "check the registry and your login"
 chart_reference=$registry/charts/carillon@$(sed -n 's/^Digest: //p' <<<"$pushed")
 cosign sign "${signing[@]}" "$chart_reference"
-"$scripts/render-bundle.sh" "$chart" >"$dist/carillon-$version-bundle.yaml"
+"$here/render-bundle.sh" "$chart" >"$dist/carillon-$version-bundle.yaml"
 base=carillon-$version-kustomize
 mkdir "$work/$base"
 cp "$root/packaging/kustomization.yaml" "$work/$base/"
@@ -114,13 +114,13 @@ archive "$base"
 
 echo "[4/5] OLM bundle"
 olm=carillon-$version-olm
-"$scripts/render-olm.py" "$chart" "$work/$olm" >"$dist/carillon-$version-admission-policy.yaml"
+"$here/render-olm.py" "$chart" "$work/$olm" >"$dist/carillon-$version-admission-policy.yaml"
 archive "$olm"
 # The labels of a bundle image repeat its annotations.
 mapfile -t labels < <(yq '.annotations | to_entries[] | ["--label", .key + "=" + .value][]' \
     "$work/$olm/metadata/annotations.yaml")
 name=$registry/carillon-olm-bundle:$version
-"$scripts/pack-image.sh" --name "$name" --root "$work/$olm" --out "$work/olm.tar" --user 65532 \
+"$here/pack-image.sh" --name "$name" --root "$work/$olm" --out "$work/olm.tar" --user 65532 \
     "${labels[@]}" >/dev/null
 olm_reference=$(crane push "$work/olm.tar" "$name")
 cosign sign "${signing[@]}" "$olm_reference"

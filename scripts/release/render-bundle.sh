@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Prints a chart as plain YAML, for kubectl and kustomize.
-#   scripts/render-bundle.sh CHART [HELM-OPTION]...
+#   scripts/release/render-bundle.sh CHART [HELM-OPTION]...
 set -euo pipefail
 helm=${CARILLON_CACHE:-$HOME/.cache/carillon}/bin/helm
-chart=${1:?usage: scripts/render-bundle.sh CHART [HELM-OPTION]...}
+chart=${1:?usage: scripts/release/render-bundle.sh CHART [HELM-OPTION]...}
 namespace=carillon-system
 objects=$("$helm" template carillon "$chart" --namespace $namespace --kube-version 1.34.0 "${@:2}")
 
 cat <<END
 # The operator of Carillon, for kubectl apply --server-side -f. Generated from charts/carillon
-# by scripts/render-bundle.sh.
+# by scripts/release/render-bundle.sh.
 ---
 apiVersion: v1
 kind: Namespace

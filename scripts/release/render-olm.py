@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Generates the bundle for the Operator Lifecycle Manager (OLM) from a chart.
 
-    scripts/render-olm.py CHART DIRECTORY
+    scripts/release/render-olm.py CHART DIRECTORY
 
 Writes manifests/ and metadata/ into the directory. Prints the admission policy, which OLM cannot install.
 """
@@ -13,7 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+ROOT = Path(__file__).resolve().parents[2]
 YQ = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon")) / "bin/yq"
 PACKAGE = "carillon"
 CHANNEL = "candidate"
@@ -145,7 +145,7 @@ def cluster_service_version(chart, values, objects):
 def main(chart_directory, out):
     (chart,) = parse((chart_directory / "Chart.yaml").read_text())
     (values,) = parse((chart_directory / "values.yaml").read_text())
-    rendered = run(ROOT / "scripts/render-bundle.sh", chart_directory)
+    rendered = run(ROOT / "scripts/release/render-bundle.sh", chart_directory)
     objects = parse(re.sub(r"(?m)^ *app.kubernetes.io/managed-by: .*\n", "", rendered))
     check_supported(objects)
     for item in objects:

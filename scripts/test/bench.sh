@@ -6,7 +6,7 @@
 #   FAILOVER_RATE             sends per second while a node fails
 #   SEARCHED                  number of messages in the search index
 set -euo pipefail
-. "$(dirname "$0")/environment.sh"
+. "$(dirname "$0")/../environment.sh"
 
 PORT_BASE=8400
 BUCKET_PORT=8490

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the targets of tests/fuzz with libFuzzer, one after the other. `scripts/build.sh fuzz` builds the fuzzer.
+"""Runs the targets of tests/fuzz with libFuzzer, one after the other. `scripts/build/dev.sh fuzz` builds the fuzzer.
 
 Inputs that reach new code are kept in the cache, and the next run continues with them.
 CARILLON_TEST_SEED sets the seed.
@@ -17,7 +17,7 @@ import tempfile
 from pathlib import Path
 from urllib.parse import quote_from_bytes
 
-CORPUS = Path(__file__).resolve().parent.parent / "tests/fuzz/corpus"
+CORPUS = Path(__file__).resolve().parents[2] / "tests/fuzz/corpus"
 # The fuzzer finds the files of this clone by it, as under cargo.
 os.environ["CARGO_MANIFEST_DIR"] = str(CORPUS.parent)
 CACHE = Path(os.environ.get("CARILLON_CACHE", Path.home() / ".cache/carillon"))
@@ -122,7 +122,7 @@ def main():
     mode.add_argument("--save", action="store_true", help="update the corpus in the repository from the cache")
     options = parser.parse_args()
     if not FUZZER.exists():
-        sys.exit(f"error: {FUZZER} does not exist\n  do:  run scripts/build.sh fuzz")
+        sys.exit(f"error: {FUZZER} does not exist\n  do:  run scripts/build/dev.sh fuzz")
     with tempfile.TemporaryDirectory(dir=MEMORY_DISK) as temporary:
         run(options, Path(temporary))
 

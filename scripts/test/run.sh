@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs all tests that need no Kubernetes, and prints one summary. `make test` builds the binaries first.
-#   scripts/test.sh [NEXTEST-ARGUMENT]...
+#   scripts/test/run.sh [NEXTEST-ARGUMENT]...
 # With arguments, such as a part of a test's name, it runs only tests in Rust.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 # The exit code of nextest if it selects no test.
 NO_TESTS_STATUS=4
@@ -27,7 +27,7 @@ suite() {
 # These mostly wait, so they run beside the others. As a part of the pipeline they also get Ctrl-C.
 other_suites() {
     suite other-clients tests/compatibility/run.sh --junit-xml "$results/other-clients.xml"
-    suite metrics scripts/check-live-metrics.sh
+    suite metrics scripts/check/live-metrics.sh
     suite doctests cargo test $CARILLON_TESTED --locked --doc
 }
 
@@ -38,4 +38,4 @@ if [ $status = $NO_TESTS_STATUS ]; then
     exit 2
 fi
 echo $status >"$results/rust.status"
-scripts/test-summary.py "$results" $SECONDS
+scripts/test/summary.py "$results" $SECONDS

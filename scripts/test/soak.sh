@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Runs tests/cluster/soak.rs with new seeds on all cores, and prints what was injected and which seeds failed.
-#   scripts/soak.sh MINUTES [TEST]
+#   scripts/test/soak.sh MINUTES [TEST]
 # The model tests come first. With TEST, a full name in tests/cluster, only that test runs.
 # Ctrl-C prints the results so far.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 MODEL_RUNS=10
 # The tests outside of tests/cluster that draw their cases from a seed.
@@ -12,7 +12,7 @@ RANDOM_TESTS='binary(placement) | binary(model) | binary(search) | binary(agreem
     | test(/^(chaos|mutations)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
 # This many seeds together must reach each fault and each failpoint.
 COVERAGE_SEEDS=400
-minutes=${1:?usage: scripts/soak.sh MINUTES [TEST]}
+minutes=${1:?usage: scripts/test/soak.sh MINUTES [TEST]}
 test=${2:-soak::cluster_survives_random_combinations_of_faults}
 executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
     sed -n 's|.* cluster/main.rs (\(.*\))$|\1|p')

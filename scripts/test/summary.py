@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints the summary of `make test`, and fails if a test has failed.
 
-    scripts/test-summary.py DIRECTORY SECONDS
+    scripts/test/summary.py DIRECTORY SECONDS
 
 For each suite, DIRECTORY has NAME.status with its exit code, and NAME.xml (JUnit) or NAME.log. Tests and
 tests/run-test.sh report in lines that begin with SKIPPED, NOTE, REPEAT, CPU or kept.

@@ -1,7 +1,7 @@
 //! One run of `make soak`: random operations and faults at the same time, on a random cluster under
 //! load. The cluster must recover from each round automatically, and keep all its guarantees.
 //!
-//! The run prints `count: NAME NUMBER` for its faults, operations and checks. `scripts/soak.sh`
+//! The run prints `count: NAME NUMBER` for its faults, operations and checks. `scripts/test/soak.sh`
 //! adds up these lines, and fails if many runs together miss a fault or a failpoint.
 
 mod features;

@@ -62,8 +62,8 @@ mkdir -p "$cache"
 exec 9>"$cache/compatibility.lock"
 flock 9
 make_stubs
-"$root/scripts/conda-install.sh" "$cache/bin" grpcurl=$GRPCURL_VERSION grpcurl ||
-    GO=$(find_go) "$root/scripts/go-install.sh" github.com/fullstorydev/grpcurl/cmd/grpcurl v$GRPCURL_VERSION
+"$root/scripts/build/conda-install.sh" "$cache/bin" grpcurl=$GRPCURL_VERSION grpcurl ||
+    GO=$(find_go) "$root/scripts/build/go-install.sh" github.com/fullstorydev/grpcurl/cmd/grpcurl v$GRPCURL_VERSION
 flock --unlock 9
 exec 9>&-
 

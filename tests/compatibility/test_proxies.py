@@ -27,7 +27,7 @@ from test_secured import LIFETIME_SECONDS, CertificateAuthority, Signers, bearer
 
 HERE = pathlib.Path(__file__).parent
 PAGE = HERE.parent.parent / "docs" / "proxies.md"
-# The files of Debian's packages, from scripts/install-tools.sh.
+# The files of Debian's packages, from scripts/build/install-tools.sh.
 EXTRACTED = pathlib.Path(os.environ["CARILLON_PROXIES"])
 APP = "capacitor://localhost"
 # Together more than the 1 MiB after which nginx ends a call by default.

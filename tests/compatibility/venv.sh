@@ -6,7 +6,7 @@ cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
 venv=$cache/venv
 
 if ! python3 -c 'import venv, ensurepip' >/dev/null 2>&1; then
-    "$here/../../scripts/install-tools.sh" test >&2
+    "$here/../../scripts/build/install-tools.sh" test >&2
     python3 -c 'import venv, ensurepip' || {
         echo "error: python3 cannot create virtual environments" >&2
         echo "  do:  apt-get install python3-venv" >&2

@@ -10,7 +10,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 . "$root/scripts/environment.sh"
 . "$here/setup.sh"
-# The selection of packages in scripts/build.sh, so that cargo compiles nothing again.
+# The selection of packages in scripts/build/dev.sh, so that cargo compiles nothing again.
 read -ra select <<<"$CARILLON_TESTED"
 untested=()
 # A cluster is created, scaled, upgraded, healed, backed up, restored and deleted. The last three need
@@ -36,9 +36,9 @@ else
         # It needs only the API server, which is idle meanwhile.
         { [ $# != 0 ] || "$here/crd-versions.sh"; } &
         crd_versions=$!
-        scripts/build-image.sh node "$CARILLON_NODE_IMAGE" "$work/one.tar"
-        scripts/build-image.sh node "$CARILLON_SECOND_NODE_IMAGE" "$work/two.tar"
-        scripts/build-image.sh node "$CARILLON_FAULTY_NODE_IMAGE" "$work/faulty.tar" \
+        scripts/release/build-image.sh node "$CARILLON_NODE_IMAGE" "$work/one.tar"
+        scripts/release/build-image.sh node "$CARILLON_SECOND_NODE_IMAGE" "$work/two.tar"
+        scripts/release/build-image.sh node "$CARILLON_FAULTY_NODE_IMAGE" "$work/faulty.tar" \
             CARILLON_FAILPOINTS=gateway.list_edits=error
         "$bed/load" "$work"/*.tar
         rm "$work"/*.tar
@@ -61,7 +61,7 @@ else
         start_s3_with_tls
         # The examples in the documentation must be valid.
         "$bed/kubectl" apply --dry-run=server --filename docs/examples/kubernetes >/dev/null
-        scripts/render-bundle.sh charts/carillon --set image.repository=a,nodeImage.repository=b |
+        scripts/release/render-bundle.sh charts/carillon --set image.repository=a,nodeImage.repository=b |
             "$bed/kubectl" apply --dry-run=server --server-side --force-conflicts --filename - >/dev/null
         [ $# != 0 ] || export CARILLON_MEASUREMENTS=$work/measurements
     else

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs scripts/publish.sh with a registry on the loopback address and a local key, and checks the result.
+"""Runs scripts/release/publish.sh with a registry on the loopback address and a local key, and checks the result.
 
 The images contain a stand-in program. VALIDATE_OLM=1 also runs the validators of the Operator Framework,
 which compile for some minutes.
@@ -70,7 +70,7 @@ def build_dist(dist, programs):
         for image in IMAGES:
             file = dist / f"carillon-{image}-{VERSION}-{architecture}"
             variables = {"CARILLON_IMAGE_BIN_DIR": programs, "PATH": f"{programs}:{os.environ['PATH']}"}
-            run("scripts/build-image.sh", image, f"carillon.dev/{image}:test", f"{file}.tar", **variables)
+            run("scripts/release/build-image.sh", image, f"carillon.dev/{image}:test", f"{file}.tar", **variables)
             component = {"type": "application", "name": f"{image}-{architecture}"}
             sbom = {"bomFormat": "CycloneDX", "specVersion": "1.5", "metadata": {"component": component}}
             Path(f"{file}.cdx.json").write_text(json.dumps(sbom))
@@ -114,7 +114,7 @@ class Release(unittest.TestCase):
 
     @classmethod
     def publish(cls, dist):
-        run("scripts/publish.sh", dist, cls.registry, CARILLON_SIGNING_KEY=cls.work / "cosign.key")
+        run("scripts/release/publish.sh", dist, cls.registry, CARILLON_SIGNING_KEY=cls.work / "cosign.key")
 
     @classmethod
     def tag(cls, repository):
@@ -278,7 +278,7 @@ class Release(unittest.TestCase):
         dist = self.copy_dist()
         out = dist / f"carillon-operator-{VERSION}-aarch64.tar"
         path = f"{self.work / 'programs'}:{os.environ['PATH']}"
-        run("scripts/pack-image.sh", "--name", "root:test", "--root", self.base, "--out", out, PATH=path)
+        run("scripts/release/pack-image.sh", "--name", "root:test", "--root", self.base, "--out", out, PATH=path)
         write_checksums(dist)
         with self.assertRaisesRegex(RuntimeError, "no numeric user other than root"):
             self.publish(dist)

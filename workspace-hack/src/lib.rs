@@ -1,1 +1,1 @@
-//! Empty: its manifest lists features of dependencies. See `scripts/unify-features.py`.
+//! Empty: its manifest lists features of dependencies. See `scripts/build/unify-features.py`.

@@ -1,4 +1,4 @@
-# Unit tests of files/alerts.yaml. scripts/lint-charts.sh runs them with `promtool test rules`.
+# Unit tests of files/alerts.yaml. scripts/check/lint-charts.sh runs them with `promtool test rules`.
 # Each test has a series for which the alert fires, and a similar one for which it does not.
 # The nodes a-1 to a-3 are one cluster; b-1 belongs to another one in the same namespace.
 rule_files: [../files/alerts.yaml]

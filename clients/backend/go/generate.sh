@@ -12,8 +12,8 @@ here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 root=$(cd "$here/../../.." && pwd)
 . "$root/scripts/environment.sh"
 venv=$("$root/tests/compatibility/venv.sh")
-"$root/scripts/go-install.sh" google.golang.org/protobuf/cmd/protoc-gen-go $PROTOC_GEN_GO_VERSION
-"$root/scripts/go-install.sh" google.golang.org/grpc/cmd/protoc-gen-go-grpc $PROTOC_GEN_GO_GRPC_VERSION
+"$root/scripts/build/go-install.sh" google.golang.org/protobuf/cmd/protoc-gen-go $PROTOC_GEN_GO_VERSION
+"$root/scripts/build/go-install.sh" google.golang.org/grpc/cmd/protoc-gen-go-grpc $PROTOC_GEN_GO_GRPC_VERSION
 
 output=$(mktemp -d)
 trap 'rm -rf "$output"' EXIT

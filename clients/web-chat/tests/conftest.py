@@ -15,7 +15,7 @@ def site(tmp_path_factory) -> Iterator[Site]:
 
 @pytest.fixture(scope="session")
 def open_window(tmp_path_factory) -> Iterator[Callable[[str], Window]]:
-    assert PROGRAM, "Chromium is not installed: run scripts/install-tools.sh test"
+    assert PROGRAM, "Chromium is not installed: run scripts/build/install-tools.sh test"
     with chromium(tmp_path_factory.mktemp("profile")) as open_one:
         yield open_one
 

@@ -1,4 +1,4 @@
-//! libFuzzer with the target that `CARILLON_FUZZ_TARGET` names. `scripts/fuzz.py` runs it.
+//! libFuzzer with the target that `CARILLON_FUZZ_TARGET` names. `scripts/test/fuzz.py` runs it.
 //!
 //! With `CARILLON_FUZZ_EXPORT=DIRECTORY` it only writes the known inputs of all targets there.
 #![no_main]

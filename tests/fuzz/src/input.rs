@@ -42,7 +42,7 @@ pub fn compressed(content: &[u8]) -> Vec<u8> {
 pub fn crate_directory() -> PathBuf {
     let directory = std::env::var_os("CARGO_MANIFEST_DIR");
     directory
-        .expect("cargo and scripts/fuzz.py set CARGO_MANIFEST_DIR")
+        .expect("cargo and scripts/test/fuzz.py set CARGO_MANIFEST_DIR")
         .into()
 }
 

@@ -30,10 +30,10 @@ load_images() {
     local version
     export CARILLON_IMAGE_BIN_DIR=$CARILLON_BIN_DIR
     for version in "$OLD_VERSION" "$NEW_VERSION"; do
-        scripts/build-image.sh operator "$REGISTRY/carillon-operator:$version" "$work/operator-$version.tar"
-        scripts/build-image.sh node "$MIRROR/carillon-node:$version" "$work/mirror-$version.tar"
+        scripts/release/build-image.sh operator "$REGISTRY/carillon-operator:$version" "$work/operator-$version.tar"
+        scripts/release/build-image.sh node "$MIRROR/carillon-node:$version" "$work/mirror-$version.tar"
     done
-    scripts/build-image.sh node "$REGISTRY/carillon-node:$OLD_VERSION" "$work/node.tar"
+    scripts/release/build-image.sh node "$REGISTRY/carillon-node:$OLD_VERSION" "$work/node.tar"
     "$bed/load" "$work"/*.tar
     rm "$work"/*.tar
 } >/dev/null
@@ -64,7 +64,7 @@ start_argocd() {
     local argocd
     argocd=$("$here/build-argocd.sh")
     command -v redis-server >/dev/null ||
-        scripts/conda-install.sh "$CARILLON_CACHE/bin" redis-server=$REDIS_VERSION redis-server || {
+        scripts/build/conda-install.sh "$CARILLON_CACHE/bin" redis-server=$REDIS_VERSION redis-server || {
         echo "error: Argo CD needs redis-server" >&2
         echo "  do:  install it, or micromamba" >&2
         exit 1

@@ -14,10 +14,10 @@ use carillon_webhooks::events::{parse_id, set_generation};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
-use crate::backend::Call;
-use crate::unary::page_token::DEAD_LETTERS;
 use crate::admission::work;
+use crate::backend::Call;
 use crate::history;
+use crate::unary::page_token::DEAD_LETTERS;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{
     DEAD_LETTERS_MAX, PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX,

@@ -47,7 +47,7 @@ for directory in pause addons/coredns addons/disks kube/etcd; do
     build $directory
 done
 
-if ! "$ROOT/scripts/conda-install.sh" "$BIN" kubernetes=$KUBERNETES_PREBUILT "${COMPONENTS[@]}" >&2; then
+if ! "$ROOT/scripts/build/conda-install.sh" "$BIN" kubernetes=$KUBERNETES_PREBUILT "${COMPONENTS[@]}" >&2; then
     say "building Kubernetes $KUBERNETES (about ten minutes and 4 GB, once; micromamba would download it)"
     # The version that kubectl and the API server report. Clients depend on it.
     version=

@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/settings.sh"
 busybox=$(command -v busybox)
-key="$(cat "$BIN/made-for") $(sha256sum <"$busybox" | cut -c 1-16) $(sha256sum <"$0" | cut -c 1-16) $(sha256sum <"$ROOT/scripts/pack-image.sh" | cut -c 1-16)"
+key="$(cat "$BIN/made-for") $(sha256sum <"$busybox" | cut -c 1-16) $(sha256sum <"$0" | cut -c 1-16) $(sha256sum <"$ROOT/scripts/release/pack-image.sh" | cut -c 1-16)"
 [ "$(cat "$IMAGES/made-for" 2>/dev/null)" != "$key" ] || exit 0
 
 rm -rf "$IMAGES"
@@ -14,7 +14,7 @@ trap 'rm -rf "$work"' EXIT
 pack() {
     local name=$1
     shift
-    "$ROOT/scripts/pack-image.sh" --name "$REGISTRY/$name:1" --root "$work/$name" \
+    "$ROOT/scripts/release/pack-image.sh" --name "$REGISTRY/$name:1" --root "$work/$name" \
         --out "$IMAGES/$name.tar" "$@" >/dev/null
 }
 

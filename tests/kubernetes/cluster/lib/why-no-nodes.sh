@@ -9,12 +9,12 @@ if [ "$(id -u)" != 0 ]; then
 fi
 for program in containerd ctr runc ip nft conntrack busybox nsenter unshare; do
     command -v "$program" >/dev/null || {
-        echo "$program is not installed (scripts/install-tools.sh e2e installs it)"
+        echo "$program is not installed (scripts/build/install-tools.sh e2e installs it)"
         exit
     }
 done
 [ -x /usr/lib/cni/bridge ] || {
-    echo "/usr/lib/cni/bridge is not installed (scripts/install-tools.sh e2e installs it)"
+    echo "/usr/lib/cni/bridge is not installed (scripts/build/install-tools.sh e2e installs it)"
     exit
 }
 [ -d /sys/fs/cgroup/memory ] || [ -e /sys/fs/cgroup/cgroup.controllers ] || {
