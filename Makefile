@@ -14,7 +14,7 @@ help:
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
-	@echo 'make bench  repeat the measurements of docs/performance.md'
+	@echo 'make bench  repeat the measurements of docs/internals/performance.md'
 	@echo 'make generate  write the generated files again: references, CRDs, charts, Go stubs, the web chat'
 	@echo 'make docs   build the documentation as a site with search'
 	@echo 'make lint   check format, code, layers, words, links and dependencies'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests all SDKs: each part's own tests, then the scenarios with all runners. Needs `make build`.
-# Fails if the table of platforms in docs/clients.md claims more than this run has shown.
+# Fails if the table of platforms in docs/sdks/README.md claims more than this run has shown.
 # With --write-table it replaces that table instead. SUITE=short tests only Rust and Node.js.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -364,7 +364,7 @@ spec:
               config:
                 default: {}
                 description: |-
-                  Additional settings of the nodes, by section, as in docs/configuration.md. A change restarts
+                  Additional settings of the nodes, by section, as in docs/reference/configuration.md. A change restarts
                   the nodes one by one. If a node rejects the settings, the rollout stops.
                 properties:
                   clients:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs Carillon from this clone on Kubernetes; see "Try it" in docs/kubernetes.md.
+# Runs Carillon from this clone on Kubernetes; see "Try it" in docs/kubernetes/README.md.
 #   scripts/run-kubernetes.sh run       build, install the operator, create a cluster, and serve its web chat
 #   scripts/run-kubernetes.sh install   only build and install the operator
 #   scripts/run-kubernetes.sh remove    remove what the others made
@@ -96,7 +96,7 @@ use_context() {
 
 check_machine() {
     [ "$(uname -s)" = Linux ] ||
-        fail "the images need programs that were built on Linux" 'see "macOS and Windows" in docs/first-steps.md'
+        fail "the images need programs that were built on Linux" 'see "macOS and Windows" in docs/start/first-steps.md'
     if [ "$provider" = test-bed ]; then
         local reason advice="create a cluster with kind, k3d or minikube, such as: kind create cluster"
         [ "$(id -u)" = 0 ] || fail "no Kubernetes context is chosen, and the test bed needs root" "$advice"

@@ -1,6 +1,6 @@
 # Builds, signs and publishes a release when a tag v* is pushed. `make dist` builds the files, and
 # scripts/release/publish.sh pushes and signs the images, their SBOMs, the chart and the OLM bundle.
-# NOT TESTED on GitHub. docs/releasing.md lists what was tested.
+# NOT TESTED on GitHub. docs/internals/releasing.md lists what was tested.
 name: release
 on:
   push:

@@ -31,7 +31,7 @@ fi
 
 mkdir -p "$out/page"
 # Kotlin wants all imports before the code.
-code=$(print_code kotlin docs/clients/kotlin.md)
+code=$(print_code kotlin docs/sdks/kotlin.md)
 { echo 'package page' && grep '^import ' <<<"$code" | sort -u && grep -v '^import ' <<<"$code"; } \
     >"$out/page/Page.kt"
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the tests of the Rust SDK that need a node. Needs `make build`, which also builds the runner.
-# scripts/test/run.sh runs the other tests and the code of docs/clients/rust.md with those of all crates.
+# scripts/test/run.sh runs the other tests and the code of docs/sdks/rust.md with those of all crates.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh

@@ -9,7 +9,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let name = crd.spec.names.kind.to_lowercase();
         for (path, text) in [
             (format!("{name}.yaml"), serde_norway::to_string(&crd)?),
-            (format!("../docs/reference-{name}.md"), reference(crd)),
+            (format!("../docs/reference/{name}.md"), reference(crd)),
         ] {
             let path = format!("{here}/{path}");
             std::fs::write(&path, text)?;

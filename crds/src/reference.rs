@@ -1,6 +1,6 @@
 //! Generates the reference page of a resource from its schema.
 //!
-//! `docs/reference-im*.md` are the output of [`reference`]. A test fails if they are outdated.
+//! `docs/reference/im*.md` are the output of [`reference`]. A test fails if they are outdated.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ pub fn reference(crd: CustomResourceDefinition) -> String {
         "\
 # {kind} reference
 
-This page lists every field of the resource `{kind}`. `cargo run -p carillon-crds --example write_yaml` generates it from the Rust types. `kubectl explain {singular}.spec` shows the same on a cluster. [kubernetes.md](kubernetes.md) describes how to use the resource, and there are [examples](examples/kubernetes).
+This page lists every field of the resource `{kind}`. `cargo run -p carillon-crds --example write_yaml` generates it from the Rust types. `kubectl explain {singular}.spec` shows the same on a cluster. [Kubernetes](../kubernetes/README.md) describes how to use the resource, and there are [examples](../examples/kubernetes).
 
 Fields without a default are optional unless they are marked as required. The API server checks the rules before anything changes, and rejects violations with the message below.
 "

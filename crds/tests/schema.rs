@@ -26,7 +26,7 @@ fn committed_definitions_and_references_are_current() {
         let reference = carillon_crds::reference::reference(crd);
         for (path, generated) in [
             (format!("{name}.yaml"), yaml),
-            (format!("../docs/reference-{name}.md"), reference),
+            (format!("../docs/reference/{name}.md"), reference),
         ] {
             assert!(
                 std::fs::read_to_string(&path).is_ok_and(|committed| committed == generated),

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
-# Duration of a first build on two cores; docs/performance.md has the measurements. The fuzzer is a part of all.
+# Duration of a first build on two cores; docs/internals/build-times.md has the measurements. The fuzzer is a part of all.
 declare -A MINUTES_ON_TWO_CORES=([run]=9 [kubernetes]=12 [all]=20 [fuzz]=20)
 declare -A SELECTION=(
     [run]="--package carillon-node --package carillon-cli --bins"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fails if carillon.v1 differs from its promised copy in a way that breaks existing clients.
-# docs/protocol.md has the rules. --release adds new calls and fields to the promise.
+# docs/sdks/protocol/versions.md has the rules. --release adds new calls and fields to the promise.
 # Usage: scripts/check/contract.sh [--self-test|--release]
 set -euo pipefail
 . scripts/environment.sh

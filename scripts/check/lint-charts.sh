@@ -52,12 +52,12 @@ alerts=$(sed -n 's/^ *- {\?alert: \(\w*\).*/\1/p' $chart/files/alerts.yaml)
 # These kinds only inform.
 WITHOUT_ALERT=' CarillonMixedReleases CarillonRebalancingOff '
 for name in $kinds $alerts; do
-    [ -s "docs/runbooks/$name.md" ] && grep -q "($name.md)" docs/runbooks/README.md || {
-        echo "error: $name has no runbook in docs/runbooks, or the README.md there does not list it" >&2
+    [ -s "docs/operate/runbooks/$name.md" ] && grep -q "($name.md)" docs/operate/runbooks/README.md || {
+        echo "error: $name has no runbook in docs/operate/runbooks, or the README.md there does not list it" >&2
         exit 1
     }
 done
-for page in docs/runbooks/Carillon*.md; do
+for page in docs/operate/runbooks/Carillon*.md; do
     grep -qx "$(basename "$page" .md)" <<<"$kinds"$'\n'"$alerts" || {
         echo "error: $page has neither an alert nor a kind of problem" >&2
         exit 1

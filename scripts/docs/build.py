@@ -67,7 +67,7 @@ def from_github_markdown(text):
 
 def decisions():
     """A Markdown list of all decisions, with their titles."""
-    pages = sorted(DOCS.glob("decisions/0*.md"))
+    pages = sorted(DOCS.glob("internals/decisions/0*.md"))
     return "\n".join(f"- [{page.read_text().splitlines()[0].removeprefix('# ')}]({page.name})" for page in pages)
 
 

@@ -6,54 +6,164 @@ site_description: A self-hosted chat backend
 nav:
   - Start:
       - index.md
-      - first-steps.md
-      - concepts.md
-      - clients/tutorial.md
+      - start/first-steps.md
+      - start/concepts.md
+      - start/tutorial.md
   - Chat:
-      - protocol.md
-      - web.md
+      - chat/README.md
+      - chat/ids.md
+      - Messages:
+          - chat/sending.md
+          - chat/content.md
+          - chat/files.md
+          - chat/timelines.md
+          - chat/edits-and-reactions.md
+          - chat/revisions.md
+          - chat/typing-and-receipts.md
+          - chat/retention.md
+          - chat/scheduled-messages.md
+          - chat/search.md
+      - Conversations:
+          - chat/conversation-list.md
+          - chat/conversation-state.md
+          - chat/groups.md
+          - chat/large-groups.md
+          - chat/channels.md
+          - chat/rooms.md
+          - chat/broadcasts.md
+          - chat/support.md
+      - Users:
+          - chat/profiles.md
+          - chat/settings.md
+          - chat/contacts.md
+          - chat/consent.md
+          - chat/devices.md
   - SDKs:
-      - clients.md
-      - clients/typescript.md
-      - clients/react.md
-      - clients/kotlin.md
-      - clients/swift.md
-      - clients/python.md
-      - clients/rust.md
+      - sdks/README.md
+      - sdks/typescript.md
+      - sdks/react.md
+      - sdks/kotlin.md
+      - sdks/swift.md
+      - sdks/python.md
+      - sdks/rust.md
+      - sdks/http.md
+      - Wire protocol:
+          - sdks/protocol/stream.md
+          - sdks/protocol/sync.md
+          - sdks/protocol/history-generation.md
+          - sdks/protocol/versions.md
+          - sdks/protocol/grpcurl.md
   - Backend:
-      - backend.md
-      - webhooks.md
-      - import-export.md
+      - backend/README.md
+      - Authentication:
+          - backend/tokens.md
+          - backend/api-keys.md
+      - Tasks:
+          - backend/webhooks.md
+          - backend/broadcasts.md
+          - backend/import-history.md
+          - backend/import-export.md
+      - Packages:
+          - backend/packages.md
+          - backend/python.md
+          - backend/go.md
+          - backend/java.md
+          - backend/nodejs.md
   - Operate:
-      - operations.md
-      - security.md
-      - examples/auth/README.md
-      - proxies.md
-      - sizing.md
+      - operate/README.md
+      - Set up:
+          - operate/sizing.md
+          - operate/proxies.md
+          - operate/cold-tier.md
+      - Security:
+          - operate/security/README.md
+          - operate/security/certificates.md
+          - operate/security/access.md
+          - operate/security/strangers.md
+          - operate/security/hostile-clients.md
+          - operate/security/wrong-clock.md
+          - examples/auth/README.md
+      - Monitor:
+          - operate/monitor.md
+          - operate/metrics.md
+          - operate/tracing.md
+      - Change a cluster:
+          - operate/add-node.md
+          - operate/remove-node.md
+          - operate/restart.md
+          - operate/cordon.md
+          - operate/upgrade.md
+          - operate/split-shard.md
+          - operate/merge-shards.md
+      - Backups and erasure:
+          - operate/backups.md
+          - operate/point-in-time-recovery.md
+          - operate/standby.md
+          - operate/erase-user.md
+      - Failures:
+          - operate/node-failure.md
+          - operate/disk-pressure.md
+          - operate/damaged-data.md
+          - operate/clocks.md
+          - operate/overload.md
+          - operate/lost-quorum.md
       - Runbooks:
-          - runbooks/README.md
-          - runbooks/Carillon*.md
+          - operate/runbooks/README.md
+          - operate/runbooks/Carillon*.md
   - Kubernetes:
-      - kubernetes.md
-      - install-operator.md
-      - upgrade-operator.md
-      - gitops.md
+      - kubernetes/README.md
+      - The operator:
+          - kubernetes/install-from-source.md
+          - kubernetes/install-operator.md
+          - kubernetes/upgrade-operator.md
+          - kubernetes/maintenance-windows.md
+          - kubernetes/tenants.md
+          - kubernetes/gitops.md
+      - Set up a cluster:
+          - kubernetes/create-cluster.md
+          - kubernetes/expose.md
+          - kubernetes/uploads-and-search.md
+          - kubernetes/pods.md
+      - Run a cluster:
+          - kubernetes/commands.md
+          - kubernetes/status.md
+          - kubernetes/scale.md
+          - kubernetes/preflight.md
+          - kubernetes/move.md
+          - kubernetes/measure.md
+          - kubernetes/backups.md
+          - kubernetes/failures.md
+          - kubernetes/delete.md
   - Reference:
-      - reference-api.md
-      - reference-admin-api.md
-      - reference-imcluster.md
-      - reference-imbackup*.md
-      - configuration.md
-      - glossary.md
+      - reference/api.md
+      - reference/admin-api.md
+      - reference/errors.md
+      - reference/limits.md
+      - reference/configuration.md
+      - reference/cluster-settings.md
+      - reference/json-output.md
+      - reference/imcluster.md
+      - reference/imbackup*.md
+      - reference/glossary.md
   - Internals:
-      - architecture.md
-      - reliability.md
-      - performance.md
-      - segment-format.md
-      - releasing.md
+      - internals/architecture.md
+      - internals/code-map.md
+      - internals/failure-handling.md
+      - internals/limits.md
+      - internals/segment-format.md
+      - Tests:
+          - internals/reliability.md
+          - internals/invariants.md
+          - internals/soak.md
+          - internals/fuzzing.md
+          - internals/checks.md
+      - Measurements:
+          - internals/performance.md
+          - internals/build-times.md
+      - internals/releasing.md
       - Decisions:
-          - decisions/README.md
-          - decisions/0*.md
+          - internals/decisions/README.md
+          - internals/decisions/0*.md
 
 theme:
   # The system's fonts: readers send no request to Google.

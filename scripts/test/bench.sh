@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Repeats the measurements of docs/performance.md on temporary clusters, with separate ports and a
+# Repeats the measurements of docs/internals/performance.md on temporary clusters, with separate ports and a
 # temporary directory. The results are in $CARGO_TARGET_DIR/bench. Variables:
 #   RATES, WARMUP, DURATION   the standard workload
 #   MOVES_GIB                 stored data when replicas move, GiB

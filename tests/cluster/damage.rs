@@ -1,5 +1,5 @@
-//! Nodes start with damaged data. None votes with less than it has promised. docs/reliability.md has
-//! the table of these cases.
+//! Nodes start with damaged data. None votes with less than it has promised.
+//! docs/operate/damaged-data.md has the table of these cases.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-"""Certificates, created with openssl as docs/security.md describes."""
+"""Certificates, created with openssl as docs/operate/security/certificates.md describes."""
 
 import pathlib
 import subprocess

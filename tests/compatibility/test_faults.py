@@ -431,7 +431,7 @@ def test_unsafe_calls_are_rejected_when_node_is_lost(open_channel):
 
 
 def test_lost_node_can_be_replaced_at_its_address(open_channel):
-    """As docs/operations.md says: the replicas are rebuilt, and the old node can be removed."""
+    """As docs/operate/node-failure.md says: the replicas are rebuilt, and the old node can be removed."""
     with Cluster(shards=SHARDS, extra=CONFIG) as cluster:
         stub = admin_pb2_grpc.AdminStub(open_channel(cluster.nodes[0].client))
         lost = cluster.nodes[2]

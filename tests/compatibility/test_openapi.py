@@ -1,4 +1,4 @@
-"""docs/openapi.json is valid, and a client that is generated from it works with a node."""
+"""docs/reference/openapi.json is valid, and a client that is generated from it works with a node."""
 
 import base64
 import copy
@@ -17,7 +17,7 @@ from carillon.v1 import backend_pb2, chat_pb2
 from client import WAIT_SECONDS_MAX, unique
 from openapi_schema_validator import OAS30Validator
 
-PATH = pathlib.Path(__file__).parents[2] / "docs/openapi.json"
+PATH = pathlib.Path(__file__).parents[2] / "docs/reference/openapi.json"
 DESCRIPTION = json.loads(PATH.read_text(encoding="utf-8"))
 PACKAGE = "carillon_openapi"
 

@@ -1,6 +1,6 @@
-"""Plays the examples of docs/protocol.md against a new cluster, in the order of the page.
+"""Plays the examples of the protocol against a new cluster, in the order that docs/chat/README.md lists.
 
-A comment such as `// SendMessageRequest from alice` begins an example. The page may leave out
+A comment such as `// SendMessageRequest from alice` begins an example. A page may leave out
 fields of an answer. Its times, tokens and "…" stand for any value.
 """
 
@@ -17,7 +17,9 @@ from client import WAIT_SECONDS_MAX
 from cluster import Cluster
 from websockets.sync import client as websocket
 
-PAGE = pathlib.Path(__file__).parents[2] / "docs/protocol.md"
+DOCS = pathlib.Path(__file__).resolve().parents[2] / "docs"
+FIRST_PAGE = DOCS / "chat/README.md"
+NEXT_PAGE = re.compile(r"^\d+\. \[.*\]\((.*)\)$", re.MULTILINE)
 BLOCK = re.compile(r"^```jsonc\n(.*?)^```", re.DOTALL | re.MULTILINE)
 LABEL = re.compile(r"^// (\w+)(?: (?:from|to) (\w+))?.*\n", re.MULTILINE)
 TIMES = ("_at_ms",)
@@ -31,8 +33,18 @@ class Example(NamedTuple):
     value: dict
 
 
+def blocks(page: pathlib.Path) -> list[str]:
+    return BLOCK.findall(page.read_text(encoding="utf-8"))
+
+
+def pages() -> list[pathlib.Path]:
+    """The first page, and those of its numbered list."""
+    links = NEXT_PAGE.findall(FIRST_PAGE.read_text(encoding="utf-8"))
+    return [FIRST_PAGE, *((FIRST_PAGE.parent / link).resolve() for link in links)]
+
+
 def examples() -> Iterator[Example]:
-    for block in BLOCK.findall(PAGE.read_text(encoding="utf-8")):
+    for block in (block for page in pages() for block in blocks(page)):
         parts = LABEL.split(block)[1:]
         for name, user, text in zip(parts[::3], parts[1::3], parts[2::3]):
             yield Example(name, user, json.loads(text))
@@ -111,6 +123,10 @@ class Story:
             except TimeoutError:
                 raise AssertionError(f"the page shows {shown.value}, got {frames}") from None
         frames.remove(found[0])
+
+
+def test_first_page_lists_all_pages_with_examples():
+    assert set(pages()) == {page for page in DOCS.rglob("*.md") if blocks(page)}
 
 
 def test_node_answers_as_the_examples_show():

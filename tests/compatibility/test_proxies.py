@@ -1,4 +1,4 @@
-"""The configurations of docs/proxies.md, in front of a cluster with TLS and tokens."""
+"""The configurations of docs/operate/proxies.md, in front of a cluster with TLS and tokens."""
 
 import contextlib
 import dataclasses
@@ -26,7 +26,7 @@ from test_javascript import NODE_JS
 from test_secured import LIFETIME_SECONDS, CertificateAuthority, Signers, bearer, ca, signers
 
 HERE = pathlib.Path(__file__).parent
-PAGE = HERE.parent.parent / "docs" / "proxies.md"
+PAGE = HERE.parent.parent / "docs/operate/proxies.md"
 # The files of Debian's packages, from scripts/build/install-tools.sh.
 EXTRACTED = pathlib.Path(os.environ["CARILLON_PROXIES"])
 APP = "capacitor://localhost"

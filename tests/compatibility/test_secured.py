@@ -1,4 +1,4 @@
-"""Certificates and tokens, created with openssl as docs/security.md describes."""
+"""Certificates and tokens, created with openssl as docs/operate/security/certificates.md describes."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""The web API: calls as HTTP requests with JSON, streams as WebSockets. See docs/web.md."""
+"""The web API: calls as HTTP requests with JSON, streams as WebSockets. See docs/sdks/http.md."""
 
 import json
 import time

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the table of measured failures in docs/kubernetes.md from a run of all tests on Kubernetes.
+"""Builds the table of measured failures in docs/kubernetes/failures.md from a run of all tests on Kubernetes.
 
 Usage: failure-table.py MEASUREMENTS. Prints the table, and fails if a test of a row has not run.
 With CARILLON_WRITE_DOCS=1 it also writes the table to the page.
@@ -10,7 +10,7 @@ import os
 import pathlib
 import sys
 
-PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/kubernetes.md"
+PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs/kubernetes/failures.md"
 BEGIN, END = "<!-- begin: measured failures -->\n", "<!-- end: measured failures -->\n"
 # The name of a test, and what fails in it.
 ROWS = {

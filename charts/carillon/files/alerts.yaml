@@ -1,7 +1,7 @@
 # Prometheus alerts for Carillon clusters. All rules group by (namespace, job), so each cluster
 # needs its own scrape job. The PodMonitors of the operator create one for each cluster.
 # critical: users are affected now, or data is at risk. warning: act today.
-# Tests: charts/carillon/tests/alerts_test.yaml. Runbooks: docs/runbooks/.
+# Tests: charts/carillon/tests/alerts_test.yaml. Runbooks: docs/operate/runbooks/.
 groups:
   # The nodes diagnose the cluster (ListProblems), and give each problem its severity. These alerts only
   # wait until a problem has outlasted an election or a restart.
@@ -24,7 +24,7 @@ groups:
         annotations: &problem
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind }}'
           description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-          runbook_url: docs/runbooks/Carillon{{ $labels.kind }}.md
+          runbook_url: docs/operate/runbooks/Carillon{{ $labels.kind }}.md
       - {alert: CarillonShardUnavailable, expr: 'carillon:problems{kind="ShardUnavailable"}', for: 1m, annotations: *problem}
       - {alert: CarillonMetaGroupUnavailable, expr: 'carillon:problems{kind="MetaGroupUnavailable"}', for: 1m, annotations: *problem}
       - {alert: CarillonShardUnderReplicated, expr: 'carillon:problems{kind="ShardUnderReplicated"}', for: 15m, annotations: *problem}
@@ -56,7 +56,7 @@ groups:
         annotations:
           summary: 'the health of {{ $labels.job }} in {{ $labels.namespace }} is unknown'
           description: No node that responds to Prometheus diagnoses the cluster, so no problem raises its alert.
-          runbook_url: docs/runbooks/CarillonNoDiagnosis.md
+          runbook_url: docs/operate/runbooks/CarillonNoDiagnosis.md
       - alert: CarillonClusterDown
         # The targets may be gone, so look for the metrics of the past instead of failed scrapes.
         expr: |
@@ -68,10 +68,10 @@ groups:
         annotations:
           summary: 'no node of {{ $labels.job }} in {{ $labels.namespace }} responds to Prometheus'
           description: All nodes are down, or Prometheus cannot reach them.
-          runbook_url: docs/runbooks/CarillonClusterDown.md
+          runbook_url: docs/operate/runbooks/CarillonClusterDown.md
 
   # Multi-window burn-rate alerts: https://sre.google/workbook/alerting-on-slos/.
-  # docs/operations.md lists the objectives.
+  # docs/operate/metrics.md lists the objectives.
   - name: carillon-objectives
     rules:
       # For each objective: the bad events per second, and the number that its error budget allows. The
@@ -147,35 +147,35 @@ groups:
         annotations:
           summary: 'too many messages sent to {{ $labels.job }} in {{ $labels.namespace }} fail'
           description: Nodes do not store messages, or not in time. Clients keep these messages and retry.
-          runbook_url: docs/runbooks/CarillonHighSendErrorRate.md
+          runbook_url: docs/operate/runbooks/CarillonHighSendErrorRate.md
       - alert: CarillonHighCallErrorRate
         expr: carillon:slo_burning{slo="call_errors"}
         for: 2m
         annotations:
           summary: 'too many calls to {{ $labels.job }} in {{ $labels.namespace }} fail'
           description: The calls fail because of the cluster, not because of the clients.
-          runbook_url: docs/runbooks/CarillonHighCallErrorRate.md
+          runbook_url: docs/operate/runbooks/CarillonHighCallErrorRate.md
       - alert: CarillonHighSendLatency
         expr: carillon:slo_burning{slo="send_latency"}
         for: 2m
         annotations:
           summary: 'too many messages sent to {{ $labels.job }} in {{ $labels.namespace }} take over 250 ms'
           description: Senders wait for their acknowledgements.
-          runbook_url: docs/runbooks/CarillonHighSendLatency.md
+          runbook_url: docs/operate/runbooks/CarillonHighSendLatency.md
       - alert: CarillonHighDeliveryLatency
         expr: carillon:slo_burning{slo="delivery_latency"}
         for: 2m
         annotations:
           summary: 'too many deliveries of {{ $labels.job }} in {{ $labels.namespace }} take over 500 ms'
           description: Recipients see messages late.
-          runbook_url: docs/runbooks/CarillonHighDeliveryLatency.md
+          runbook_url: docs/operate/runbooks/CarillonHighDeliveryLatency.md
       - alert: CarillonHighCallLatency
         expr: carillon:slo_burning{slo="call_latency"}
         for: 2m
         annotations:
           summary: 'too many calls to {{ $labels.job }} in {{ $labels.namespace }} take over 500 ms'
           description: Conversations and lists load slowly.
-          runbook_url: docs/runbooks/CarillonHighCallLatency.md
+          runbook_url: docs/operate/runbooks/CarillonHighCallLatency.md
 
   - name: carillon-nodes
     rules:
@@ -187,7 +187,7 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value }} stored messages that are not in all inboxes'
           description: Recipients do not see these messages yet. No message is lost.
-          runbook_url: docs/runbooks/CarillonDeliveryBacklog.md
+          runbook_url: docs/operate/runbooks/CarillonDeliveryBacklog.md
       - alert: CarillonNodeCrashLooping
         # Only a restart resets this counter.
         expr: resets(carillon_log_fsync_duration_seconds_count[1h]) > 3
@@ -196,7 +196,7 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} restarted more than 3 times within an hour'
           description: The process exits, runs out of memory, or fails its health checks.
-          runbook_url: docs/runbooks/CarillonNodeCrashLooping.md
+          runbook_url: docs/operate/runbooks/CarillonNodeCrashLooping.md
       - alert: CarillonHighFsyncDuration
         expr: |
           rate(carillon_log_fsync_duration_seconds_sum[5m])
@@ -207,7 +207,7 @@ groups:
         annotations:
           summary: 'an fsync on {{ $labels.pod }} in {{ $labels.namespace }} takes {{ $value | humanizeDuration }}'
           description: Each message waits for the fsyncs of a quorum.
-          runbook_url: docs/runbooks/CarillonHighFsyncDuration.md
+          runbook_url: docs/operate/runbooks/CarillonHighFsyncDuration.md
       - alert: CarillonApplyStalls
         expr: rate(carillon_apply_stalls_total[5m]) > 1
         for: 15m
@@ -216,7 +216,7 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} delays applying log entries {{ $value | humanize }} times per second'
           description: Clients send more than the disk can write. Messages are slow, and fail if this continues.
-          runbook_url: docs/runbooks/CarillonApplyStalls.md
+          runbook_url: docs/operate/runbooks/CarillonApplyStalls.md
 
   - name: carillon-clients
     rules:
@@ -228,7 +228,7 @@ groups:
         annotations:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has reached its connection limit'
           description: The node closes new connections. The rejected clients try other nodes.
-          runbook_url: docs/runbooks/CarillonConnectionLimitReached.md
+          runbook_url: docs/operate/runbooks/CarillonConnectionLimitReached.md
       - alert: CarillonOperationBacklog
         expr: min_over_time(carillon_operations_in_flight[2m]) > 4096
         for: 3m
@@ -237,7 +237,7 @@ groups:
         annotations:
           summary: '{{ $value }} client operations are in flight on {{ $labels.pod }} in {{ $labels.namespace }}'
           description: Clients send more than the shards can process, or a shard has no leader.
-          runbook_url: docs/runbooks/CarillonOperationBacklog.md
+          runbook_url: docs/operate/runbooks/CarillonOperationBacklog.md
       - alert: CarillonSlowConsumers
         expr: |
           sum by (namespace, job) (rate(carillon_gateway_resyncs_total{reason="slow_consumer"}[10m]))
@@ -249,7 +249,7 @@ groups:
         annotations:
           summary: 'a tenth or more of the clients of {{ $labels.job }} in {{ $labels.namespace }} read too slowly'
           description: Each minute these clients miss pushed messages and synchronise instead, which adds load.
-          runbook_url: docs/runbooks/CarillonSlowConsumers.md
+          runbook_url: docs/operate/runbooks/CarillonSlowConsumers.md
 
   - name: carillon-operator
     rules:
@@ -264,7 +264,7 @@ groups:
         annotations:
           summary: 'the operator {{ $labels.job }} in {{ $labels.namespace }} has no leader'
           description: Clusters keep serving clients, but nothing is scaled, upgraded or replaced.
-          runbook_url: docs/runbooks/CarillonOperatorWithoutLeader.md
+          runbook_url: docs/operate/runbooks/CarillonOperatorWithoutLeader.md
       - alert: CarillonOperatorReconcileErrors
         expr: |
           sum by (namespace, job) (rate(carillon_operator_reconciles_total{outcome="error"}[10m]))
@@ -275,7 +275,7 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the reconciliations of the operator {{ $labels.job }} in {{ $labels.namespace }} fail'
           description: The operator retries, but changes to clusters are not made.
-          runbook_url: docs/runbooks/CarillonOperatorReconcileErrors.md
+          runbook_url: docs/operate/runbooks/CarillonOperatorReconcileErrors.md
       - alert: CarillonClusterNotReady
         expr: max by (namespace, cluster_namespace, cluster, reason) (carillon_operator_cluster_not_ready) > 0
         for: 30m
@@ -284,7 +284,7 @@ groups:
         annotations:
           summary: 'the ImCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace }} is not Ready: {{ $labels.reason }}'
           description: For 30 minutes the operator has not brought the cluster into the state that its spec describes.
-          runbook_url: docs/runbooks/CarillonClusterNotReady.md
+          runbook_url: docs/operate/runbooks/CarillonClusterNotReady.md
       - alert: CarillonBackupFailing
         expr: max by (namespace, cluster_namespace, schedule, reason) (carillon_operator_backup_schedule_not_ready) > 0
         for: 5m
@@ -293,7 +293,7 @@ groups:
         annotations:
           summary: 'the ImBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace }} makes no backups: {{ $labels.reason }}'
           description: A restore would lose the changes since the last complete backup.
-          runbook_url: docs/runbooks/CarillonBackupFailing.md
+          runbook_url: docs/operate/runbooks/CarillonBackupFailing.md
       - alert: CarillonOperatorWatchErrors
         expr: sum by (namespace, job, kind) (rate(carillon_operator_watch_failures_total[5m])) > 0.02
         for: 15m
@@ -302,4 +302,4 @@ groups:
         annotations:
           summary: 'the operator {{ $labels.job }} in {{ $labels.namespace }} cannot watch objects of the kind {{ $labels.kind }}'
           description: The operator notices changes to these objects late or not at all.
-          runbook_url: docs/runbooks/CarillonOperatorWatchErrors.md
+          runbook_url: docs/operate/runbooks/CarillonOperatorWatchErrors.md

@@ -47,9 +47,9 @@ metadata:
 spec:
   {{- $alerts := .Files.Get "files/alerts.yaml" | fromYaml }}
   {{- with $monitoring.prometheusRule.runbookBase }}
-  {{- $base := printf "%s/docs/runbooks/" (trimSuffix "/" .) }}
+  {{- $base := printf "%s/docs/operate/runbooks/" (trimSuffix "/" .) }}
   {{- range $alerts.groups }}{{ range .rules }}{{ if .alert }}
-  {{- $_ := set .annotations "runbook_url" (.annotations.runbook_url | replace "docs/runbooks/" $base) }}
+  {{- $_ := set .annotations "runbook_url" (.annotations.runbook_url | replace "docs/operate/runbooks/" $base) }}
   {{- end }}{{ end }}{{ end }}
   {{- end }}
   groups: {{- toYaml $alerts.groups | nindent 4 }}

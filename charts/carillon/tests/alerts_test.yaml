@@ -35,7 +35,7 @@ tests:
             exp_annotations:
               summary: a in n has the problem ShardUnavailable
               description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-              runbook_url: docs/runbooks/CarillonShardUnavailable.md
+              runbook_url: docs/operate/runbooks/CarillonShardUnavailable.md
       - {eval_time: 7m, alertname: CarillonNodeDown}
       - eval_time: 11m
         alertname: CarillonNodeDown
@@ -44,7 +44,7 @@ tests:
             exp_annotations:
               summary: a in n has the problem NodeDown
               description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-              runbook_url: docs/runbooks/CarillonNodeDown.md
+              runbook_url: docs/operate/runbooks/CarillonNodeDown.md
 
   - name: an isolated node reports shards as unavailable that work
     interval: 30s
@@ -70,7 +70,7 @@ tests:
             exp_annotations:
               summary: a in n has the problem NodeDown
               description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-              runbook_url: docs/runbooks/CarillonNodeDown.md
+              runbook_url: docs/operate/runbooks/CarillonNodeDown.md
 
   - name: an alert continues while another node takes over the diagnosis, and ends with its problem
     interval: 30s
@@ -91,7 +91,7 @@ tests:
             exp_annotations:
               summary: a in n has the problem DiskPressure
               description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-              runbook_url: docs/runbooks/CarillonDiskPressure.md
+              runbook_url: docs/operate/runbooks/CarillonDiskPressure.md
       - eval_time: 6m
         alertname: CarillonDiskPressure
         exp_alerts:
@@ -99,7 +99,7 @@ tests:
             exp_annotations:
               summary: a in n has the problem DiskPressure
               description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-              runbook_url: docs/runbooks/CarillonDiskPressure.md
+              runbook_url: docs/operate/runbooks/CarillonDiskPressure.md
       - {eval_time: 10m, alertname: CarillonDiskPressure}
 
   - name: a lost node has replicas, and later none
@@ -119,7 +119,7 @@ tests:
             exp_annotations:
               summary: a in n has the problem NodeLost
               description: Run carillon admin status. It names the affected nodes and shards, and says what to do.
-              runbook_url: docs/runbooks/CarillonNodeLost.md
+              runbook_url: docs/operate/runbooks/CarillonNodeLost.md
       - {eval_time: 18m, alertname: CarillonNodeLost}
 
   - name: one cluster has no diagnosis; all nodes of another one are gone; a third one is healthy
@@ -147,7 +147,7 @@ tests:
             exp_annotations:
               summary: the health of a in n is unknown
               description: No node that responds to Prometheus diagnoses the cluster, so no problem raises its alert.
-              runbook_url: docs/runbooks/CarillonNoDiagnosis.md
+              runbook_url: docs/operate/runbooks/CarillonNoDiagnosis.md
       - {eval_time: 6m, alertname: CarillonClusterDown}
       - eval_time: 10m
         alertname: CarillonClusterDown
@@ -156,7 +156,7 @@ tests:
             exp_annotations:
               summary: no node of b in n responds to Prometheus
               description: All nodes are down, or Prometheus cannot reach them.
-              runbook_url: docs/runbooks/CarillonClusterDown.md
+              runbook_url: docs/operate/runbooks/CarillonClusterDown.md
       - {eval_time: 10m, alertname: CarillonDiskPressure}
 
   - name: a fifth of the sends fail for a while; elsewhere clients are rejected, or a quiet cluster has few errors
@@ -185,7 +185,7 @@ tests:
             exp_annotations:
               summary: too many messages sent to a in n fail
               description: Nodes do not store messages, or not in time. Clients keep these messages and retry.
-              runbook_url: docs/runbooks/CarillonHighSendErrorRate.md
+              runbook_url: docs/operate/runbooks/CarillonHighSendErrorRate.md
       # Only the slow burn remains when the short windows are free of errors.
       - eval_time: 110m
         alertname: CarillonHighSendErrorRate
@@ -194,7 +194,7 @@ tests:
             exp_annotations:
               summary: too many messages sent to a in n fail
               description: Nodes do not store messages, or not in time. Clients keep these messages and retry.
-              runbook_url: docs/runbooks/CarillonHighSendErrorRate.md
+              runbook_url: docs/operate/runbooks/CarillonHighSendErrorRate.md
 
   - name: calls fail because of the cluster; elsewhere because of clients
     interval: 30s
@@ -215,7 +215,7 @@ tests:
             exp_annotations:
               summary: too many calls to a in n fail
               description: The calls fail because of the cluster, not because of the clients.
-              runbook_url: docs/runbooks/CarillonHighCallErrorRate.md
+              runbook_url: docs/operate/runbooks/CarillonHighCallErrorRate.md
 
   - name: many sends and calls are slow, and some deliveries; elsewhere few sends, and searches
     interval: 30s
@@ -248,7 +248,7 @@ tests:
             exp_annotations:
               summary: too many messages sent to a in n take over 250 ms
               description: Senders wait for their acknowledgements.
-              runbook_url: docs/runbooks/CarillonHighSendLatency.md
+              runbook_url: docs/operate/runbooks/CarillonHighSendLatency.md
       - eval_time: 10m
         alertname: CarillonHighDeliveryLatency
         exp_alerts:
@@ -256,7 +256,7 @@ tests:
             exp_annotations:
               summary: too many deliveries of a in n take over 500 ms
               description: Recipients see messages late.
-              runbook_url: docs/runbooks/CarillonHighDeliveryLatency.md
+              runbook_url: docs/operate/runbooks/CarillonHighDeliveryLatency.md
       - eval_time: 10m
         alertname: CarillonHighCallLatency
         exp_alerts:
@@ -264,7 +264,7 @@ tests:
             exp_annotations:
               summary: too many calls to a in n take over 500 ms
               description: Conversations and lists load slowly.
-              runbook_url: docs/runbooks/CarillonHighCallLatency.md
+              runbook_url: docs/operate/runbooks/CarillonHighCallLatency.md
 
   - name: a delivery backlog stays; another one comes and goes
     interval: 30s
@@ -281,7 +281,7 @@ tests:
             exp_annotations:
               summary: a-1 in n has 6000 stored messages that are not in all inboxes
               description: Recipients do not see these messages yet. No message is lost.
-              runbook_url: docs/runbooks/CarillonDeliveryBacklog.md
+              runbook_url: docs/operate/runbooks/CarillonDeliveryBacklog.md
 
   - name: one node restarts repeatedly; another one once
     interval: 30s
@@ -298,7 +298,7 @@ tests:
             exp_annotations:
               summary: a-1 in n restarted more than 3 times within an hour
               description: The process exits, runs out of memory, or fails its health checks.
-              runbook_url: docs/runbooks/CarillonNodeCrashLooping.md
+              runbook_url: docs/operate/runbooks/CarillonNodeCrashLooping.md
 
   - name: fsyncs take 200 ms on one node, 2 ms on another; a third node has none
     interval: 30s
@@ -323,7 +323,7 @@ tests:
             exp_annotations:
               summary: an fsync on a-1 in n takes 200ms
               description: Each message waits for the fsyncs of a quorum.
-              runbook_url: docs/runbooks/CarillonHighFsyncDuration.md
+              runbook_url: docs/operate/runbooks/CarillonHighFsyncDuration.md
 
   - name: applies stall for long on one node; on another in a burst
     interval: 30s
@@ -340,7 +340,7 @@ tests:
             exp_annotations:
               summary: a-1 in n delays applying log entries 5 times per second
               description: Clients send more than the disk can write. Messages are slow, and fail if this continues.
-              runbook_url: docs/runbooks/CarillonApplyStalls.md
+              runbook_url: docs/operate/runbooks/CarillonApplyStalls.md
 
   - name: the connection limit is reached at the client port; the metrics port does not count
     interval: 30s
@@ -357,7 +357,7 @@ tests:
             exp_annotations:
               summary: a-1 in n has reached its connection limit
               description: The node closes new connections. The rejected clients try other nodes.
-              runbook_url: docs/runbooks/CarillonConnectionLimitReached.md
+              runbook_url: docs/operate/runbooks/CarillonConnectionLimitReached.md
 
   - name: an operation backlog stays; another one is short
     interval: 30s
@@ -374,7 +374,7 @@ tests:
             exp_annotations:
               summary: 5000 client operations are in flight on a-1 in n
               description: Clients send more than the shards can process, or a shard has no leader.
-              runbook_url: docs/runbooks/CarillonOperationBacklog.md
+              runbook_url: docs/operate/runbooks/CarillonOperationBacklog.md
 
   - name: many clients read too slowly; elsewhere few do
     interval: 30s
@@ -395,7 +395,7 @@ tests:
             exp_annotations:
               summary: a tenth or more of the clients of a in n read too slowly
               description: Each minute these clients miss pushed messages and synchronise instead, which adds load.
-              runbook_url: docs/runbooks/CarillonSlowConsumers.md
+              runbook_url: docs/operate/runbooks/CarillonSlowConsumers.md
 
   - name: one operator has no leader; another one has; a third one is gone
     interval: 30s
@@ -419,12 +419,12 @@ tests:
             exp_annotations:
               summary: the operator o in n has no leader
               description: Clusters keep serving clients, but nothing is scaled, upgraded or replaced.
-              runbook_url: docs/runbooks/CarillonOperatorWithoutLeader.md
+              runbook_url: docs/operate/runbooks/CarillonOperatorWithoutLeader.md
           - exp_labels: {namespace: n, job: gone, severity: warning}
             exp_annotations:
               summary: the operator gone in n has no leader
               description: Clusters keep serving clients, but nothing is scaled, upgraded or replaced.
-              runbook_url: docs/runbooks/CarillonOperatorWithoutLeader.md
+              runbook_url: docs/operate/runbooks/CarillonOperatorWithoutLeader.md
 
   - name: most reconciliations of one operator fail; of another one some fail
     interval: 30s
@@ -445,7 +445,7 @@ tests:
             exp_annotations:
               summary: 75% of the reconciliations of the operator o in n fail
               description: The operator retries, but changes to clusters are not made.
-              runbook_url: docs/runbooks/CarillonOperatorReconcileErrors.md
+              runbook_url: docs/operate/runbooks/CarillonOperatorReconcileErrors.md
 
   - name: one cluster stays not Ready; another one is not Ready for a while
     interval: 1m
@@ -462,7 +462,7 @@ tests:
             exp_annotations:
               summary: "the ImCluster chat in im is not Ready: CanaryFailed"
               description: For 30 minutes the operator has not brought the cluster into the state that its spec describes.
-              runbook_url: docs/runbooks/CarillonClusterNotReady.md
+              runbook_url: docs/operate/runbooks/CarillonClusterNotReady.md
 
   - name: one watch fails repeatedly; another one failed once
     interval: 30s
@@ -479,7 +479,7 @@ tests:
             exp_annotations:
               summary: the operator o in n cannot watch objects of the kind Pod
               description: The operator notices changes to these objects late or not at all.
-              runbook_url: docs/runbooks/CarillonOperatorWatchErrors.md
+              runbook_url: docs/operate/runbooks/CarillonOperatorWatchErrors.md
 
   - name: a scheduled backup fails, and the next one succeeds
     interval: 1m
@@ -494,5 +494,5 @@ tests:
             exp_annotations:
               summary: 'the ImBackupSchedule nightly in chat makes no backups: BackupFailed'
               description: A restore would lose the changes since the last complete backup.
-              runbook_url: docs/runbooks/CarillonBackupFailing.md
+              runbook_url: docs/operate/runbooks/CarillonBackupFailing.md
       - {eval_time: 25m, alertname: CarillonBackupFailing}

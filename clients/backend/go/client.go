@@ -1,6 +1,6 @@
 // Package backend has calls, user tokens and webhooks for application backends of Carillon.
 //
-// The package carillonv1 has the messages of the contract. docs/backend.md has examples.
+// The package carillonv1 has the messages of the contract. docs/backend/go.md has examples.
 package backend
 
 import (

@@ -13,7 +13,7 @@ const (
 	backoffMax   = 5 * time.Second
 )
 
-// retry repeats an attempt by the rule of "Errors" in docs/protocol.md.
+// retry repeats an attempt by the rule of "Errors" in docs/reference/errors.md.
 func (c *Client) retry(parent context.Context, attempt func(context.Context, node) *Error) error {
 	deadline := time.Now().Add(c.timeout)
 	if own, ok := parent.Deadline(); ok && own.Before(deadline) {

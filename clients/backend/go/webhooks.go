@@ -25,7 +25,7 @@ const (
 // node retries it.
 var ErrInvalidWebhook = errors.New("the webhook request is invalid")
 
-// WebhookVerifier verifies and parses the requests of docs/webhooks.md. Their timestamp may differ from
+// WebhookVerifier verifies and parses the requests of docs/backend/webhooks.md. Their timestamp may differ from
 // the clock by 5 minutes.
 type WebhookVerifier struct {
 	verifiers []*standardwebhooks.Webhook

@@ -1,4 +1,4 @@
-"""The examples, and their copies in docs/backend.md."""
+"""The examples, and their copies in docs/backend."""
 
 import json
 import os
@@ -104,10 +104,10 @@ def test_examples_send_and_receive_a_message(language, secured, dead_endpoint, t
             assert "Goodbye" not in line
 
 
-def test_page_has_the_tested_examples():
-    page = (PACKAGES / "../../docs/backend.md").read_text()
+def test_pages_have_the_tested_examples():
+    pages = "".join(page.read_text() for page in (PACKAGES / "../../docs/backend").glob("*.md"))
     copies = dict(
-        re.findall(r"\(\.\./clients/backend/(\S+)\):\n\n```\w+\n(.*?)```", page, re.DOTALL)
+        re.findall(r"\(\.\./\.\./clients/backend/(\S+)\):\n\n```\w+\n(.*?)```", pages, re.DOTALL)
     )
     files = (file for file in PACKAGES.glob("*/examples/**/*.*") if file.suffix != ".pyc")
     assert copies == {str(file.relative_to(PACKAGES)): file.read_text() for file in files}

@@ -17,7 +17,7 @@ TEXT = 'héllo "👋"'
 
 
 def sign(body: bytes, *, key: bytes = WEBHOOK_KEY, age_s: int = 0) -> Post:
-    """Signs as docs/webhooks.md says, for requests that a node does not make."""
+    """Signs as docs/backend/webhooks.md says, for requests that a node does not make."""
     timestamp = str(int(time.time()) - age_s)
     digest = hmac.digest(key, f"id.{timestamp}.".encode() + body, "sha256")
     signature = "v1," + base64.b64encode(digest).decode()

@@ -11,7 +11,7 @@ import yaml
 from . import random_steps
 
 HERE = pathlib.Path(__file__).parent.parent
-OPENAPI = HERE.parent.parent / "docs/openapi.json"
+OPENAPI = HERE.parent.parent / "docs/reference/openapi.json"
 USERS = ("alice", "bob", "carol", "dave")
 # The devices that a scenario can start, and their users.
 DEVICES = {"phone": "alice", "laptop": "alice", "tablet": "bob"}

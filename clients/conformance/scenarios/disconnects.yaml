@@ -1,4 +1,4 @@
-# The table "Disconnects and reconnects" of docs/protocol.md, and the life cycle of an app.
+# The table "Disconnects and reconnects" of docs/sdks/protocol/sync.md, and the life cycle of an app.
 
 replaced:
   about: A device does not reconnect after `REPLACED`.

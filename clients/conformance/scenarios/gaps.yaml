@@ -1,4 +1,4 @@
-# The table "Repair gaps" of docs/protocol.md, and what a device misses while it is away. The
+# The table "Repair gaps" of docs/sdks/protocol/sync.md, and what a device misses while it is away. The
 # complaint: messages are missing or misplaced after a gap.
 
 reconnect:

@@ -181,7 +181,7 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(sent(last), ["one", "You said: one", "two", "You said: two"])
 
     def test_page_runs(self) -> None:
-        page = (PACKAGE / "../../docs/clients/python.md").read_text()
+        page = (PACKAGE / "../../docs/sdks/python.md").read_text()
         programs = re.findall(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", page, re.DOTALL)
         self.assertGreater(len(programs), 5)
         for program, output in programs:

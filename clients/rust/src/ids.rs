@@ -1,6 +1,6 @@
 //! Ids of conversations and messages, and functions that create message contents.
 //!
-//! The server defines which characters are valid (`docs/protocol.md`). The client does not check
+//! The server defines which characters are valid (`docs/chat/ids.md`). The client does not check
 //! them, so that newer servers can allow more.
 
 use std::fmt;

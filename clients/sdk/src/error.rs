@@ -9,8 +9,8 @@ use carillon_client::ClientError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// The stable reason, for programs: one of the cluster (`docs/protocol.md`), such as `MUTED`,
-    /// that of a disconnect, such as `DEVICE_REMOVED`, or a constant of this type.
+    /// The stable reason, for programs: one of the cluster (`docs/reference/errors.md`), such as
+    /// `MUTED`, that of a disconnect, such as `DEVICE_REMOVED`, or a constant of this type.
     pub reason: String,
     /// The human-readable text.
     pub message: String,

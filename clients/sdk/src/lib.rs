@@ -6,7 +6,7 @@
 //!   content, and [`Updates`] with [`Diff`]s.
 //!
 //! Only [`Chat::open`] needs a tokio runtime. All other futures run on any executor.
-//! `docs/clients/rust.md` is the guide.
+//! `docs/sdks/rust.md` is the guide.
 //!
 //! # Guarantees
 //! * A call that writes returns when the outbox has the entry on disk. The message is stored once,
@@ -51,5 +51,5 @@ pub use timeline::Timeline;
 pub use updates::{StatusUpdates, Update, Updates};
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/clients/rust.md")]
+#[doc = include_str!("../../../docs/sdks/rust.md")]
 struct Guide;

@@ -1,10 +1,10 @@
 // Writes src/contract.ts: the types of the JSON of carillon.v1.Chat. They have no code at run time.
-// The source is docs/openapi.json, which is generated from the .proto files.
+// The source is docs/reference/openapi.json, which is generated from the .proto files.
 import { readFileSync, writeFileSync } from "node:fs";
 
 const SERVICE = "/carillon.v1.Chat/";
 const { paths, components } = JSON.parse(
-  readFileSync(new URL("../../../docs/openapi.json", import.meta.url)),
+  readFileSync(new URL("../../../docs/reference/openapi.json", import.meta.url)),
 );
 /** The names of the schemas to write. It grows while they are written. */
 const used = new Set(["ClientFrame", "ServerFrame"]);

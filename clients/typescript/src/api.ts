@@ -1,4 +1,4 @@
-// The public interfaces. Fields in snake case belong to the contract (docs/reference-api.md).
+// The public interfaces. Fields in snake case belong to the contract (docs/reference/api.md).
 import type * as contract from "./contract.ts";
 import type { CarillonError } from "./errors.ts";
 import type { Store } from "./store/store.ts";

@@ -32,7 +32,7 @@ function checked(id: string, form: RegExp) {
   if (typeof id === "string" && form.test(id) && isInOrder(id)) return id;
   throw new CarillonError(
     "invalid_argument",
-    `invalid id "${id}": see "Ids" in docs/protocol.md`,
+    `invalid id "${id}": see "Ids" in docs/chat/ids.md`,
     "INVALID_ID",
   );
 }

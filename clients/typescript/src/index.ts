@@ -1,4 +1,4 @@
-// The Carillon SDK for browsers, Node.js and React Native. docs/clients/typescript.md is its guide.
+// The Carillon SDK for browsers, Node.js and React Native. docs/sdks/typescript.md is its guide.
 export type * from "./api.ts";
 export { openChat } from "./chat.ts";
 export type * as contract from "./contract.ts";

@@ -1,4 +1,4 @@
-// The module that nodes serve at /carillon.js: the connection without a store. docs/web.md is its guide.
+// The module that nodes serve at /carillon.js: the connection without a store. docs/sdks/http.md is its guide.
 import { Connection } from "./connection/connection.ts";
 import type { Content, Media } from "./contract.ts";
 import { CarillonError, transientError } from "./errors.ts";

@@ -26,7 +26,7 @@ declare module "react-native" {
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const read = (path: string) => readFileSync(join(root, path), "utf8");
-const examples = [...read("../../docs/clients/typescript.md").matchAll(/^```ts\n(.*?)^```/gms)].map(
+const examples = [...read("../../docs/sdks/typescript.md").matchAll(/^```ts\n(.*?)^```/gms)].map(
   match => match[1]!,
 );
 let project: string;

@@ -12,7 +12,7 @@ from browser import element
 from page import SDK, png
 from servers import serve
 
-DOCS = SDK.parents[1] / "docs/clients"
+DOCS = SDK.parents[1] / "docs"
 WEB_CHAT = SDK.parent / "web-chat"
 # The addresses in the pages: those of the nodes of `make run`.
 ENDPOINTS = re.compile(r"127\.0\.0\.1:780\d")
@@ -70,7 +70,7 @@ def build(project: pathlib.Path, files: dict[str, str], address: str) -> pathlib
 
 def tutorial_files() -> dict[str, str]:
     """Returns the blocks by the file name in their first line."""
-    found = blocks("tutorial.md", "(?:tsx?|css)")
+    found = blocks("start/tutorial.md", "(?:tsx?|css)")
     return {re.match(r"(?://|/\*) src/(\S+)", block)[1]: block for block in found}
 
 
@@ -101,7 +101,7 @@ def test_two_people_chat_in_tutorial_app(site, projects, alice, bob, visit, tmp_
 
 
 def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob, visit):
-    first, *others = blocks("react.md", "tsx")
+    first, *others = blocks("sdks/react.md", "tsx")
     files = {"main.tsx": first.replace('"alice"', f'"{alice.id}"')}
     files |= {f"part-{number}.tsx": block for number, block in enumerate(others)}
     bob.say(f"@{alice.id}", "Lunch?")

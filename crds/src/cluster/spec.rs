@@ -108,7 +108,7 @@ pub struct ImClusterSpec {
     /// nodes one by one.
     #[serde(default)]
     pub resources: Resources,
-    /// Additional settings of the nodes, by section, as in docs/configuration.md. A change restarts
+    /// Additional settings of the nodes, by section, as in docs/reference/configuration.md. A change restarts
     /// the nodes one by one. If a node rejects the settings, the rollout stops.
     #[serde(default)]
     pub config: NodeConfig,

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Rewrites all Carillon resources in the storage version of their CustomResourceDefinition (CRD).
-# Then a later release can remove the old API version. See docs/upgrade-operator.md.
+# Then a later release can remove the old API version. See docs/kubernetes/upgrade-operator.md.
 # Changes no spec, status or generation. You can repeat it, and the operator may run meanwhile.
 # Needs kubectl and jq.
 #   KUBECTL     the kubectl program (default: kubectl)

@@ -1,8 +1,8 @@
 //! The cluster time: the time that a majority of the nodes' wall clocks considers possible.
 //!
 //! Everything in a node reads the time here, so a wrong wall clock affects nothing
-//! (`docs/decisions/0053-cluster-time.md`). [`Agreement`] decides, `machine` reads the clocks, and
-//! `carillon-peer` asks the other nodes.
+//! (`docs/internals/decisions/0053-cluster-time.md`). [`Agreement`] decides, `machine` reads the
+//! clocks, and `carillon-peer` asks the other nodes.
 //!
 //! Owner of the state: one value for the process. Before [`start`], as in the tests of other
 //! crates, the cluster time is the wall clock.

@@ -30,7 +30,7 @@ const LARGE_CACHE_PARTS: u64 = 8;
 const SMALL_CACHE_PARTS: u64 = 32;
 /// Streams get half of the memory, less this many bytes for the program and its work.
 const PROGRAM_BYTES: u64 = 128 << 20;
-/// The memory of a connection with a stream, from docs/sizing.md.
+/// The memory of a connection with a stream, from docs/operate/sizing.md.
 const STREAM_BYTES: u64 = 27 << 10;
 /// No memory limit reduces the number of connections or streams below this.
 const STREAMS_MIN: u64 = 1_024;

@@ -585,7 +585,7 @@ fn without_input(error: config::ConfigError) -> config::ConfigError {
                 let key = text.rsplit_once(" for key ").map(|(_, key)| key);
                 let field = key.unwrap_or("a field");
                 return Message(format!(
-                    "{field} has an unknown value; see docs/configuration.md"
+                    "{field} has an unknown value; see docs/reference/configuration.md"
                 ));
             }
             let before = text.split_once(" \"").map(|(before, _)| before);

@@ -1,5 +1,5 @@
 //! Permissions in groups. `apply` asks the single function [`allows`]. The table in
-//! docs/protocol.md documents it, and `tests/rules/permissions.rs` compares the two.
+//! docs/chat/groups.md documents it, and `tests/rules/permissions.rs` compares the two.
 
 use crate::settings::{GroupPermission, GroupRules, Role};
 

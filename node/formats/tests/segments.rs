@@ -163,8 +163,8 @@ fn unordered_or_oversized_segment_entries_are_rejected() {
     assert_eq!(index.conversation_range(&conversation(3)), None);
 }
 
-/// The test vector of `docs/segment-format.md`. A newer zstd may compress it to different bytes,
-/// but must decode the documented ones to these entries.
+/// The test vector of `docs/internals/segment-format.md`. A newer zstd may compress it to different
+/// bytes, but must decode the documented ones to these entries.
 fn documented() -> Vec<Value> {
     let message = |id: u64, sender: &str, client_message_id: &str, body: &str| MessageRecord {
         message_id: MessageId(id),
@@ -215,7 +215,7 @@ fn text(body: &str) -> Bytes {
 
 #[test]
 fn documented_segment_is_readable() {
-    let document = include_str!("../../../docs/segment-format.md");
+    let document = include_str!("../../../docs/internals/segment-format.md");
     let lines = document
         .lines()
         .filter_map(|line| line.strip_prefix("    "));

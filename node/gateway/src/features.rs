@@ -1,5 +1,5 @@
 //! The features that `Welcome` and `GetServerInfo` announce: what the finalized cluster version has
-//! and the operator has configured. `docs/protocol.md` describes them to clients.
+//! and the operator has configured. `docs/sdks/protocol/versions.md` describes them to clients.
 
 use carillon_config::Config;
 use carillon_core::version::ClusterVersion;

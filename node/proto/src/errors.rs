@@ -1,8 +1,8 @@
 //! The errors of the API: for each reason its gRPC code, when it happens, and whether a retry can
 //! succeed.
 //!
-//! Nodes and the tables in `docs/protocol.md` use this list. SDKs need it only to name errors: an
-//! error itself says whether and when to retry.
+//! Nodes and the tables in `docs/reference/errors.md` use this list. SDKs need it only to name
+//! errors: an error itself says whether and when to retry.
 
 use tonic::Code;
 
@@ -19,7 +19,7 @@ pub enum Retry {
 }
 
 /// Declares [`Reason`]. A row is `variant = name: code, retry, when;`. The last part may use
-/// Markdown with links inside `docs/protocol.md`.
+/// Markdown with links relative to `docs/reference/errors.md`.
 macro_rules! reasons {
     ($(
         $(#[$doc:meta])*
@@ -75,7 +75,7 @@ reasons! {
         MemberIdsRequired = "MEMBER_IDS_REQUIRED": InvalidArgument, No,
             "`member_ids` or `user_ids` is empty";
         TooLarge = "TOO_LARGE": InvalidArgument, No,
-            "the request, or a part of it, exceeds a [limit](#limits) (`limit`, `max`, `actual`)";
+            "the request, or a part of it, exceeds a [limit](limits.md) (`limit`, `max`, `actual`)";
         MediaTypeNotAllowed = "MEDIA_TYPE_NOT_ALLOWED": InvalidArgument, No,
             "an invalid MIME type, or one that the cluster does not allow for uploads";
         InvalidRequest = "INVALID_REQUEST": InvalidArgument, No,
@@ -97,14 +97,14 @@ reasons! {
 
         NotAllowed = "NOT_ALLOWED": PermissionDenied, No,
             "a token of another user or device, a missing scope or role, or a \
-             [reserved](#ids) id or kind";
+             [reserved](../chat/ids.md) id or kind";
         InsufficientRole = "INSUFFICIENT_ROLE": PermissionDenied, No,
-            "the caller's role in the group does not allow it ([groups](#groups)); or a user writes \
-             to a [broadcast](#broadcasts), or reacts to one";
+            "the caller's role in the group does not allow it ([groups](../chat/groups.md)); or a \
+             user writes to a [broadcast](../chat/broadcasts.md), or reacts to one";
         NotSender = "NOT_SENDER": PermissionDenied, No,
             "only the sender can edit a message";
         BlockedByRecipient = "BLOCKED_BY_RECIPIENT": PermissionDenied, No,
-            "the recipient has blocked the caller ([contacts](#contacts-and-blocks))";
+            "the recipient has blocked the caller ([contacts](../chat/contacts.md))";
         Banned = "BANNED": PermissionDenied, Once("`until_ms` has passed"),
             "the application backend has banned the caller; the text has its reason (`until_ms`; \
              absent: until `ReactivateUser`)";
@@ -114,11 +114,12 @@ reasons! {
             Once("`until_ms` has passed"),
             "the group has rejected or removed the caller, or they have just joined and left (`until_ms`)";
         RejectedByReview = "REJECTED_BY_REVIEW": PermissionDenied, No,
-            "the application backend [rejected the message](webhooks.md#review-messages); the text \
-             has its reason";
+            "the application backend [rejected the \
+             message](../backend/webhooks.md#review-messages); the text has its reason";
         NotAContact = "NOT_A_CONTACT": PermissionDenied,
             Once("the recipient has written, or has accepted a request and allows contacts"),
-            "the recipient's `can_message` does not allow a [first message](#consent) from the caller";
+            "the recipient's `can_message` does not allow a [first message](../chat/consent.md) \
+             from the caller";
         Muted = "MUTED": PermissionDenied, Once("`until_ms` has passed"),
             "the caller is muted in the group (`until_ms`)";
 
@@ -150,7 +151,7 @@ reasons! {
             "the caller has blocked the recipient";
         RetryTooOld = "RETRY_TOO_OLD": FailedPrecondition, No,
             "the message was first sent so long ago that the cluster may no longer recognise it \
-             ([retries](#sending-and-retries)): look for it in the conversation";
+             ([retries](../chat/sending.md)): look for it in the conversation";
         AlreadySending = "ALREADY_SENDING": FailedPrecondition, No,
             "the scheduled message is being sent: delete it afterwards";
         ImportOutOfOrder = "IMPORT_OUT_OF_ORDER": FailedPrecondition, No,
@@ -168,20 +169,21 @@ reasons! {
         MediaNotFound = "MEDIA_NOT_FOUND": FailedPrecondition, Once("it is uploaded"),
             "a message refers to an upload that does not exist, or was deleted (`url`)";
         MediaNotConfigured = "MEDIA_NOT_CONFIGURED": FailedPrecondition, No,
-            "the cluster has no object store for [files](#files)";
+            "the cluster has no object store for [files](../chat/files.md)";
         SearchNotConfigured = "SEARCH_NOT_CONFIGURED": FailedPrecondition, No,
             "the cluster has no full-text search";
         SegmentLost = "SEGMENT_LOST": FailedPrecondition,
             Once("the operator has repaired or abandoned the segment"),
-            "the [cold tier](operations.md#cold-tier) has lost a file with these old messages. \
+            "the [cold tier](../operate/cold-tier.md) has lost a file with these old messages. \
              Other messages are available (`segment`)";
         UpgradeNotFinalized = "UPGRADE_NOT_FINALIZED": FailedPrecondition,
             Once("the upgrade is finalized"),
             "the cluster's version does not support this yet, because nodes of the previous \
              release may still be in the cluster";
         HistoryChanged = "HISTORY_CHANGED": FailedPrecondition, No,
-            "the call's `carillon-history-generation` is not the cluster's \
-             [history generation](#history-generation), so its `seq` may name another message";
+            "the call's `carillon-history-generation` is not the cluster's [history \
+             generation](../sdks/protocol/history-generation.md), so its `seq` may name another \
+             message";
         HelloExpected = "HELLO_EXPECTED": FailedPrecondition, No,
             "the first frame is no hello; the stream ends";
         HelloRepeated = "HELLO_REPEATED": FailedPrecondition, No,
@@ -195,9 +197,10 @@ reasons! {
 
         QuotaReached = "QUOTA_REACHED": ResourceExhausted, No,
             "something is full: with this request, a message, a conversation or a user would \
-             exceed a [limit](#limits) (`limit`, `max`); a daily budget is whole again at `until_ms`";
+             exceed a [limit](limits.md) (`limit`, `max`); a daily budget is whole again at \
+             `until_ms`";
         RateLimited = "RATE_LIMITED": ResourceExhausted, After(100),
-            "too much at once: a [limit](#limits) of messages or calls in a second, or of open \
+            "too much at once: a [limit](limits.md) of messages or calls in a second, or of open \
              streams or waiting requests; or a node's disk is almost full (`limit`, `max`)";
 
         Timeout = "TIMEOUT": DeadlineExceeded, After(100),
@@ -212,7 +215,7 @@ reasons! {
         Draining = "DRAINING": Unavailable, After(0),
             "this node stops: use another one";
         Standby = "STANDBY": Unavailable, After(5_000),
-            "this cluster is a [standby](operations.md#a-standby-in-another-region): until it is \
+            "this cluster is a [standby](../operate/standby.md): until it is \
              promoted, it answers reads only, no searches and no streams";
         Overloaded = "OVERLOADED": Unavailable, After(2_000),
             "this node is overloaded and rejects new streams, or reads, too: use another one. \

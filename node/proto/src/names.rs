@@ -50,7 +50,7 @@ impl Problem {
             shard_ids: Vec::new(),
             message,
             action: action.to_owned(),
-            runbook: format!("docs/runbooks/Carillon{}.md", kind.name()),
+            runbook: format!("docs/operate/runbooks/Carillon{}.md", kind.name()),
         }
     }
 }

@@ -31,7 +31,7 @@ const ZONES_POLL_INTERVAL: Duration = Duration::from_millis(100);
 struct Arguments {
     /// Configuration file (TOML)
     ///
-    /// docs/configuration.md describes it.
+    /// docs/reference/configuration.md describes it.
     #[arg(long, value_name = "FILE", global = true, default_value = DEFAULT_CONFIG)]
     config: PathBuf,
     /// Check the configuration, certificates and keys, and exit
@@ -54,7 +54,7 @@ struct Arguments {
     /// Start although the data is older than what this node has confirmed
     ///
     /// Acknowledged messages may be lost. Use it for one start, and only if the other nodes cannot
-    /// rebuild the data: see "Damaged data" in docs/reliability.md.
+    /// rebuild the data: see "Damaged data" in docs/operate/damaged-data.md.
     #[arg(long, env = "CARILLON_ACCEPT_DATA_LOSS")]
     accept_data_loss: bool,
     /// ID of the cluster, once it exists: create no other one

@@ -196,7 +196,7 @@ async fn forward_for_client(
     if cluster.spec.auth.is_none() {
         return Err(advised(
             format!("{name} accepts no tokens: spec.auth is not set"),
-            "set spec.auth; see docs/kubernetes.md",
+            "set spec.auth; see docs/kubernetes/create-cluster.md",
         ));
     }
     if given.token_file.is_none() {

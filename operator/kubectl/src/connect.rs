@@ -127,7 +127,7 @@ impl Connection {
             {
                 advised(
                     "this Kubernetes cluster does not have the resource ImCluster",
-                    "install the operator; see docs/kubernetes.md",
+                    "install the operator; see docs/kubernetes/install-operator.md",
                 )
             }
             404 => advised(

@@ -365,7 +365,7 @@ mod tests {
             "observedGeneration": 2,
             "problemsTime": "2027-01-15T07:59:00Z",
             "problems": [{"kind": "DiskStalled", "severity": "Critical", "message": "a disk hangs",
-                          "action": "check it", "runbook": "docs/runbooks/CarillonDiskStalled.md"}],
+                          "action": "check it", "runbook": "docs/operate/runbooks/CarillonDiskStalled.md"}],
             "conditions": [condition("Ready", "True", 2), degraded],
         }));
         assert_eq!(
@@ -378,7 +378,7 @@ mod tests {
                 "problems, as described 1m 0s ago:",
                 "  DiskStalled: a disk hangs",
                 "    do:  check it",
-                "    see: docs/runbooks/CarillonDiskStalled.md",
+                "    see: docs/operate/runbooks/CarillonDiskStalled.md",
             ]
         );
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Range of cluster versions that known releases support, by major and minor number. See
-/// docs/operations.md, "Upgrade".
+/// docs/operate/upgrade.md, "Upgrade".
 const RELEASES: [((u32, u32), (u32, u32)); 1] = [((0, 3), (1, 1))];
 
 /// A release. Patch and pre-release numbers do not affect compatibility.

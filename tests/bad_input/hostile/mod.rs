@@ -1,8 +1,9 @@
 //! Attacks on the memory, the processor and the places of one node with authentication, while other
 //! users connect, send and search.
 //!
-//! With `CARILLON_TEST_ATTACK_SECONDS` this measures the table of docs/security.md: each attack
-//! then lasts that long, and nothing is asserted.
+//! With `CARILLON_TEST_ATTACK_SECONDS` this measures the table of
+//! docs/operate/security/hostile-clients.md: each attack then lasts that long, and nothing is
+//! asserted.
 
 mod attacks;
 mod client;

@@ -35,7 +35,7 @@ pub fn run(input: &[u8]) -> bool {
 
 /// Returns the example of the reference page, each time with one section and its defaults.
 pub fn seeds() -> Vec<Vec<u8>> {
-    let page = repository_file("docs/configuration.md");
+    let page = repository_file("docs/reference/configuration.md");
     let example = page.split("```toml\n").nth(1).expect("an example");
     let example = example.split("```").next().unwrap_or_default();
     let mut seeds = vec![repository_file("docs/examples/auth/node.toml").into_bytes()];

@@ -1,4 +1,5 @@
-//! Fuzz targets for the parsers of bytes from outside. `docs/reliability.md` says how to run them.
+//! Fuzz targets for the parsers of bytes from outside. `docs/internals/fuzzing.md` says how to run
+//! them.
 //!
 //! A target gives an input to a parser, and panics if the parser breaks a promise. A fuzzer cannot
 //! guess checksums and signatures, so the targets calculate them.

@@ -27,7 +27,7 @@ fn has_problem(seen: &ImCluster, kind: &str) -> bool {
 pub async fn reports_problem(chat: &ChatCluster, kind: &str) -> anyhow::Result<ImCluster> {
     let is_reported = |seen: &ImCluster| has_problem(seen, kind) && is(seen, "Degraded", "True");
     let seen = chat.until(kind, READY_LIMIT, is_reported).await?;
-    let runbook = format!("docs/runbooks/Carillon{kind}.md");
+    let runbook = format!("docs/operate/runbooks/Carillon{kind}.md");
     let mut screen = plugin(chat, &["status", NAME]).await?;
     // One diagnosis may time out on a busy machine.
     if !screen.contains(&runbook) {

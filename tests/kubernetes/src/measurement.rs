@@ -1,4 +1,4 @@
-//! Records what a test has measured, for the table of failures in docs/kubernetes.md.
+//! Records what a test has measured, for the table of failures in docs/kubernetes/failures.md.
 
 use std::collections::BTreeSet;
 use std::io::Write as _;

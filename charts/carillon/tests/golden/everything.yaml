@@ -503,7 +503,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -513,7 +513,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -523,7 +523,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -533,7 +533,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -543,7 +543,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -553,7 +553,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -563,7 +563,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -573,7 +573,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -583,7 +583,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -593,7 +593,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -603,7 +603,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -613,7 +613,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -622,7 +622,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -631,7 +631,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -640,7 +640,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -650,7 +650,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -660,7 +660,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -670,7 +670,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -680,7 +680,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -690,7 +690,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -700,7 +700,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -710,7 +710,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -720,7 +720,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -730,7 +730,7 @@ spec:
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
             and says what to do.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/Carillon{{
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
             $labels.kind }}.md
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
@@ -740,7 +740,7 @@ spec:
         annotations:
           description: No node that responds to Prometheus diagnoses the cluster, so no
             problem raises its alert.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonNoDiagnosis.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonNoDiagnosis.md
           summary: the health of {{ $labels.job }} in {{ $labels.namespace }} is unknown
         expr: count by (namespace, job) (carillon_nodes_reachable) unless on (namespace,
           job) carillon_diagnosis_nodes > 0
@@ -750,7 +750,7 @@ spec:
       - alert: CarillonClusterDown
         annotations:
           description: All nodes are down, or Prometheus cannot reach them.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonClusterDown.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonClusterDown.md
           summary: no node of {{ $labels.job }} in {{ $labels.namespace }} responds to
             Prometheus
         expr: |
@@ -849,7 +849,7 @@ spec:
         annotations:
           description: Nodes do not store messages, or not in time. Clients keep these
             messages and retry.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonHighSendErrorRate.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonHighSendErrorRate.md
           summary: too many messages sent to {{ $labels.job }} in {{ $labels.namespace
             }} fail
         expr: carillon:slo_burning{slo="send_errors"}
@@ -857,14 +857,14 @@ spec:
       - alert: CarillonHighCallErrorRate
         annotations:
           description: The calls fail because of the cluster, not because of the clients.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonHighCallErrorRate.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonHighCallErrorRate.md
           summary: too many calls to {{ $labels.job }} in {{ $labels.namespace }} fail
         expr: carillon:slo_burning{slo="call_errors"}
         for: 2m
       - alert: CarillonHighSendLatency
         annotations:
           description: Senders wait for their acknowledgements.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonHighSendLatency.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonHighSendLatency.md
           summary: too many messages sent to {{ $labels.job }} in {{ $labels.namespace
             }} take over 250 ms
         expr: carillon:slo_burning{slo="send_latency"}
@@ -872,7 +872,7 @@ spec:
       - alert: CarillonHighDeliveryLatency
         annotations:
           description: Recipients see messages late.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonHighDeliveryLatency.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonHighDeliveryLatency.md
           summary: too many deliveries of {{ $labels.job }} in {{ $labels.namespace }}
             take over 500 ms
         expr: carillon:slo_burning{slo="delivery_latency"}
@@ -880,7 +880,7 @@ spec:
       - alert: CarillonHighCallLatency
         annotations:
           description: Conversations and lists load slowly.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonHighCallLatency.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonHighCallLatency.md
           summary: too many calls to {{ $labels.job }} in {{ $labels.namespace }} take
             over 500 ms
         expr: carillon:slo_burning{slo="call_latency"}
@@ -890,7 +890,7 @@ spec:
       - alert: CarillonDeliveryBacklog
         annotations:
           description: Recipients do not see these messages yet. No message is lost.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonDeliveryBacklog.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonDeliveryBacklog.md
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value }} stored
             messages that are not in all inboxes'
         expr: min_over_time(carillon_deliveries_pending[10m]) > 5000
@@ -900,7 +900,7 @@ spec:
       - alert: CarillonNodeCrashLooping
         annotations:
           description: The process exits, runs out of memory, or fails its health checks.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonNodeCrashLooping.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonNodeCrashLooping.md
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} restarted more than 3
             times within an hour'
         expr: resets(carillon_log_fsync_duration_seconds_count[1h]) > 3
@@ -909,7 +909,7 @@ spec:
       - alert: CarillonHighFsyncDuration
         annotations:
           description: Each message waits for the fsyncs of a quorum.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonHighFsyncDuration.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonHighFsyncDuration.md
           summary: an fsync on {{ $labels.pod }} in {{ $labels.namespace }} takes {{ $value
             | humanizeDuration }}
         expr: |
@@ -922,7 +922,7 @@ spec:
         annotations:
           description: Clients send more than the disk can write. Messages are slow, and
             fail if this continues.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonApplyStalls.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonApplyStalls.md
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} delays applying log entries
             {{ $value | humanize }} times per second'
         expr: rate(carillon_apply_stalls_total[5m]) > 1
@@ -935,7 +935,7 @@ spec:
         annotations:
           description: The node closes new connections. The rejected clients try other
             nodes.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonConnectionLimitReached.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonConnectionLimitReached.md
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} has reached its connection
             limit'
         expr: increase(carillon_connections_refused_total{port="client"}[5m]) > 0
@@ -946,7 +946,7 @@ spec:
         annotations:
           description: Clients send more than the shards can process, or a shard has no
             leader.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonOperationBacklog.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonOperationBacklog.md
           summary: '{{ $value }} client operations are in flight on {{ $labels.pod }}
             in {{ $labels.namespace }}'
         expr: min_over_time(carillon_operations_in_flight[2m]) > 4096
@@ -957,7 +957,7 @@ spec:
         annotations:
           description: Each minute these clients miss pushed messages and synchronise
             instead, which adds load.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonSlowConsumers.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonSlowConsumers.md
           summary: a tenth or more of the clients of {{ $labels.job }} in {{ $labels.namespace
             }} read too slowly
         expr: |
@@ -973,7 +973,7 @@ spec:
         annotations:
           description: Clusters keep serving clients, but nothing is scaled, upgraded
             or replaced.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonOperatorWithoutLeader.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonOperatorWithoutLeader.md
           summary: the operator {{ $labels.job }} in {{ $labels.namespace }} has no leader
         expr: |
           (max by (namespace, job) (carillon_operator_leader)
@@ -984,7 +984,7 @@ spec:
       - alert: CarillonOperatorReconcileErrors
         annotations:
           description: The operator retries, but changes to clusters are not made.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonOperatorReconcileErrors.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonOperatorReconcileErrors.md
           summary: '{{ $value | humanizePercentage }} of the reconciliations of the operator
             {{ $labels.job }} in {{ $labels.namespace }} fail'
         expr: |
@@ -997,7 +997,7 @@ spec:
         annotations:
           description: For 30 minutes the operator has not brought the cluster into the
             state that its spec describes.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonClusterNotReady.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonClusterNotReady.md
           summary: 'the ImCluster {{ $labels.cluster }} in {{ $labels.cluster_namespace
             }} is not Ready: {{ $labels.reason }}'
         expr: max by (namespace, cluster_namespace, cluster, reason) (carillon_operator_cluster_not_ready)
@@ -1008,7 +1008,7 @@ spec:
       - alert: CarillonBackupFailing
         annotations:
           description: A restore would lose the changes since the last complete backup.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonBackupFailing.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonBackupFailing.md
           summary: 'the ImBackupSchedule {{ $labels.schedule }} in {{ $labels.cluster_namespace
             }} makes no backups: {{ $labels.reason }}'
         expr: max by (namespace, cluster_namespace, schedule, reason) (carillon_operator_backup_schedule_not_ready)
@@ -1019,7 +1019,7 @@ spec:
       - alert: CarillonOperatorWatchErrors
         annotations:
           description: The operator notices changes to these objects late or not at all.
-          runbook_url: https://git.example.com/carillon/blob/main/docs/runbooks/CarillonOperatorWatchErrors.md
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/CarillonOperatorWatchErrors.md
           summary: the operator {{ $labels.job }} in {{ $labels.namespace }} cannot watch
             objects of the kind {{ $labels.kind }}
         expr: sum by (namespace, job, kind) (rate(carillon_operator_watch_failures_total[5m]))

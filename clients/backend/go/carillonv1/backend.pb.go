@@ -1,7 +1,7 @@
-// The API for your application backend. docs/backend.md has examples.
+// The API for your application backend. docs/backend/README.md has examples.
 //
 // Authentication: an API key with the scope `users`, in the metadata `authorization`
-// (docs/security.md). To act as a user, call carillon.v1.Chat with the scope `chat.write`.
+// (docs/backend/api-keys.md). To act as a user, call carillon.v1.Chat with the scope `chat.write`.
 //
 // Errors are as in chat.proto. Every call can be repeated without side effects.
 

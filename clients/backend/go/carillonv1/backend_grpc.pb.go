@@ -1,7 +1,7 @@
-// The API for your application backend. docs/backend.md has examples.
+// The API for your application backend. docs/backend/README.md has examples.
 //
 // Authentication: an API key with the scope `users`, in the metadata `authorization`
-// (docs/security.md). To act as a user, call carillon.v1.Chat with the scope `chat.write`.
+// (docs/backend/api-keys.md). To act as a user, call carillon.v1.Chat with the scope `chat.write`.
 //
 // Errors are as in chat.proto. Every call can be repeated without side effects.
 
@@ -75,7 +75,7 @@ type BackendClient interface {
 	// Imports messages from another system into a conversation, with their original times, before
 	// users write there. They do not count as unread. The API key also needs the scope `chat.write`.
 	ImportMessages(ctx context.Context, in *ImportMessagesRequest, opts ...grpc.CallOption) (*ImportMessagesResponse, error)
-	// Lists the webhook events that the application backend has rejected (docs/webhooks.md), oldest
+	// Lists the webhook events that the application backend has rejected (docs/backend/webhooks.md), oldest
 	// rejection first. The API key also needs the scope `chat.read`.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
 	// Deletes handled events from that list.
@@ -245,7 +245,7 @@ type BackendServer interface {
 	// Imports messages from another system into a conversation, with their original times, before
 	// users write there. They do not count as unread. The API key also needs the scope `chat.write`.
 	ImportMessages(context.Context, *ImportMessagesRequest) (*ImportMessagesResponse, error)
-	// Lists the webhook events that the application backend has rejected (docs/webhooks.md), oldest
+	// Lists the webhook events that the application backend has rejected (docs/backend/webhooks.md), oldest
 	// rejection first. The API key also needs the scope `chat.read`.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
 	// Deletes handled events from that list.

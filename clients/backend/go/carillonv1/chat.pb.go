@@ -1,4 +1,4 @@
-// The client protocol. docs/protocol.md has the rules that hold across calls: ids, order, retries,
+// The client protocol. docs/chat/README.md has the rules that hold across calls: ids, order, retries,
 // pages, revisions, errors and limits. It also has the rules for changes of this file.
 //
 // Authentication: unary calls carry the metadata key `carillon-user` with the user id, unless a
@@ -179,7 +179,7 @@ func (SupportState) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{1}
 }
 
-// The role of a member. docs/protocol.md has the table of permissions.
+// The role of a member. docs/chat/groups.md has the table of permissions.
 type MemberRole int32
 
 const (
@@ -398,7 +398,7 @@ func (JoinRule) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{5}
 }
 
-// How a group delivers messages to its members. docs/protocol.md has the rules of large groups.
+// How a group delivers messages to its members. docs/chat/large-groups.md has the rules of large groups.
 type GroupSize int32
 
 const (
@@ -5092,7 +5092,7 @@ func (x *Member) GetMutedUntilMs() int64 {
 	return 0
 }
 
-// The request body that nodes post to `webhooks.url`: JSON as in docs/web.md, with the field names
+// The request body that nodes post to `webhooks.url`: JSON as in docs/sdks/http.md, with the field names
 // of this file. Nodes post each event until the response has a status of 200 to 299. A repeated
 // event has the same id. The events of one conversation, and of one user, keep their order.
 type WebhookBatch struct {
@@ -15821,7 +15821,7 @@ type GetServerInfoResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The release of the node that answers, such as "0.3.0".
 	Version string `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// What this cluster can do besides the basic calls: names from the table in docs/protocol.md.
+	// What this cluster can do besides the basic calls: names from the table in docs/sdks/protocol/versions.md.
 	// Clients ignore names that they do not know.
 	Features []string `protobuf:"bytes,2,rep,name=features,proto3" json:"features,omitempty"`
 	// The limits of this cluster.

@@ -1,4 +1,4 @@
-// The client protocol. docs/protocol.md has the rules that hold across calls: ids, order, retries,
+// The client protocol. docs/chat/README.md has the rules that hold across calls: ids, order, retries,
 // pages, revisions, errors and limits. It also has the rules for changes of this file.
 //
 // Authentication: unary calls carry the metadata key `carillon-user` with the user id, unless a

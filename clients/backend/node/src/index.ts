@@ -1,4 +1,4 @@
-/** Calls, user tokens and webhooks for application backends of Carillon. See docs/backend.md. */
+/** Calls, user tokens and webhooks for application backends of Carillon. See docs/backend/nodejs.md. */
 
 export { Code } from "@connectrpc/connect";
 export { Client, type ClientOptions, type BackendCalls, type ChatCalls } from "./client.js";

@@ -1,4 +1,4 @@
-/** User tokens, as in docs/security.md. */
+/** User tokens, as in docs/backend/tokens.md. */
 
 import { createPrivateKey, createSecretKey, type KeyObject } from "node:crypto";
 import { SignJWT } from "jose";

@@ -1,4 +1,4 @@
-/** The requests that a cluster posts to an application backend, as in docs/webhooks.md. */
+/** The requests that a cluster posts to an application backend, as in docs/backend/webhooks.md. */
 
 import { create, fromJsonString, toJsonString } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";

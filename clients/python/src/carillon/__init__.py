@@ -1,4 +1,4 @@
-"""The Carillon chat SDK for asyncio. Start with `Chat.open`, or with docs/clients/python.md."""
+"""The Carillon chat SDK for asyncio. Start with `Chat.open`, or with docs/sdks/python.md."""
 
 from ._chat import Chat
 from ._errors import ChatError

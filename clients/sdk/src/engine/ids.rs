@@ -1,5 +1,5 @@
-//! The form of ids (`docs/protocol.md`). The cluster rejects a whole watch for one invalid id, so no
-//! view may have one.
+//! The form of ids (`docs/chat/ids.md`). The cluster rejects a whole watch for one invalid id, so
+//! no view may have one.
 
 use carillon_proto::limits::{ID_BYTES_MAX, USER_ID_BYTES_MAX};
 
@@ -17,7 +17,7 @@ fn is_name(id: &str, signs: &[u8]) -> bool {
 
 fn check(is_valid: bool, what: &str, id: &str) -> Result<()> {
     let message =
-        || format!("{id:?} is not the id of a {what}; docs/protocol.md has the forms of ids");
+        || format!("{id:?} is not the id of a {what}; docs/chat/ids.md has the forms of ids");
     is_valid
         .then_some(())
         .ok_or_else(|| Error::new("INVALID_ID", message()))

@@ -1,5 +1,5 @@
 //! Carillon's own format: one item on each line, `{"user": …}`, `{"conversation": …}`,
-//! `{"message": …}` or `{"file": …}`. docs/import-export.md describes the fields.
+//! `{"message": …}` or `{"file": …}`. docs/backend/import-export.md describes the fields.
 //!
 //! `content`, `settings` and `profile` are the JSON forms of `Content`, `ConversationUpdate` and
 //! `ProfileUpdate` of `carillon.v1`, with the field names of the `.proto` file.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A day with ten clusters in Git: install the operator, create a cluster for each team, upgrade the
 # operator and the clusters, restore a backup into another namespace, and undo a deletion. Each step
-# checks its result. docs/gitops.md describes the script.
+# checks its result. docs/kubernetes/gitops.md describes the script.
 #
 # Run it on a Kubernetes cluster for tests: it installs the Helm release `carillon`, and leaves
 # everything running. It needs kubectl, `kubectl carillon`, Helm, Git, Bash 4.4 and GNU sed.

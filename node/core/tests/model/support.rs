@@ -207,7 +207,7 @@ impl Driver {
         assert_eq!(effects.reply, Reply::Support(now));
     }
 
-    /// Returns the error of a change by the table in docs/protocol.md, if any.
+    /// Returns the error of a change by the table in docs/chat/support.md, if any.
     fn expected_support_error(
         &self,
         of: &ConversationId,

@@ -1,9 +1,9 @@
-//! Compares the table of group permissions in docs/protocol.md with the code.
+//! Compares the table of group permissions in docs/chat/groups.md with the code.
 
 use carillon_core::permissions::{Action, allows};
 use carillon_core::settings::{GroupPermission, GroupRules, Role};
 
-const PROTOCOL: &str = include_str!("../../../../docs/protocol.md");
+const PAGE: &str = include_str!("../../../../docs/chat/groups.md");
 
 /// Returns the text of a table cell: always, never, or the rule that decides.
 fn cell(role: Role, actions: &[Action]) -> &'static str {
@@ -71,8 +71,8 @@ fn permissions_match_the_protocol_table() {
         table.push_str(&format!("| {what} | {} |\n", cells.join(" | ")));
     }
     assert!(
-        PROTOCOL.contains(&table),
-        "docs/protocol.md must contain this table:\n{table}"
+        PAGE.contains(&table),
+        "docs/chat/groups.md must contain this table:\n{table}"
     );
     for role in [Role::Member, Role::Admin, Role::Owner] {
         let others = [Action::Remove(Role::Owner), Action::Mute(Role::Owner)];

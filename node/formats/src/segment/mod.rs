@@ -2,8 +2,8 @@
 //!
 //! A segment is written once, in the order of conversations and seqs, and never changed. Its
 //! messages are in compressed blocks, each with a checksum. An index tells which block has which
-//! messages, so a page of history needs one read of one range. `docs/segment-format.md` specifies
-//! the format.
+//! messages, so a page of history needs one read of one range. `docs/internals/segment-format.md`
+//! specifies the format.
 //!
 //! [`Writer`] creates the bytes, [`Index`] tells which ranges are needed, and [`Block`] decodes
 //! them. Invariant: damaged bytes cause an error, never a wrong message.

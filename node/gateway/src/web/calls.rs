@@ -88,7 +88,7 @@ async fn answered(
     let path = parts.uri.path();
     let call = web.contract.call(path).ok_or_else(|| {
         let message = format!(
-            "{path} is not a unary call of this API; docs/reference-api.md lists the calls"
+            "{path} is not a unary call of this API; docs/reference/api.md lists the calls"
         );
         Failure::new(Reason::NotSupported, message)
     })?;

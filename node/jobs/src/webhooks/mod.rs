@@ -1,5 +1,5 @@
 //! Sends the events of this node's shards to the application backend: entries of conversations, and
-//! messages that users miss. `docs/webhooks.md` describes the events.
+//! messages that users miss. `docs/backend/webhooks.md` describes the events.
 //!
 //! The webhook markers in a shard's state are the source of truth. A worker on the shard's leader
 //! processes them. Applying entries notifies the worker of new ones, and it reads all markers when

@@ -39,17 +39,15 @@ fn words() -> Vec<String> {
 }
 
 #[test]
-fn limits_in_comments_are_in_protocol_page() {
-    let page = page::read("protocol.md");
-    let (_, section) = page.split_once("\n## Limits\n").expect("the section");
-    let (section, _) = section.split_once("\n## ").expect("a further section");
+fn limits_in_comments_are_in_limits_page() {
+    let page = page::read("reference/limits.md");
     let mut missing: BTreeSet<_> = words().into_iter().collect();
     missing.retain(|word| word.ends_with("_max"));
     assert!(missing.contains("content_bytes_max"), "{missing:?}");
-    missing.retain(|limit| !section.contains(&format!("`{limit}`")));
+    missing.retain(|limit| !page.contains(&format!("`{limit}`")));
     assert!(
         missing.is_empty(),
-        "add {missing:?} to the limits in docs/protocol.md"
+        "add {missing:?} to the limits in docs/reference/limits.md"
     );
 }
 

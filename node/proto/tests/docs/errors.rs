@@ -1,4 +1,4 @@
-//! Compares the list of errors with the tables in `docs/protocol.md`.
+//! Compares the list of errors with the tables in `docs/reference/errors.md`.
 
 use std::fmt::Write as _;
 
@@ -26,8 +26,8 @@ fn table(reasons: &[Reason]) -> String {
 }
 
 #[test]
-fn tables_in_protocol_page_are_current() {
-    let page = page::read("protocol.md");
+fn tables_in_errors_page_are_current() {
+    let page = page::read("reference/errors.md");
     let mut parts = page.split(BEGIN);
     let mut current = parts.next().unwrap_or_default().to_owned();
     let mut lists = [Reason::CLIENT, Reason::ADMIN].into_iter();
@@ -36,6 +36,9 @@ fn tables_in_protocol_page_are_current() {
         let reasons = lists.next().expect("two tables");
         current.extend([BEGIN, &table(reasons), END, rest]);
     }
-    assert!(lists.next().is_none(), "docs/protocol.md lacks a table");
-    page::assert_current("protocol.md", &current);
+    assert!(
+        lists.next().is_none(),
+        "docs/reference/errors.md lacks a table"
+    );
+    page::assert_current("reference/errors.md", &current);
 }

@@ -1,4 +1,4 @@
-//! Checks the JSON examples of `docs/protocol.md` against the contract.
+//! Checks the JSON examples of the pages about the protocol against the contract.
 //!
 //! A line such as `// SendMessageRequest from alice` begins an example and names its type.
 //! `tests/compatibility/test_protocol_page.py` sends the same examples to a node.
@@ -9,6 +9,8 @@ use prost_reflect::DynamicMessage;
 use serde_json::Value;
 
 use crate::page;
+
+const FOLDERS: [&str; 3] = ["chat", "sdks/protocol", "reference"];
 
 /// Returns the type and the value of each example.
 fn examples(page: &str) -> Vec<(&str, Value)> {
@@ -47,10 +49,10 @@ fn assert_error(example: &Value) {
 }
 
 #[test]
-fn examples_in_protocol_page_match_their_types() {
-    let page = page::read("protocol.md");
-    let examples = examples(&page);
-    assert!(!examples.is_empty(), "docs/protocol.md has no examples");
+fn examples_in_protocol_pages_match_their_types() {
+    let pages = FOLDERS.map(page::read_folder).concat();
+    let examples = examples(&pages);
+    assert!(!examples.is_empty(), "{FOLDERS:?} have no examples");
     for (name, example) in &examples {
         match *name {
             "Error" => assert_error(example),

@@ -19,7 +19,7 @@ const PACKAGE: &str = "carillon.v1";
 const TIMEOUT_HEADER: &str = "connect-timeout-ms";
 const INTRODUCTION: &str = "\
 The JSON calls of a node's web port. Generated from the .proto files by node/proto/tests/docs. \
-docs/protocol.md has the rules across calls.
+docs/chat/README.md has the rules across calls.
 
 - Responses leave out fields that are 0, empty or false, and enum values that end in \
 `UNSPECIFIED`. Read an absent field as that value, unless its description says that absence differs.
@@ -35,7 +35,7 @@ fn openapi_description_is_current() {
     let mut description = description();
     // The order must not depend on the features of serde_json.
     description.sort_all_objects();
-    page::assert_current("openapi.json", &format!("{description:#}\n"));
+    page::assert_current("reference/openapi.json", &format!("{description:#}\n"));
 }
 
 fn description() -> Value {
@@ -163,7 +163,7 @@ fn error_schemas() -> Value {
             "type": "object",
             "description": "The fields of a detail.",
             "properties": {
-                "reason": text("ErrorInfo: the stable reason. docs/protocol.md lists them."),
+                "reason": text("ErrorInfo: the stable reason. docs/reference/errors.md lists them."),
                 "metadata": {
                     "type": "object",
                     "description": "ErrorInfo: details, such as the name of a limit.",

@@ -13,21 +13,21 @@ use crate::page;
 #[test]
 fn client_api_reference_is_current() {
     let head = "# API reference\n\nEvery call and field of `carillon.v1`. \
-        [protocol.md](protocol.md) has the rules across calls, the [errors](protocol.md#errors) \
-        and the [limits](protocol.md#limits). [JSON](web.md) uses the same names, and \
-        [openapi.json](openapi.json) describes it for generators.\n\n\
+        [Chat API](../chat/README.md) has the rules across calls, and other pages have the \
+        [errors](errors.md) and the [limits](limits.md). [JSON](../sdks/http.md) uses the same \
+        names, and [openapi.json](openapi.json) describes it for generators.\n\n\
         Each field states its limits. Parentheses have the error that a violation causes: its \
         code, its reason, and the name of the limit.";
-    page::assert_current("reference-api.md", &reference(head, "carillon.v1"));
+    page::assert_current("reference/api.md", &reference(head, "carillon.v1"));
 }
 
 #[test]
 fn admin_api_reference_is_current() {
     let head = "# Admin API reference\n\nEvery call and field of `carillon.admin.v1`. \
         `carillon admin` uses these calls, and `-o json` prints their responses. \
-        [operations.md](operations.md) describes the tasks.";
+        [Operations](../operate/README.md) describes the tasks.";
     let expected = reference(head, "carillon.admin.v1");
-    page::assert_current("reference-admin-api.md", &expected);
+    page::assert_current("reference/admin-api.md", &expected);
 }
 
 fn reference(head: &str, package: &str) -> String {

@@ -37,7 +37,7 @@ impl Group {
         divergence.send_replace(Some(format!(
             "the leader of term {} has replaced committed entries from {} to {}, so another node \
              has lost data; this node may have the only copy of them: keep its data directory, and \
-             see \"Damaged data\" in docs/reliability.md",
+             see \"Damaged data\" in docs/operate/damaged-data.md",
             vote.leader_id.term, entry.index, committed.index
         )));
         true

@@ -69,7 +69,7 @@ pub(super) async fn open(
     rebuilt.with_context(|| {
         format!(
             "the data in {} is damaged ({damage}), and cannot be rebuilt; see \"Damaged data\" in \
-             docs/reliability.md",
+             docs/operate/damaged-data.md",
             config.data_dir.display()
         )
     })?;

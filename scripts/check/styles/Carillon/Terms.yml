@@ -1,4 +1,4 @@
-# One word for each thing: old words, and the terms that replaced them. docs/glossary.md explains the terms.
+# One word for each thing: old words, and the terms that replaced them. docs/reference/glossary.md explains the terms.
 extends: substitution
 message: "use '%s' instead of '%s'"
 level: error

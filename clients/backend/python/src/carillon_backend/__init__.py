@@ -1,6 +1,6 @@
 """Calls, user tokens and webhooks for application backends of Carillon.
 
-`v1` has the messages of the contract. docs/backend.md has examples.
+`v1` has the messages of the contract. docs/backend/python.md has examples.
 """
 
 from . import v1

@@ -1,4 +1,4 @@
-"""The rule for retries, from "Errors" in docs/protocol.md."""
+"""The rule for retries, from "Errors" in docs/reference/errors.md."""
 
 import random
 import time

@@ -1,4 +1,4 @@
-"""User tokens, as in docs/security.md."""
+"""User tokens, as in docs/backend/tokens.md."""
 
 import time
 

@@ -1,4 +1,4 @@
-"""The requests that a cluster posts to an application backend, as in docs/webhooks.md."""
+"""The requests that a cluster posts to your backend, as in docs/backend/webhooks.md."""
 
 import base64
 import contextlib

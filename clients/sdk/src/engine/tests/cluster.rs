@@ -1,4 +1,5 @@
-//! A model of a cluster with one conversation of alice and bob, as `docs/protocol.md` describes it.
+//! A model of a cluster with one conversation of alice and bob, as `docs/chat/README.md` describes
+//! it.
 
 use std::collections::BTreeSet;
 

@@ -222,7 +222,7 @@ fn drain_line(node: u64, drain: &proto::GetDrainResponse) -> String {
     )
 }
 
-/// Returns the output for `-o json`, which docs/operations.md describes.
+/// Returns the output for `-o json`, which docs/reference/json-output.md describes.
 fn to_json(seen: &ClusterResponses) -> Value {
     let nodes: Vec<Value> = seen.nodes.iter().map(to_value).collect();
     let moves: Vec<Value> = seen.moves.moves.iter().map(to_value).collect();

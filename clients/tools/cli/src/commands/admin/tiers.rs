@@ -95,7 +95,7 @@ pub async fn show(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
         output::line("")?;
         output::line(
             "No cold tier is configured: old messages stay on the nodes' disks. See [cold] in \
-             docs/configuration.md.",
+             docs/reference/configuration.md.",
         )?;
     }
     Ok(())

@@ -110,7 +110,7 @@ fn next(layout: &Layout, dir: &Path, fresh: bool) -> anyhow::Result<JoiningNode>
     }
     Err(advised(
         format!("the maximum of {NODES_MAX} nodes run in {}", dir.display()),
-        "stop one of them, or join nodes by hand; see docs/operations.md",
+        "stop one of them, or join nodes by hand; see docs/operate/add-node.md",
     ))
 }
 

@@ -166,7 +166,7 @@ class ChatTest {
         }
     }
 
-    /** build.sh extracts the code of docs/clients/kotlin.md. */
+    /** build.sh extracts the code of docs/sdks/kotlin.md. */
     @Test
     fun `page runs`() = test {
         val (original, printed) = System.out to ByteArrayOutputStream()
@@ -182,7 +182,7 @@ class ChatTest {
         } finally {
             System.setOut(original)
         }
-        val text = File("../../docs/clients/kotlin.md").readText()
+        val text = File("../../docs/sdks/kotlin.md").readText()
         val outputs = Regex("```text\n(.*?)```", RegexOption.DOT_MATCHES_ALL).findAll(text)
         assertEquals(outputs.joinToString("") { it.groupValues[1] }, printed.toString())
     }

@@ -15,7 +15,7 @@ import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 
-/** Makes calls, and retries them by the rule of "Errors" in docs/protocol.md. */
+/** Makes calls, and retries them by the rule of "Errors" in docs/reference/errors.md. */
 record Caller(Channels channels, Metadata headers, Duration timeout) {
   private static final int ATTEMPTS_MAX = 20;
   private static final long BACKOFF_FIRST_NS = TimeUnit.MILLISECONDS.toNanos(100);

@@ -17,8 +17,8 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * Verifies and parses the requests of docs/webhooks.md. Their timestamp may differ from the clock
- * by 5 minutes.
+ * Verifies and parses the requests of docs/backend/webhooks.md. Their timestamp may differ from the
+ * clock by 5 minutes.
  */
 public final class WebhookVerifier {
   private static final String SECRET_PREFIX = "whsec_";
