@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all checks of the source, the fast ones first. docs/internals/checks.md lists them under "Checks".
+# Runs all checks of the source, the fast ones first. docs/internals/checks.md lists them.
 set -euo pipefail
 . scripts/environment.sh
 cache=$CARILLON_CACHE
