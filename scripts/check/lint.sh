@@ -11,6 +11,9 @@ done
 scripts/check/layers.py --check
 scripts/check/words.py
 git ls-files -z '*.md' | xargs -0 "$cache/bin/lychee" --offline --include-fragments --no-progress
+# Comments, error texts and alerts name pages, too.
+git grep --text -ohE 'docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9_-]+)?' | sort -u | sed "s|.*|[page](<file://$PWD/&>)|" |
+    "$cache/bin/lychee" --offline --include-fragments --no-progress --default-extension md -
 scripts/check/contract.sh
 scripts/check/base-images.sh
 scripts/build/unify-features.py --check
