@@ -72,9 +72,10 @@ impl ApplyCache {
     /// Whether the applied objects are still up to date.
     pub fn is_current(&self, hash: &str) -> bool {
         self.applied.as_ref().is_some_and(|applied| {
-            let after = match self.dirty {
-                true => RESTORE_AGAIN_AFTER,
-                false => applied.again_after,
+            let after = if self.dirty {
+                RESTORE_AGAIN_AFTER
+            } else {
+                applied.again_after
             };
             applied.hash == hash && applied.when.elapsed() < after
         })

@@ -159,9 +159,10 @@ impl Backups {
         let Some(mut backup) = backup.filter(|one| one.spec.purge || !has_ended(one)) else {
             return Ok(());
         };
-        let result = match backup.spec.purge {
-            true => self.purge(&backup).await,
-            false => self.create(&mut backup).await,
+        let result = if backup.spec.purge {
+            self.purge(&backup).await
+        } else {
+            self.create(&mut backup).await
         };
         match &result {
             Ok(()) | Err(BackupError::Cancelled) => {}

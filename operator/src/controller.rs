@@ -93,9 +93,10 @@ impl Queues {
             .status
             .as_ref()
             .and_then(|one| one.observed_generation);
-        match observed == backup.metadata.generation {
-            true => self.backups.add(key(backup)),
-            false => self.backups.touch(key(backup)),
+        if observed == backup.metadata.generation {
+            self.backups.add(key(backup))
+        } else {
+            self.backups.touch(key(backup))
         }
         if let Some(schedule) = backup.labels().get(SCHEDULE_LABEL) {
             self.schedules.touch((namespace.clone(), schedule.clone()));

@@ -49,9 +49,10 @@ impl Discovery {
                     continue;
                 }
             };
-            let has_changed = match is_available {
-                true => answer.missing.remove(&kind),
-                false => answer.missing.insert(kind),
+            let has_changed = if is_available {
+                answer.missing.remove(&kind)
+            } else {
+                answer.missing.insert(kind)
             };
             if has_changed {
                 tracing::info!(

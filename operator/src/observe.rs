@@ -381,11 +381,12 @@ pub fn parse_pod(pod: &Pod) -> plan::Pod {
     let unscheduled = condition("PodScheduled")
         .filter(|scheduled| scheduled.status == "False")
         .and_then(|scheduled| scheduled.message.clone())
-        .map(|message| match message.contains("unbound immediate") {
-            true => {
+        .map(|message| {
+            if message.contains("unbound immediate") {
                 format!("check that the storage class of spec.storage exists and works: {message}")
+            } else {
+                message
             }
-            false => message,
         });
     let annotations = pod.annotations();
     plan::Pod {

@@ -76,9 +76,10 @@ pub fn for_status(
     let (new, old) = (diagnosis.problems.iter(), before.problems.iter());
     let are_same = new.map(without_texts).eq(old.map(without_texts));
     let is_recent = |time: &Time| now.0.as_second() - time.0.as_second() < TEXT_AGE_S_MAX;
-    match are_same && before.problems_time.as_ref().is_some_and(is_recent) {
-        true => (before.problems.clone(), before.problems_time.clone()),
-        false => (diagnosis.problems.clone(), Some(now.clone())),
+    if are_same && before.problems_time.as_ref().is_some_and(is_recent) {
+        (before.problems.clone(), before.problems_time.clone())
+    } else {
+        (diagnosis.problems.clone(), Some(now.clone()))
     }
 }
 

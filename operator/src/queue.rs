@@ -121,9 +121,10 @@ impl Queue {
         };
         // Vary the time by up to a tenth, so that reconciliations do not synchronize.
         let after = after.mul_f64(0.9 + 0.2 * jitter.clamp(0.0, 1.0));
-        entry.due = match entry.touched && result.is_some() {
-            true => now + GATHER,
-            false => now + after,
+        entry.due = if entry.touched && result.is_some() {
+            now + GATHER
+        } else {
+            now + after
         };
     }
 

@@ -327,19 +327,18 @@ impl<C: Connect> Reconciler<C> {
         // Also while the cluster is paused: it can be deleted then.
         let owners = self.update_owners(cluster, objects, &mut cache).await;
         let deletion_policy = owners.is_ok().then_some(cluster.spec.deletion_policy);
-        let result = match desired.paused {
-            true => Ok(()),
-            false => {
-                self.change(
-                    &context,
-                    &files,
-                    &observation,
-                    &desired,
-                    &planned,
-                    &mut cache,
-                )
-                .await
-            }
+        let result = if desired.paused {
+            Ok(())
+        } else {
+            self.change(
+                &context,
+                &files,
+                &observation,
+                &desired,
+                &planned,
+                &mut cache,
+            )
+            .await
         };
         let result = result.and(owners);
         if result.as_ref().is_err_and(ReconcileError::namespace_ends) {
@@ -398,9 +397,10 @@ impl<C: Connect> Reconciler<C> {
             self.rollouts.end(&(namespace, name));
         }
         result?;
-        Ok(match desired.paused {
-            true => after,
-            false => cache.again_after(after),
+        Ok(if desired.paused {
+            after
+        } else {
+            cache.again_after(after)
         })
     }
 
@@ -554,9 +554,10 @@ impl<C: Connect> Reconciler<C> {
     }
 
     fn must_lead(&self) -> Result<(), ReconcileError> {
-        match self.leadership.leads() {
-            true => Ok(()),
-            false => Err(ReconcileError::NotLeading),
+        if self.leadership.leads() {
+            Ok(())
+        } else {
+            Err(ReconcileError::NotLeading)
         }
     }
 

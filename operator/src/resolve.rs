@@ -124,9 +124,10 @@ pub fn desired(
         replacement: Replacement {
             after_s: u32::try_from(whole_seconds(spec.failure_replacement.after))
                 .unwrap_or(u32::MAX),
-            at_once: match spec.failure_replacement.enabled {
-                true => spec.failure_replacement.max_at_once,
-                false => 0,
+            at_once: if spec.failure_replacement.enabled {
+                spec.failure_replacement.max_at_once
+            } else {
+                0
             },
         },
         paused: spec.paused,

@@ -121,15 +121,17 @@ pub fn decide(
         if !state.old.is_empty() {
             return asked(TrustCheck::ShowsIssuing, answers, RotationStep::Finish);
         }
-        return match state.issuing.revision != wanted.revision || wanted.renew {
-            true => RotationStep::Begin,
-            false => RotationStep::Idle,
+        return if state.issuing.revision != wanted.revision || wanted.renew {
+            RotationStep::Begin
+        } else {
+            RotationStep::Idle
         };
     };
     if next.revision != wanted.revision {
-        return match state.issuing.revision == wanted.revision && !wanted.renew {
-            true => RotationStep::Cancel,
-            false => RotationStep::Begin,
+        return if state.issuing.revision == wanted.revision && !wanted.renew {
+            RotationStep::Cancel
+        } else {
+            RotationStep::Begin
         };
     }
     // Limit the time, in case the clock was set back.

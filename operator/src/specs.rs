@@ -96,9 +96,10 @@ impl StoredCluster {
                 "spec.cold.store: must be {used}: the members use it for old messages"
             ));
         }
-        match mistakes.is_empty() {
-            true => Ok(cluster),
-            false => Err(mistakes.join("; ")),
+        if mistakes.is_empty() {
+            Ok(cluster)
+        } else {
+            Err(mistakes.join("; "))
         }
     }
 

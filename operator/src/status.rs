@@ -457,14 +457,15 @@ fn degraded(
     };
     let first = problem.map(problems::describe).into_iter();
     let all: Vec<String> = first.chain(others).chain(failed).chain(down).collect();
-    match all.is_empty() {
-        true => condition_state(
+    if all.is_empty() {
+        condition_state(
             "Degraded",
             false,
             "AllMembersServing",
             "all members are serving",
-        ),
-        false => condition_state("Degraded", true, reason, all.join("; ")),
+        )
+    } else {
+        condition_state("Degraded", true, reason, all.join("; "))
     }
 }
 

@@ -281,22 +281,24 @@ pub fn router(telemetry: Arc<Telemetry>) -> Router {
 
 async fn healthz(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, String) {
     let stale = telemetry.stale();
-    match stale.is_empty() {
-        true => (StatusCode::OK, "ok\n".to_owned()),
-        false => (
+    if stale.is_empty() {
+        (StatusCode::OK, "ok\n".to_owned())
+    } else {
+        (
             StatusCode::SERVICE_UNAVAILABLE,
             format!("failed watches: {}\n", stale.join(", ")),
-        ),
+        )
     }
 }
 
 async fn readyz(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, &'static str) {
-    match telemetry.synced() {
-        true => (StatusCode::OK, "ok\n"),
-        false => (
+    if telemetry.synced() {
+        (StatusCode::OK, "ok\n")
+    } else {
+        (
             StatusCode::SERVICE_UNAVAILABLE,
             "caches are not filled yet\n",
-        ),
+        )
     }
 }
 

@@ -78,10 +78,11 @@ where
 /// Keeps the labels and the annotations that the operator reads.
 pub fn trim_metadata<K: Resource>(object: &mut K) {
     let is_read = |(key, value): &(String, String)| {
-        let bytes_max = match key == SPEC_ANNOTATION {
+        let bytes_max = if key == SPEC_ANNOTATION {
             // The operator adds defaults and the image.
-            true => 2 * SPEC_BYTES_MAX,
-            false => VALUE_BYTES_MAX,
+            2 * SPEC_BYTES_MAX
+        } else {
+            VALUE_BYTES_MAX
         };
         value.len() <= bytes_max && KEY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
     };

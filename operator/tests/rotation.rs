@@ -159,9 +159,10 @@ impl World {
     }
 
     fn may_stop(&mut self) -> Result<(), OperatorStop> {
-        match self.rng.chance(STOPS_PERCENT) {
-            true => Err(OperatorStop),
-            false => Ok(()),
+        if self.rng.chance(STOPS_PERCENT) {
+            Err(OperatorStop)
+        } else {
+            Ok(())
         }
     }
 
@@ -299,9 +300,10 @@ impl World {
                 (TrustCheck::TrustsNext, None) => false,
                 (TrustCheck::ShowsIssuing, _) => pod.read.issuer == kept.issuing.id,
             };
-            match pod.answers && yes {
-                true => Ok(()),
-                false => Err("the member fails the check".to_owned()),
+            if pod.answers && yes {
+                Ok(())
+            } else {
+                Err("the member fails the check".to_owned())
             }
         };
         let pods = self.pods.iter();

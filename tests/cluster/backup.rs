@@ -427,9 +427,10 @@ pub(super) fn files_in(directory: &std::path::Path) -> Result<Vec<std::path::Pat
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
-        match path.is_dir() {
-            true => files.extend(files_in(&path)?),
-            false => files.push(path),
+        if path.is_dir() {
+            files.extend(files_in(&path)?)
+        } else {
+            files.push(path)
         }
     }
     Ok(files)

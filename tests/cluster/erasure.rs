@@ -77,10 +77,7 @@ fn has(file: &Path, said: &str) -> Result<bool> {
 fn is_in(store: &Path, said: &str) -> Result<bool> {
     for file in files_in(store)? {
         // The file may just have been deleted.
-        if has(&file, said).or_else(|error| match file.exists() {
-            true => Err(error),
-            false => Ok(false),
-        })? {
+        if has(&file, said).or_else(|error| if file.exists() { Err(error) } else { Ok(false) })? {
             return Ok(true);
         }
     }

@@ -393,9 +393,10 @@ async fn step(rng: &mut StdRng, people: &[Api], sent: &mut Vec<(usize, &str, u64
                 .await;
         }
         4 => {
-            let history = match rng.random() {
-                true => v1::HistoryVisibility::FromStart,
-                false => v1::HistoryVisibility::FromJoin,
+            let history = if rng.random() {
+                v1::HistoryVisibility::FromStart
+            } else {
+                v1::HistoryVisibility::FromJoin
             };
             let update = v1::ConversationUpdate {
                 history_visibility: history.into(),

@@ -260,11 +260,12 @@ impl Inner {
             });
             last = name;
         }
-        text.push_str(&match is_last {
-            true => "<IsTruncated>false</IsTruncated>".to_owned(),
-            false => format!(
+        text.push_str(&if is_last {
+"<IsTruncated>false</IsTruncated>".to_owned()
+        } else {
+format!(
                 "<IsTruncated>true</IsTruncated><NextContinuationToken>{last}</NextContinuationToken>"
-            ),
+            )
         });
         text.push_str("</ListBucketResult>");
         respond(StatusCode::OK, text.into())

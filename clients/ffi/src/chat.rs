@@ -70,9 +70,10 @@ impl ChatHandle {
     }
 
     pub async fn conversations(&self, archived: bool) -> Result<ListHandle> {
-        Ok(ListHandle(match archived {
-            true => self.chat.archived_conversations().await?,
-            false => self.chat.conversations().await?,
+        Ok(ListHandle(if archived {
+            self.chat.archived_conversations().await?
+        } else {
+            self.chat.conversations().await?
         }))
     }
 

@@ -147,13 +147,14 @@ async fn ask(
 }
 
 fn check(what: &'static str, host: &str, status: StatusCode) -> Result<(), ClientError> {
-    match status.is_success() {
-        true => Ok(()),
-        false => Err(ClientError::Unavailable {
+    if status.is_success() {
+        Ok(())
+    } else {
+        Err(ClientError::Unavailable {
             what,
             endpoint: host.to_owned(),
             message: format!("the store returned {status}"),
-        }),
+        })
     }
 }
 

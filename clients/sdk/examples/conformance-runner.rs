@@ -121,9 +121,10 @@ async fn run_on_timeline(timeline: &Timeline, command: &Value) -> Result<Value, 
         }
         "send_file" => {
             let file = NewFile::new(text(command, "path"), text(command, "mime_type"));
-            let id = match file.mime_type.starts_with("image/") {
-                true => timeline.send_image(file, words).await?,
-                false => timeline.send_file(file, words).await?,
+            let id = if file.mime_type.starts_with("image/") {
+                timeline.send_image(file, words).await?
+            } else {
+                timeline.send_file(file, words).await?
             };
             return Ok(json!({"id": id}));
         }

@@ -331,9 +331,10 @@ impl Thread {
             unix_ms: since_epoch.as_millis() as i64,
         };
         // A suspended chat touches the store only for a command.
-        let mut result = match self.engine.is_suspended() && !has_commands {
-            true => Err(Error::new(Error::STORE_LOCKED, "the chat is suspended")),
-            false => self.engine.begin(now, has_commands),
+        let mut result = if self.engine.is_suspended() && !has_commands {
+            Err(Error::new(Error::STORE_LOCKED, "the chat is suspended"))
+        } else {
+            self.engine.begin(now, has_commands)
         };
         let mut replies = Vec::new();
         for job in jobs {

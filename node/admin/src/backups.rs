@@ -105,12 +105,11 @@ impl AdminService {
         request: CreateBackupRequest,
     ) -> Result<Answers<CreateBackupResponse>, Status> {
         let backup_store = self.backup_store(&request.store)?;
-        let name = match request.name.is_empty() {
-            true => {
-                let time = humantime::format_rfc3339_millis(clock::system_time());
-                time.to_string().replace([':', '.'], "-")
-            }
-            false => request.name,
+        let name = if request.name.is_empty() {
+            let time = humantime::format_rfc3339_millis(clock::system_time());
+            time.to_string().replace([':', '.'], "-")
+        } else {
+            request.name
         };
         check_name(&name)?;
         check_cluster_exists(&self.jobs.cluster.meta())?;

@@ -222,9 +222,10 @@ impl Erasure {
             result.messages += page.messages.len() as u64;
             let named = page.uploads.iter().filter_map(|url| MediaId::parse(url));
             let named: BTreeSet<MediaId> = named.collect();
-            result.files += match self.is_dry {
-                true => named.len() as u64,
-                false => gateway.intake().delete_uploads(&named).await?,
+            result.files += if self.is_dry {
+                named.len() as u64
+            } else {
+                gateway.intake().delete_uploads(&named).await?
             };
             if !self.is_dry {
                 let messages = page.messages.into_iter().chain(page.reacted);
@@ -255,12 +256,13 @@ impl Erasure {
     ) -> Result<(), Failure> {
         let user = UserId::parse(owner.user_id)?;
         let command = EraseConsentRecords {
-            owner: match owner.group_id.is_empty() {
-                true => RecordOwner::User(user),
-                false => RecordOwner::Group {
+            owner: if owner.group_id.is_empty() {
+                RecordOwner::User(user)
+            } else {
+                RecordOwner::Group {
                     group: ConversationId::parse(owner.group_id)?,
                     outsider: user,
-                },
+                }
             },
             user: self.user.clone(),
         };

@@ -46,9 +46,10 @@ impl AdminService {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_version: meta.cluster_version.0,
             cluster_version_max: newest_version().0,
-            upgrade_blockers: match meta.cluster_version < newest_version() {
-                true => blockers(&meta, &statuses),
-                false => Vec::new(),
+            upgrade_blockers: if meta.cluster_version < newest_version() {
+                blockers(&meta, &statuses)
+            } else {
+                Vec::new()
             },
             standby: meta.standby.as_ref().map(|standby| Standby {
                 cluster_id: standby.cluster_id.clone(),

@@ -49,9 +49,10 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
         problems: Vec::new(),
     };
     diagnosis.add_reported();
-    match meta.exists() {
-        true => diagnosis.check_cluster(),
-        false => diagnosis.check_start(now),
+    if meta.exists() {
+        diagnosis.check_cluster()
+    } else {
+        diagnosis.check_start(now)
     }
     let mut problems = diagnosis.problems;
     problems.sort_by_key(|problem| (Reverse(problem.severity), problem.kind));
@@ -268,9 +269,10 @@ impl<'a> Diagnosis<'a> {
         let (meta, settings) = (self.meta, &self.meta.settings);
         let is_active = |other| meta.node_state(other) == Some(NodeState::Active);
         let others = self.answers().filter(|(other, _)| is_active(*other));
-        let target = match others.count() >= meta.replication_factor as usize {
-            true => "on other nodes",
-            false => "when you add a node",
+        let target = if others.count() >= meta.replication_factor as usize {
+            "on other nodes"
+        } else {
+            "when you add a node"
         };
         let next = match settings.lost_after_ms().saturating_sub(silent_ms) {
             _ if settings.lost_nodes_max == 0 => "only you can mark it as lost".to_owned(),
@@ -304,12 +306,13 @@ impl AffectedShards {
     /// Names the shards and nodes in a problem. `None` if there is no shard.
     fn problem(self, problem: Problem) -> Option<Problem> {
         self.shards.first()?;
-        let cause = match self.nodes.is_empty() {
-            true => String::new(),
-            false => format!(
+        let cause = if self.nodes.is_empty() {
+            String::new()
+        } else {
+            format!(
                 "; the replicas on {} do not work",
                 named("node", self.nodes.iter().copied())
-            ),
+            )
         };
         let shards = named("shard", self.shards.iter().map(|shard| u64::from(*shard)));
         Some(Problem {

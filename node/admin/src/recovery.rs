@@ -376,9 +376,12 @@ mod tests {
             capacity_bytes: u64::MAX,
         };
         let map: ShardMap = initial_map(&[node(1), node(2), node(3)], 1, 3).expect("a map");
-        let node_state = |id: u64| match lost.contains(&id) {
-            true => NodeState::Lost,
-            false => NodeState::Active,
+        let node_state = |id: u64| {
+            if lost.contains(&id) {
+                NodeState::Lost
+            } else {
+                NodeState::Active
+            }
         };
         MetaState {
             node_states: (1..=3).map(|id| (NodeId(id), node_state(id))).collect(),

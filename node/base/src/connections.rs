@@ -362,9 +362,10 @@ impl Connection {
     }
 
     fn counter(&self, is_anonymous: bool) -> &AtomicU32 {
-        match is_anonymous {
-            true => &self.anonymous_calls,
-            false => &self.calls,
+        if is_anonymous {
+            &self.anonymous_calls
+        } else {
+            &self.calls
         }
     }
 

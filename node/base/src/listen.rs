@@ -548,9 +548,10 @@ impl AsyncWrite for GuardedStream {
             std::mem::replace(&mut deadlines.is_flushing, flushed.is_pending())
         });
         // A flush without waiting says nothing about the client: a plain socket never waits.
-        match was_flushing || flushed.is_pending() {
-            true => self.written(cx, flushed),
-            false => self.guarded(cx, flushed),
+        if was_flushing || flushed.is_pending() {
+            self.written(cx, flushed)
+        } else {
+            self.guarded(cx, flushed)
         }
     }
 

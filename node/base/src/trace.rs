@@ -187,9 +187,10 @@ impl Tracer {
             return;
         };
         let root = self.choice.root(message);
-        let (span, parent) = match duplicate {
-            false => (root, SpanId::INVALID),
-            true => (random_span(), root),
+        let (span, parent) = if duplicate {
+            (random_span(), root)
+        } else {
+            (root, SpanId::INVALID)
         };
         self.ended(Stage {
             name: "send",

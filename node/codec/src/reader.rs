@@ -196,9 +196,10 @@ impl<'a> Reader<'a> {
     /// Reads a value of the type [`Bytes`].
     #[inline]
     pub(crate) fn content(&mut self) -> Result<Bytes, DecodeError> {
-        match self.skips_contents {
-            true => self.slice().map(|_| Bytes::new()),
-            false => self.bytes(),
+        if self.skips_contents {
+            self.slice().map(|_| Bytes::new())
+        } else {
+            self.bytes()
         }
     }
 

@@ -172,9 +172,10 @@ impl<T: Encode> Encode for Option<T> {
 impl<T: Decode> Decode for Option<T> {
     #[inline]
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        match bool::read(reader)? {
-            true => T::read(reader).map(Some),
-            false => Ok(None),
+        if bool::read(reader)? {
+            T::read(reader).map(Some)
+        } else {
+            Ok(None)
         }
     }
 }

@@ -20,9 +20,10 @@ struct Period(u16, u16);
 
 impl Period {
     fn check(&self) -> Result<(), &'static str> {
-        match self.0 <= self.1 {
-            true => Ok(()),
-            false => Err("the period is reversed"),
+        if self.0 <= self.1 {
+            Ok(())
+        } else {
+            Err("the period is reversed")
         }
     }
 }

@@ -117,9 +117,10 @@ impl ClientConfig {
             KindConfig::SupportTeam => ConversationKind::SupportTeam,
         });
         Ok(ConsentRules {
-            can_message: match self.allow_messages_from_non_contacts {
-                true => Who::Everyone,
-                false => Who::Contacts,
+            can_message: if self.allow_messages_from_non_contacts {
+                Who::Everyone
+            } else {
+                Who::Contacts
             },
             can_add: match self.can_add {
                 WhoConfig::Everyone => Who::Everyone,

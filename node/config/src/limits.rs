@@ -71,9 +71,10 @@ impl LimitConfig {
                 return Err(problem.to_owned());
             }
         };
-        match is_new {
-            true => Ok(()),
-            false => Err("has the same name as an earlier entry".to_owned()),
+        if is_new {
+            Ok(())
+        } else {
+            Err("has the same name as an earlier entry".to_owned())
         }
     }
 }

@@ -84,9 +84,10 @@ impl Mentions {
                 _ => {}
             }
         }
-        Ok(match users.is_empty() {
-            true => Mentions::Nobody,
-            false => Mentions::Users(users),
+        Ok(if users.is_empty() {
+            Mentions::Nobody
+        } else {
+            Mentions::Users(users)
         })
     }
 }
@@ -144,9 +145,10 @@ impl DeliveryInfo {
             .cloned()
             .collect();
         Some(DeliveryInfo {
-            mentions: match mentioned_here.is_empty() {
-                true => Mentions::Nobody,
-                false => Mentions::Users(mentioned_here),
+            mentions: if mentioned_here.is_empty() {
+                Mentions::Nobody
+            } else {
+                Mentions::Users(mentioned_here)
             },
             ..self.clone()
         })
@@ -154,14 +156,15 @@ impl DeliveryInfo {
 
     /// The info of a stored entry.
     pub fn of(record: &MessageRecord) -> DeliveryInfo {
-        let (mentions, size, is_mutual, invitation) = match record.countable {
-            true => (Mentions::of(&record.content), None, None, None),
-            false => (
+        let (mentions, size, is_mutual, invitation) = if record.countable {
+            (Mentions::of(&record.content), None, None, None)
+        } else {
+            (
                 Mentions::Nobody,
                 system_message::size(&record.content),
                 system_message::makes_contacts(&record.content),
                 system_message::invitations(&record.content).map(|(change, _)| change),
-            ),
+            )
         };
         DeliveryInfo {
             mentions,

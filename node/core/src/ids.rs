@@ -283,9 +283,10 @@ fn check_conversation(id: &[u8]) -> Result<(), ParseIdError> {
     let (first, second) = split_pair(id, DIRECT_PREFIX).ok_or(ParseIdError::NotDirect)?;
     check_user(first)?;
     check_user(second)?;
-    match first <= second {
-        true => Ok(()),
-        false => Err(ParseIdError::DirectOrder),
+    if first <= second {
+        Ok(())
+    } else {
+        Err(ParseIdError::DirectOrder)
     }
 }
 

@@ -139,9 +139,10 @@ impl ShardClock {
     }
 
     fn check(&self) -> Result<(), &'static str> {
-        match self.counter <= MessageId::COUNTER_MAX {
-            true => Ok(()),
-            false => Err("the counter is out of range"),
+        if self.counter <= MessageId::COUNTER_MAX {
+            Ok(())
+        } else {
+            Err("the counter is out of range")
         }
     }
 

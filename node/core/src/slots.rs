@@ -37,9 +37,10 @@ impl Slot {
     }
 
     fn check(&self) -> Result<(), &'static str> {
-        match self.0 < SLOTS {
-            true => Ok(()),
-            false => Err("a slot is out of range"),
+        if self.0 < SLOTS {
+            Ok(())
+        } else {
+            Err("a slot is out of range")
         }
     }
 }
@@ -125,9 +126,10 @@ impl SlotRange {
     }
 
     fn check(&self) -> Result<(), &'static str> {
-        match self.first <= self.last {
-            true => Ok(()),
-            false => Err("a slot range is reversed"),
+        if self.first <= self.last {
+            Ok(())
+        } else {
+            Err("a slot range is reversed")
         }
     }
 }

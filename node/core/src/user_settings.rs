@@ -63,9 +63,10 @@ impl QuietHours {
 
     fn check(&self) -> Result<(), &'static str> {
         let (from, to) = (self.from_minute, self.to_minute);
-        match from != to && from.max(to) < MINUTES_PER_DAY {
-            true => Ok(()),
-            false => Err("quiet hours are out of range"),
+        if from != to && from.max(to) < MINUTES_PER_DAY {
+            Ok(())
+        } else {
+            Err("quiet hours are out of range")
         }
     }
 
@@ -82,9 +83,10 @@ impl QuietHours {
     /// Whether a minute of the user's local day is quiet.
     pub fn contains(&self, minute: u16) -> bool {
         let (from, to) = (self.from_minute, self.to_minute);
-        match from < to {
-            true => (from..to).contains(&minute),
-            false => minute >= from || minute < to,
+        if from < to {
+            (from..to).contains(&minute)
+        } else {
+            minute >= from || minute < to
         }
     }
 }

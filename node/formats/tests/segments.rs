@@ -104,9 +104,10 @@ proptest! {
         let whole = segment(&values);
         let at = at.index(whole.len());
         let mut damaged = whole.to_vec();
-        match cut {
-            true => damaged.truncate(at),
-            false => damaged[at] ^= 1 << bit,
+        if cut {
+damaged.truncate(at)
+        } else {
+damaged[at] ^= 1 << bit
         }
         let all = |segment: &[u8], number| read(segment, &conversation(number), Seq(0), Seq(u64::MAX));
         for number in 0..4 {

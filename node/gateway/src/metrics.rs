@@ -253,17 +253,19 @@ impl GatewayMetrics {
 
     /// Counts an acknowledged send.
     pub(super) fn send_acknowledged(&self, is_duplicate: bool) {
-        match is_duplicate {
-            true => self.sends_duplicate.inc(),
-            false => self.sends_stored.inc(),
+        if is_duplicate {
+            self.sends_duplicate.inc()
+        } else {
+            self.sends_stored.inc()
         };
     }
 
     /// Counts a send that gets an error. `timeout` is the caller's deadline.
     pub(super) fn send_error(&self, error: &RequestError, timeout: Option<Duration>) {
-        match is_failure(error, timeout) {
-            true => self.sends_failed.inc(),
-            false => self.sends_rejected.inc(),
+        if is_failure(error, timeout) {
+            self.sends_failed.inc()
+        } else {
+            self.sends_rejected.inc()
         };
         self.count_server_error(error, timeout);
     }

@@ -56,9 +56,10 @@ impl Formatter for IntegerFormatter {
     where
         W: ?Sized + io::Write,
     {
-        match value.unsigned_abs() > JAVASCRIPT_INTEGER_MAX {
-            true => write!(writer, "\"{value}\""),
-            false => CompactFormatter.write_i64(writer, value),
+        if value.unsigned_abs() > JAVASCRIPT_INTEGER_MAX {
+            write!(writer, "\"{value}\"")
+        } else {
+            CompactFormatter.write_i64(writer, value)
         }
     }
 
@@ -66,9 +67,10 @@ impl Formatter for IntegerFormatter {
     where
         W: ?Sized + io::Write,
     {
-        match value > JAVASCRIPT_INTEGER_MAX {
-            true => write!(writer, "\"{value}\""),
-            false => CompactFormatter.write_u64(writer, value),
+        if value > JAVASCRIPT_INTEGER_MAX {
+            write!(writer, "\"{value}\"")
+        } else {
+            CompactFormatter.write_u64(writer, value)
         }
     }
 }

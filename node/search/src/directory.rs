@@ -43,9 +43,10 @@ impl Files {
     fn change(&self) -> io::Result<RwLockReadGuard<'_, bool>> {
         let is_closed = self.is_closed.read();
         let is_closed = is_closed.unwrap_or_else(PoisonError::into_inner);
-        match *is_closed {
-            true => Err(io::Error::other("the index was closed")),
-            false => Ok(is_closed),
+        if *is_closed {
+            Err(io::Error::other("the index was closed"))
+        } else {
+            Ok(is_closed)
         }
     }
 }

@@ -103,9 +103,10 @@ fn matches_at(words: &[Word], at: usize, phrase: &[Word], is_prefix: bool) -> Op
         let is_it = |word: &&Word| {
             let is_begun = is_prefix && number + 1 == phrase.len();
             word.position == position
-                && match is_begun {
-                    true => word.text.starts_with(&searched.text),
-                    false => word.text == searched.text,
+                && if is_begun {
+                    word.text.starts_with(&searched.text)
+                } else {
+                    word.text == searched.text
                 }
         };
         // A marked word has two forms. For the first word of the phrase, the caller tries each of

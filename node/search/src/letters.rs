@@ -171,9 +171,10 @@ fn part(letter: char) -> LetterKind {
         _ if !letter.is_alphanumeric() => {
             let is_emoji = CodePointSetData::new::<ExtendedPictographic>().contains(letter)
                 || ('\u{1F1E6}'..='\u{1F1FF}').contains(&letter);
-            match is_emoji {
-                true => LetterKind::Alone,
-                false => LetterKind::Between,
+            if is_emoji {
+LetterKind::Alone
+            } else {
+LetterKind::Between
             }
         }
         // Thai and Lao; Burmese; Korean syllables; Khmer.

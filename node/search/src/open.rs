@@ -88,9 +88,10 @@ pub fn open(directory: &Path, options: &Options) -> Result<OpenIndex, SearchErro
 fn empty(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => std::fs::remove_dir_all(entry.path())?,
-            false => std::fs::remove_file(entry.path())?,
+        if entry.file_type()?.is_dir() {
+            std::fs::remove_dir_all(entry.path())?
+        } else {
+            std::fs::remove_file(entry.path())?
         }
     }
     Ok(())
@@ -160,9 +161,10 @@ fn check(index: &tantivy::Index, has_crashed: bool) -> Result<(), SearchError> {
             opened => drop(opened.map_err(TantivyError::from)?),
         }
     }
-    let damaged = match has_crashed {
-        true => index.validate_checksum()?,
-        false => HashSet::new(),
+    let damaged = if has_crashed {
+        index.validate_checksum()?
+    } else {
+        HashSet::new()
     };
     match damaged.into_iter().next() {
         Some(file) => {

@@ -31,9 +31,10 @@ impl Query {
             period: &mut period,
         };
         let tokens = paired(lexer.tokens(text));
-        let condition = match tokens.is_empty() {
-            true => Condition::Any(Vec::new()),
-            false => Parser(tokens.into_iter()).any(),
+        let condition = if tokens.is_empty() {
+            Condition::Any(Vec::new())
+        } else {
+            Parser(tokens.into_iter()).any()
         };
         match count(&condition) {
             actual if actual > QUERY_WORDS_MAX => Err(QueryLimitError::Words { actual }),
@@ -65,10 +66,7 @@ impl Lexer<'_> {
         // Operators begin after a space or another operator. So `:-(`, `5"` and `f(x)` have none.
         let mut is_start = true;
         while let Some(first) = rest.chars().next() {
-            let operator = match is_start {
-                true => self.operator(rest),
-                false => None,
-            };
+            let operator = if is_start { self.operator(rest) } else { None };
             let (token, length) = match operator {
                 Some((token, length)) => (Some(token), length),
                 None => plain(rest, first, is_start),
@@ -112,13 +110,12 @@ impl Lexer<'_> {
     /// Reads a filter such as `from:ann`. Returns `None` if its value is invalid.
     fn filter(&mut self, text: &str) -> Option<(Condition, usize)> {
         let (name, after) = text.split_once(':')?;
-        let (value, length) = match after.starts_with(is_quote) {
-            true => quoted(after)?,
-            false => {
-                let is_end = |letter: char| letter.is_whitespace() || letter == ')';
-                let value = &after[..after.find(is_end).unwrap_or(after.len())];
-                (value, value.len())
-            }
+        let (value, length) = if after.starts_with(is_quote) {
+            quoted(after)?
+        } else {
+            let is_end = |letter: char| letter.is_whitespace() || letter == ')';
+            let value = &after[..after.find(is_end).unwrap_or(after.len())];
+            (value, value.len())
         };
         let condition = match name.to_ascii_lowercase().as_str() {
             "from" => Condition::From(id(value, '@')?),
@@ -168,9 +165,10 @@ fn excluded_word(text: &str) -> Option<(Condition, usize)> {
     let is_number = first
         .text
         .starts_with(|letter: char| letter.is_ascii_digit());
-    match is_next && !is_number {
-        true => Some((word(run)?, run.len())),
-        false => None,
+    if is_next && !is_number {
+        Some((word(run)?, run.len()))
+    } else {
+        None
     }
 }
 
@@ -220,9 +218,10 @@ fn word(run: &str) -> Option<Condition> {
     // After a dot or a character that is a word of its own, any word may follow.
     let is_whole = last.end < text.len() || !last.is_open;
     let letters = last.text.chars().filter(|letter| !"#@".contains(*letter));
-    match is_whole || letters.count() < PREFIX_CHARACTERS_MIN {
-        true => words(text),
-        false => Some(Condition::Prefix(prefix)),
+    if is_whole || letters.count() < PREFIX_CHARACTERS_MIN {
+        words(text)
+    } else {
+        Some(Condition::Prefix(prefix))
     }
 }
 
@@ -303,9 +302,10 @@ impl Parser<'_> {
                 let group = self.any();
                 // The closing parenthesis.
                 self.0.next();
-                Some(match is_excluded {
-                    true => Condition::Not(Box::new(group)),
-                    false => group,
+                Some(if is_excluded {
+                    Condition::Not(Box::new(group))
+                } else {
+                    group
                 })
             }
             Token::Close => None,

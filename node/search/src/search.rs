@@ -139,9 +139,10 @@ impl Index {
             until: Instant::now().checked_add(page.time_max),
             is_complete: Cell::new(true),
         };
-        let weight = planner.plan_in_scope(&query.0)?.weight(match is_scored {
-            true => EnableScoring::enabled_from_statistics_provider(&FixedStatistics, &searcher),
-            false => EnableScoring::disabled_from_searcher(&searcher),
+        let weight = planner.plan_in_scope(&query.0)?.weight(if is_scored {
+            EnableScoring::enabled_from_statistics_provider(&FixedStatistics, &searcher)
+        } else {
+            EnableScoring::disabled_from_searcher(&searcher)
         })?;
         let limit = page.limit.clamp(1, HITS_MAX);
         let mut search = Search {
@@ -202,9 +203,10 @@ impl Search {
                 }
                 count += 1;
                 self.total += 1;
-                let score = match self.is_scored {
-                    true => (matches.score() * SCORE_PARTS) as u32,
-                    false => 0,
+                let score = if self.is_scored {
+                    (matches.score() * SCORE_PARTS) as u32
+                } else {
+                    0
                 };
                 let sent_at_ms = segment.sent.get_val(message);
                 let rank = (score, sent_at_ms, segment.seqs.get_val(message));

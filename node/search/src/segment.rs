@@ -183,9 +183,10 @@ fn ranges(
             highest[number] = lowered(*seq).max(highest[number]);
         }
     }
-    match starts.len() == conversations {
-        true => starts.push(messages),
-        false => return Err(corrupt("a conversation has no message")),
+    if starts.len() == conversations {
+        starts.push(messages)
+    } else {
+        return Err(corrupt("a conversation has no message"));
     }
     Ok((starts, highest))
 }

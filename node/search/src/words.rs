@@ -121,9 +121,10 @@ impl<'a> Words<'a> {
         self.word.position = self.next_position;
         self.next_position += 1;
         self.marked = mark.filter(|_| kind == Some(LetterKind::Word));
-        match self.gives_both {
-            true => true,
-            false => self.marked.is_none() || self.advance(),
+        if self.gives_both {
+            true
+        } else {
+            self.marked.is_none() || self.advance()
         }
     }
 
@@ -152,9 +153,10 @@ impl<'a> Words<'a> {
             let (start, character) = self.characters.next()?;
             let end = start + character.len_utf8();
             if character.is_ascii() {
-                let part = match character.is_ascii_alphanumeric() {
-                    true => LetterKind::Word,
-                    false => LetterKind::Between,
+                let part = if character.is_ascii_alphanumeric() {
+                    LetterKind::Word
+                } else {
+                    LetterKind::Between
                 };
                 return Some((character.to_ascii_lowercase(), part, start, end));
             }

@@ -92,9 +92,10 @@ impl Writer {
 
     fn remove_messages(&mut self, mut seqs: HashMap<u64, Vec<u64>>) -> Result<(), SearchError> {
         seqs.values_mut().for_each(|seqs| seqs.sort_unstable());
-        match seqs.is_empty() {
-            true => Ok(()),
-            false => self.remove_selected(DocSelector::Messages(seqs)),
+        if seqs.is_empty() {
+            Ok(())
+        } else {
+            self.remove_selected(DocSelector::Messages(seqs))
         }
     }
 

@@ -108,9 +108,10 @@ async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress
             Ok(_) => {}
             Err(status) if status.code() == Code::FailedPrecondition => {
                 let why = status.message().to_owned();
-                return Ok(match nodes.nodes.iter().all(|node| node.up) {
-                    true => Progress::Blocked(why),
-                    false => Progress::WithoutPeers(why),
+                return Ok(if nodes.nodes.iter().all(|node| node.up) {
+                    Progress::Blocked(why)
+                } else {
+                    Progress::WithoutPeers(why)
                 });
             }
             Err(status) => return Err(status),

@@ -108,9 +108,10 @@ fn main() -> anyhow::Result<ExitCode> {
     match arguments.command {
         None => {
             carillon_base::exit::set_disks(&config);
-            let policy = match arguments.accept_data_loss {
-                true => DamagePolicy::AcceptDataLoss,
-                false => DamagePolicy::Rebuild,
+            let policy = if arguments.accept_data_loss {
+                DamagePolicy::AcceptDataLoss
+            } else {
+                DamagePolicy::Rebuild
             };
             // The variable of a Pod is empty until the operator knows the ID.
             let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());

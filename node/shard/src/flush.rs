@@ -209,9 +209,10 @@ pub async fn run(
         for replica in replicas.all() {
             let state_bytes = state_bytes(flusher.store(), &replica);
             let retention = Retention {
-                after: match is_low(&disk_monitor) {
-                    true => u64::MAX,
-                    false => archive.needed_after(replica.shard()),
+                after: if is_low(&disk_monitor) {
+                    u64::MAX
+                } else {
+                    archive.needed_after(replica.shard())
                 },
                 entries: config.retained_entries_max,
                 bytes: config

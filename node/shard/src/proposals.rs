@@ -413,9 +413,12 @@ impl Replica {
     /// of a merged shard move to the absorbing one.
     pub(super) fn reject(&self, origins: impl Iterator<Item = Origin>, hint: Option<Route>) {
         let absorbed = self.reader.is_merged();
-        let error = || match absorbed {
-            true => AttemptError::Moved,
-            false => AttemptError::Retry(hint),
+        let error = || {
+            if absorbed {
+                AttemptError::Moved
+            } else {
+                AttemptError::Retry(hint)
+            }
         };
         for origin in origins {
             match origin {
@@ -423,9 +426,10 @@ impl Replica {
                     let result = Err(error());
                     self.services.router.answer(self.shard, &source, result);
                 }
-                Origin::Deliver { batch, .. } => batch.item_ended(match absorbed {
-                    true => DeliveryOutcome::Moved,
-                    false => DeliveryOutcome::NotApplied,
+                Origin::Deliver { batch, .. } => batch.item_ended(if absorbed {
+                    DeliveryOutcome::Moved
+                } else {
+                    DeliveryOutcome::NotApplied
                 }),
                 Origin::Benchmark { benchmark, .. } => benchmark.command_failed(),
                 Origin::Nobody => {}

@@ -48,9 +48,10 @@ impl Replica {
                     Some(GroupSize::Large) => EntryKind::Enlarging,
                     Some(GroupSize::Small) | None => EntryKind::Message,
                 };
-                match changes_invitations {
-                    true => self.push_invitations(kind, message, deliveries),
-                    false => self.push_entry(kind, message, deliveries.iter().map(target_of)),
+                if changes_invitations {
+                    self.push_invitations(kind, message, deliveries)
+                } else {
+                    self.push_entry(kind, message, deliveries.iter().map(target_of))
                 }
             }
             (

@@ -51,9 +51,10 @@ impl Replica {
             return Err(AttemptError::Moved);
         }
         let gaps = search.slots_with_gaps();
-        let has_gap = match request.user_id.is_empty() && ids.is_empty() {
-            true => gaps.iter().any(|slot| slots.contains(*slot)),
-            false => ids.iter().any(|id| gaps.contains(&id.slot())),
+        let has_gap = if request.user_id.is_empty() && ids.is_empty() {
+            gaps.iter().any(|slot| slots.contains(*slot))
+        } else {
+            ids.iter().any(|id| gaps.contains(&id.slot()))
         };
         let scope = match request.user_id.as_str() {
             "" if ids.is_empty() => {
@@ -75,9 +76,10 @@ impl Replica {
         };
         let parsed = parse_query(&request.query, &request.periods).map_err(failed)?;
         let page = Page {
-            order: match request.by_relevance {
-                true => Order::Relevant,
-                false => Order::Newest,
+            order: if request.by_relevance {
+                Order::Relevant
+            } else {
+                Order::Newest
             },
             limit: request.limit as usize,
             after: (!request.after.is_empty()).then(|| request.after.clone()),

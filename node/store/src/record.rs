@@ -62,9 +62,10 @@ impl ShardRecord {
     }
 
     fn check(&self) -> Result<(), &'static str> {
-        match self.first_slot <= self.last_slot {
-            true => Ok(()),
-            false => Err("its slots are reversed"),
+        if self.first_slot <= self.last_slot {
+            Ok(())
+        } else {
+            Err("its slots are reversed")
         }
     }
 }

@@ -192,9 +192,10 @@ pub(super) async fn pause(
     let name = &arguments.name;
     let spec = json!({"updateStrategy": {"paused": paused}});
     let changed = patch(connection, name, spec).await?;
-    let what = match paused {
-        true => format!("paused rollouts of {name}"),
-        false => format!("resumed rollouts of {name}"),
+    let what = if paused {
+        format!("paused rollouts of {name}")
+    } else {
+        format!("resumed rollouts of {name}")
     };
     told(&changed, &what, output)
 }

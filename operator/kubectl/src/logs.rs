@@ -96,16 +96,18 @@ pub(super) async fn run(
             Some(member) => format!("{member} has no Pod"),
             None => format!("{name} has no Pods"),
         };
-        let advice = match members.is_empty() {
-            true => format!("check the current operation with: kubectl carillon status {name}"),
-            false => format!("use one of: {}", members.join(", ")),
+        let advice = if members.is_empty() {
+            format!("check the current operation with: kubectl carillon status {name}")
+        } else {
+            format!("use one of: {}", members.join(", "))
         };
         return Err(advised(what, advice));
     }
     let screen = Screen::new(&members, output);
-    match arguments.follow {
-        false => show(connection, arguments, &wanted, &screen).await,
-        true => follow(connection, arguments, &screen).await,
+    if arguments.follow {
+        follow(connection, arguments, &screen).await
+    } else {
+        show(connection, arguments, &wanted, &screen).await
     }
 }
 

@@ -104,9 +104,10 @@ pub(super) async fn cordon(
 ) -> anyhow::Result<()> {
     let reached = AdminConnection::open(connection, &arguments.name, given).await?;
     let selector = selector(&reached.seen, &arguments.member)?;
-    let state = match cordoned {
-        true => NodeState::Cordoned,
-        false => NodeState::Active,
+    let state = if cordoned {
+        NodeState::Cordoned
+    } else {
+        NodeState::Active
     };
     let client = arguments.actor.client(&reached.cluster)?;
     let done = membership::set(&client, &selector, state, false, output).await;

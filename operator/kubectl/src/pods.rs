@@ -151,9 +151,10 @@ pub(super) fn node_of(cluster: &ImCluster, member: &str) -> anyhow::Result<u64> 
     let members = cluster.status.iter().flat_map(|status| &status.members);
     let Some(found) = members.clone().find(|one| one.name == member) else {
         let there: Vec<&str> = members.map(|one| one.name.as_str()).collect();
-        let advice = match there.is_empty() {
-            true => "the cluster has no members yet".to_owned(),
-            false => format!("use one of: {}", there.join(", ")),
+        let advice = if there.is_empty() {
+            "the cluster has no members yet".to_owned()
+        } else {
+            format!("use one of: {}", there.join(", "))
         };
         return Err(advised(format!("member {member} does not exist"), advice));
     };

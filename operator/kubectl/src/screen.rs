@@ -128,9 +128,10 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             Ok(left_s) => format!("certificates expire in {}", duration(left_s)),
             Err(_) => "certificates have expired".to_owned(),
         };
-        facts.push(match left_s < EXPIRES_SOON_S {
-            true => paint.bad(&ends),
-            false => ends,
+        facts.push(if left_s < EXPIRES_SOON_S {
+            paint.bad(&ends)
+        } else {
+            ends
         });
     }
     lines.push(format!("  {}", facts.join("   ")));
@@ -189,9 +190,10 @@ fn members(members: &[MemberStatus]) -> comfy_table::Table {
         }
         if let Some(exit) = &member.last_exit {
             let restarts = format!("restarts: {}, last: {}", member.restarts, printable(exit));
-            what = match what.is_empty() {
-                true => restarts,
-                false => format!("{what}; {restarts}"),
+            what = if what.is_empty() {
+                restarts
+            } else {
+                format!("{what}; {restarts}")
             };
         }
         table.add_row([

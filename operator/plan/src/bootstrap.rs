@@ -52,15 +52,16 @@ pub fn create_cluster(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
-    let (kind, step) = match desired.restores {
-        true => (
+    let (kind, step) = if desired.restores {
+        (
             OperationKind::Restoring,
             "the bootstrap members read the backup",
-        ),
-        false => (
+        )
+    } else {
+        (
             OperationKind::Creating,
             "the bootstrap members create the cluster",
-        ),
+        )
     };
     plan.operation(kind, None, step, None);
     bootstrap_members(desired, observed, members, plan);

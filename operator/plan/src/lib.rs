@@ -94,9 +94,10 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     if observed.cluster_made.is_none() {
         volumes::clear_unused(observed, &mut plan);
         nodes::troubles(&members, &mut plan);
-        match desired.standby {
-            true => standby::plan(desired, observed, &members, &mut plan),
-            false => bootstrap::create_cluster(desired, observed, &members, &mut plan),
+        if desired.standby {
+            standby::plan(desired, observed, &members, &mut plan)
+        } else {
+            bootstrap::create_cluster(desired, observed, &members, &mut plan)
         }
         rolling_update::replace_broken(desired, &members, observed, &mut plan);
         return plan;

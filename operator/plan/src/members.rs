@@ -276,13 +276,11 @@ fn find_moves(desired: &DesiredState, observed: &ObservedState, all: &mut [Membe
     let lacks_zones = distinct(&zones) < desired.places.zones.min(factor);
     let lacks_hosts = distinct(&hosts) < desired.places.hosts.min(factor);
     for member in all.iter_mut().filter(|one| one.stays() && one.has_data()) {
-        member.move_reason =
-            match lacks_zones {
-                true => is_shared(&zones, member.zone(observed).as_ref())
-                    .then_some(MoveReason::SharedZone),
-                false => (lacks_hosts && is_shared(&hosts, member.host()))
-                    .then_some(MoveReason::SharedHost),
-            };
+        member.move_reason = if lacks_zones {
+            is_shared(&zones, member.zone(observed).as_ref()).then_some(MoveReason::SharedZone)
+        } else {
+            (lacks_hosts && is_shared(&hosts, member.host())).then_some(MoveReason::SharedHost)
+        };
     }
 }
 

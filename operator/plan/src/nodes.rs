@@ -118,9 +118,10 @@ pub fn unready(
             }
             _ => continue,
         };
-        let kind = match member.outdated(desired) {
-            true => OperationKind::RollingUpdate,
-            false => OperationKind::Recovering,
+        let kind = if member.outdated(desired) {
+            OperationKind::RollingUpdate
+        } else {
+            OperationKind::Recovering
         };
         plan.operation(kind, Some(&member.name), reason.clone(), None);
         let said = |blocker: &Blocker| {

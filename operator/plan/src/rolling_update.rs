@@ -115,9 +115,10 @@ pub fn plan(
     if desired.preflight != Preflight::Passed {
         return release(members, None, plan);
     }
-    let turn = match desired.update_strategy.paused || members.leaving().next().is_some() {
-        true => None,
-        false => next_restart(&due, cluster),
+    let turn = if desired.update_strategy.paused || members.leaving().next().is_some() {
+        None
+    } else {
+        next_restart(&due, cluster)
     };
     release(members, turn, plan);
     if due.is_empty() {
@@ -225,9 +226,10 @@ fn advance(
     if node.state == NodeState::Draining {
         let drain = node.drain.as_ref();
         if drain.is_some_and(|drain| may_stop(desired, observed, drain)) {
-            let why = match member.outdated(desired) {
-                true => "the member is drained, and restarts with the new spec",
-                false => "the member is drained, and restarts before it runs out of memory",
+            let why = if member.outdated(desired) {
+                "the member is drained, and restarts with the new spec"
+            } else {
+                "the member is drained, and restarts before it runs out of memory"
             };
             plan.step(Step::DeletePod {
                 member: member.name.clone(),

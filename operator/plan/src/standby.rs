@@ -33,9 +33,12 @@ pub fn plan(
     // The first member replicates the other cluster. If it cannot, no member is ready. Otherwise
     // restart it last, because it starts the replication from the beginning.
     let outdated = members.staying().filter(|member| member.outdated(desired));
-    let Some(next) = outdated.min_by_key(|member| match member.ready() {
-        false => (false, member.name.index()),
-        true => (true, u32::MAX - member.name.index()),
+    let Some(next) = outdated.min_by_key(|member| {
+        if member.ready() {
+            (true, u32::MAX - member.name.index())
+        } else {
+            (false, member.name.index())
+        }
     }) else {
         return;
     };
@@ -61,9 +64,10 @@ pub fn plan(
     };
     let mut others = members.staying().filter(|other| other.name != next.name);
     if let Some(other) = others.find(|other| !other.pod.is_some_and(may_be_alone)) {
-        let reason = match next.ready() {
-            true => format!("{} must be ready for {min_ready_s} s", other.name),
-            false => format!("{} is starting", other.name),
+        let reason = if next.ready() {
+            format!("{} must be ready for {min_ready_s} s", other.name)
+        } else {
+            format!("{} is starting", other.name)
         };
         return plan.blocker(BlockerKind::Soaking, Some(&next.name), reason);
     }

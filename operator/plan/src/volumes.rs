@@ -53,9 +53,12 @@ pub fn grow(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
     for member in members.staying() {
         let node = member.node.filter(|node| node.up);
         // The old class may be unable to grow. The successor gets the size of the spec.
-        let size = |size: Size| match member.is_superseded() {
-            true => Size { bytes: 0, ..size },
-            false => size,
+        let size = |size: Size| {
+            if member.is_superseded() {
+                Size { bytes: 0, ..size }
+            } else {
+                size
+            }
         };
         if let Some(claim) = member.claim {
             let one = VolumeGrowth {
@@ -110,11 +113,14 @@ impl VolumeGrowth<'_> {
         let bytes_max = self.wanted.bytes.max(grown.unwrap_or_default());
         // The size was set back during an expansion, probably because that has failed.
         let is_set_back = capacity_bytes < self.requested_bytes && bytes_max < self.requested_bytes;
-        let target_bytes = match is_set_back {
-            // Kubernetes accepts a lower request only if it is above the capacity.
-            true if bytes_max <= capacity_bytes => return,
-            true => bytes_max,
-            false => self.target_bytes(capacity_bytes),
+        // Kubernetes accepts a lower request only if it is above the capacity.
+        if is_set_back && bytes_max <= capacity_bytes {
+            return;
+        }
+        let target_bytes = if is_set_back {
+            bytes_max
+        } else {
+            self.target_bytes(capacity_bytes)
         };
         if target_bytes != self.requested_bytes {
             plan.operation(OperationKind::Resizing, Some(member), "growing", None);

@@ -87,9 +87,10 @@ pub fn host(service: &str, namespace: &str) -> String {
 /// the same if the ImCluster is recreated.
 pub fn cluster(namespace: &str, name: &str) -> String {
     let whole = format!("{namespace}.{name}");
-    match whole.len() <= CLUSTER_NAME_BYTES_MAX {
-        true => whole,
-        false => format!("{}.{name}", super::hash(namespace.as_bytes())),
+    if whole.len() <= CLUSTER_NAME_BYTES_MAX {
+        whole
+    } else {
+        format!("{}.{name}", super::hash(namespace.as_bytes()))
     }
 }
 

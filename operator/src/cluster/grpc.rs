@@ -185,12 +185,13 @@ impl Admin for GrpcAdmin {
         let cluster = cluster.map_err(admin_error)?.into_inner();
         if let Some(standby) = cluster.standby {
             let other = standby.cluster_id;
-            return Err(match standby.promoted {
-                true => AdminError::Promoting(other),
-                false => AdminError::Standby {
+            return Err(if standby.promoted {
+                AdminError::Promoting(other)
+            } else {
+                AdminError::Standby {
                     name: addresses.cluster.to_owned(),
                     other,
-                },
+                }
             });
         }
         let nodes = client.list_nodes(request(proto::ListNodesRequest {})).await;

@@ -96,22 +96,17 @@ impl<C: Connect> Reconciler<C> {
             return None;
         }
         let strategy = &context.cluster.spec.update_strategy;
-        let when = match desired.paused || strategy.paused {
-            true => {
-                self.rollouts.end(&key);
-                "after the pause"
-            }
-            false
-                if observed.cluster.is_err()
-                    && !desired.stands_by(observed)
-                    && !self.rollouts.has_turn(&key) =>
-            {
-                "when the cluster is reachable, in a maintenance window"
-            }
-            false => {
-                let window = strategy.maintenance_window.as_ref();
-                self.rollouts.admit(&key, window, Timestamp::now()).err()?
-            }
+        let when = if desired.paused || strategy.paused {
+            self.rollouts.end(&key);
+            "after the pause"
+        } else if observed.cluster.is_err()
+            && !desired.stands_by(observed)
+            && !self.rollouts.has_turn(&key)
+        {
+            "when the cluster is reachable, in a maintenance window"
+        } else {
+            let window = strategy.maintenance_window.as_ref();
+            self.rollouts.admit(&key, window, Timestamp::now()).err()?
         };
         desired.tolerated = changes;
         Some(when)

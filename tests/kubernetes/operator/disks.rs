@@ -99,9 +99,10 @@ pub async fn empty_volume(bed: &Bed, chat: &ChatCluster, member: &str) -> anyhow
     bed.signal_container(&host, &id, "STOP").await?;
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        match path.is_dir() {
-            true => fs::remove_dir_all(path)?,
-            false => fs::remove_file(path)?,
+        if path.is_dir() {
+            fs::remove_dir_all(path)?
+        } else {
+            fs::remove_file(path)?
         }
     }
     bed.kill_container(&host, &id).await

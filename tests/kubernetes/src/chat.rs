@@ -478,11 +478,10 @@ impl Test {
                 .await?;
             anyhow::Ok(chat)
         };
-        let chat = match self.created_while_operators_are_killed {
-            true => {
-                while_operators_are_killed("a cluster is created", MAKING_SHORTEST, making).await?
-            }
-            false => making.await?,
+        let chat = if self.created_while_operators_are_killed {
+            while_operators_are_killed("a cluster is created", MAKING_SHORTEST, making).await?
+        } else {
+            making.await?
         };
         drop(api_server);
         println!(

@@ -291,9 +291,10 @@ impl State {
     fn watch(&mut self, user: &str, request_id: u64, watch: v1::Watch) -> ToClient {
         let is_deferred = take(&mut self.faults.watches_deferred);
         if is_deferred || watch.conversation_ids.len() > 10 {
-            let (code, reason) = match is_deferred {
-                true => (Code::Unavailable, "NO_LEADER"),
-                false => (Code::InvalidArgument, "TOO_LARGE"),
+            let (code, reason) = if is_deferred {
+                (Code::Unavailable, "NO_LEADER")
+            } else {
+                (Code::InvalidArgument, "TOO_LARGE")
             };
             return ToClient::Error(v1::RequestError {
                 request_id,
@@ -308,9 +309,10 @@ impl State {
         let (found, not_found_ids): (Vec<_>, _) =
             ids.partition(|id| self.members(id).iter().any(|m| m == user));
         let conversations = found.into_iter().map(|id| v1::Conversation {
-            kind: match id.starts_with("room") {
-                true => v1::ConversationKind::Room.into(),
-                false => v1::ConversationKind::Group.into(),
+            kind: if id.starts_with("room") {
+                v1::ConversationKind::Room.into()
+            } else {
+                v1::ConversationKind::Group.into()
             },
             conversation_id: id,
             ..Default::default()

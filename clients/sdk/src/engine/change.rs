@@ -32,9 +32,10 @@ pub(super) fn apply_to_message(entry: &OutboxEntry, user: &str, message: &mut v1
             message.edited_at_ms = entry.written_at_ms;
         }
         Action::Delete { .. } => {
-            let reason = match message.sender_id == user {
-                true => v1::deletion::Reason::Sender,
-                false => v1::deletion::Reason::Moderator,
+            let reason = if message.sender_id == user {
+                v1::deletion::Reason::Sender
+            } else {
+                v1::deletion::Reason::Moderator
             };
             message.body = Some(Body::Deletion(v1::Deletion {
                 reason: reason.into(),

@@ -152,11 +152,11 @@ impl Engine {
         let (read_seq, delivered_seq) = match event.kind {
             _ if user_id == self.user => return,
             Some(Kind::Typing(typing)) => {
-                match typing.stopped {
-                    true => open.typing.remove(&user_id),
-                    false => open
-                        .typing
-                        .insert(user_id, self.clock.after(TYPING_SHOWN_MS)),
+                if typing.stopped {
+                    open.typing.remove(&user_id)
+                } else {
+                    open.typing
+                        .insert(user_id, self.clock.after(TYPING_SHOWN_MS))
                 };
                 open.is_dirty = true;
                 return;

@@ -202,9 +202,10 @@ impl Engine {
                 // The stored message may differ, after a review or an earlier attempt. Unless the
                 // inbox brings it, it stays outside the spans until a frame or a page does.
                 let is_room = self.conversations.get(id).is_some_and(|open| open.is_room);
-                match sent.duplicate || is_room || self.own_state(id)?.large {
-                    true => Ok(()),
-                    false => self.store.add_span(id, Span::new(sent.seq, sent.seq)),
+                if sent.duplicate || is_room || self.own_state(id)?.large {
+                    Ok(())
+                } else {
+                    self.store.add_span(id, Span::new(sent.seq, sent.seq))
                 }
             }
             (Response::Changed { revision }, action) => {
@@ -261,9 +262,10 @@ impl Engine {
         if error.is_transient || error.needs_token() {
             tracing::debug!(%error, "outbox entry failed; will retry");
             let is_upload = pending.outgoing().and_then(upload_of).is_some();
-            match is_upload && is_connected {
-                true => pending.retry.fail_upload(&self.clock, &mut self.random),
-                false => pending.retry.fail(&self.clock, &mut self.random),
+            if is_upload && is_connected {
+                pending.retry.fail_upload(&self.clock, &mut self.random)
+            } else {
+                pending.retry.fail(&self.clock, &mut self.random)
             }
             return Ok(());
         }

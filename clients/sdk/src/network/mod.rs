@@ -166,9 +166,10 @@ impl Context {
 
     /// Converts the error of a frame. The end of the session is no rejection of the frame.
     fn frame_error(&self, error: ClientError) -> Error {
-        match self.client.get().is_some_and(Client::has_ended) {
-            true => ClientError::Closed.into(),
-            false => error.into(),
+        if self.client.get().is_some_and(Client::has_ended) {
+            ClientError::Closed.into()
+        } else {
+            error.into()
         }
     }
 

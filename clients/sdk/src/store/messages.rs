@@ -136,9 +136,12 @@ impl Store {
 
     pub(crate) fn message(&self, id: &str, seq: u64) -> Result<Stored> {
         let select = "SELECT body, body IS NULL FROM message WHERE conversation = ? AND seq = ?";
-        let stored = self.first(select, params![id, seq], |row| match row.get(1)? {
-            true => Ok(Stored::Hidden),
-            false => Ok(Stored::Message(Box::new(decode(row, 0)?))),
+        let stored = self.first(select, params![id, seq], |row| {
+            if row.get(1)? {
+                Ok(Stored::Hidden)
+            } else {
+                Ok(Stored::Message(Box::new(decode(row, 0)?)))
+            }
         })?;
         Ok(stored.unwrap_or(Stored::Absent))
     }

@@ -124,9 +124,10 @@ impl Store {
     /// Starts a transaction. All survive a killed process; a durable one also survives a power
     /// failure.
     pub(crate) fn begin(&self, is_durable: bool) -> Result<()> {
-        Ok(self.database()?.execute_batch(match is_durable {
-            true => "PRAGMA synchronous = FULL; BEGIN",
-            false => "PRAGMA synchronous = NORMAL; BEGIN",
+        Ok(self.database()?.execute_batch(if is_durable {
+            "PRAGMA synchronous = FULL; BEGIN"
+        } else {
+            "PRAGMA synchronous = NORMAL; BEGIN"
         })?)
     }
 

@@ -176,9 +176,10 @@ async fn fill(
             let seqs = first..=arguments.messages.min(first + TOGETHER - 1);
             let messages = seqs.map(|seq| {
                 let is_last = Some(room) == rooms.last() && seq == arguments.messages;
-                let said = match is_last {
-                    true => user.to_owned(),
-                    false => says(random),
+                let said = if is_last {
+                    user.to_owned()
+                } else {
+                    says(random)
                 };
                 bytes += said.len() as u64;
                 v1::ImportedMessage {

@@ -57,9 +57,10 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
     for shard in pairs {
         let merge = admin.merge_shards(shard).await;
         let gone = merge.with_context(|| format!("cannot merge shard {shard}"))?;
-        match ended(&admin, shard, gone.absorbed_shard_id, arguments.timeout).await? {
-            true => merges += 1,
-            false => cancelled += 1,
+        if ended(&admin, shard, gone.absorbed_shard_id, arguments.timeout).await? {
+            merges += 1
+        } else {
+            cancelled += 1
         }
     }
     let took_s = seconds(load.now_ns() - began);

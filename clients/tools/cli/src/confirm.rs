@@ -41,11 +41,12 @@ pub fn require(expected: &str, given: Option<&str>, warning: &str) -> anyhow::Re
             question,
         )?,
     };
-    match typed == expected {
-        true => Ok(()),
-        false => Err(advised(
+    if typed == expected {
+        Ok(())
+    } else {
+        Err(advised(
             "nothing was changed: the confirmation does not match",
             format!("confirm with {expected}"),
-        )),
+        ))
     }
 }

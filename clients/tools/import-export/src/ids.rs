@@ -46,9 +46,10 @@ pub fn is_upload(url: &str) -> bool {
 }
 
 fn valid_or_similar(text: &str, is_valid: bool) -> String {
-    match is_valid {
-        true => text.to_owned(),
-        false => similar_id(text),
+    if is_valid {
+        text.to_owned()
+    } else {
+        similar_id(text)
     }
 }
 

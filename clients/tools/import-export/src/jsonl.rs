@@ -80,12 +80,13 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
         }
     })?;
     // The export of a user without conversations is empty.
-    match has_items || lines == 0 {
-        true => Ok(()),
-        false => Err(ReadError::WrongFormat {
+    if has_items || lines == 0 {
+        Ok(())
+    } else {
+        Err(ReadError::WrongFormat {
             expected: "a file of `carillon export`",
             why: first_error.unwrap_or_else(|| "no line is a JSON object".to_owned()),
-        }),
+        })
     }
 }
 

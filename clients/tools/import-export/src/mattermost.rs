@@ -65,12 +65,13 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
             _ => Ok(()),
         }
     })?;
-    match is_export {
-        true => Ok(()),
-        false => Err(ReadError::WrongFormat {
+    if is_export {
+        Ok(())
+    } else {
+        Err(ReadError::WrongFormat {
             expected: "import.jsonl from the zip file of a Mattermost export",
             why: "no line has a version, a user, a channel or a post".to_owned(),
-        }),
+        })
     }
 }
 

@@ -226,9 +226,10 @@ impl<'a> ExportSorter<'a> {
         // If two accounts are now one user, their conversations are merged, and may use the same
         // ids for different messages.
         let original = std::mem::replace(&mut message.conversation, conversation.clone());
-        let suffix = match original != conversation {
-            true => format!("-{:08x}", xxh3_64(original.as_bytes()) as u32),
-            false => String::new(),
+        let suffix = if original != conversation {
+            format!("-{:08x}", xxh3_64(original.as_bytes()) as u32)
+        } else {
+            String::new()
         };
         for id in std::iter::once(&mut message.id).chain(&mut message.reply_to) {
             *id = ids::message_id(&format!("{id}{suffix}"));

@@ -96,9 +96,10 @@ impl<W: Write + Send> Table<W> {
         rows.ids.push(message.id.as_str().into());
         let conversation = message.conversation.as_str();
         rows.conversation_ids.push(conversation.into());
-        match rows.ids.len() >= ROWS_MAX || rows.bytes >= ROWS_BYTES_MAX {
-            true => self.write(),
-            false => Ok(()),
+        if rows.ids.len() >= ROWS_MAX || rows.bytes >= ROWS_BYTES_MAX {
+            self.write()
+        } else {
+            Ok(())
         }
     }
 
@@ -168,9 +169,10 @@ mod tests {
             sender: "al".to_owned(),
             sent_at_ms: 1_700_000_000_000 + number as i64,
             reply_to: (number > 0).then(|| (number - 1).to_string()),
-            content: match number.is_multiple_of(2) {
-                true => v1::Content::plain(format!("hello {number} ♪")),
-                false => v1::Content::default(),
+            content: if number.is_multiple_of(2) {
+                v1::Content::plain(format!("hello {number} ♪"))
+            } else {
+                v1::Content::default()
             },
             ..Message::default()
         };

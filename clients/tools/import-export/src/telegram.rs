@@ -275,9 +275,10 @@ impl Converter {
             self.previous_ms = 0;
             scanner.each_element(&id, sink, |post, entry| self.message(&post, &id, entry))?;
         }
-        match chat.is_direct() {
-            true => self.name(&chat.user(), chat.name.clone(), sink),
-            false => Ok(()),
+        if chat.is_direct() {
+            self.name(&chat.user(), chat.name.clone(), sink)
+        } else {
+            Ok(())
         }
     }
 
@@ -297,9 +298,10 @@ impl Converter {
         let id = chat.id.clone().unwrap_or_else(|| similar_id(&chat.name));
         Conversation {
             id: group_id(&format!("chat{id}")),
-            kind: match chat.kind.ends_with("_channel") {
-                true => Kind::Channel,
-                false => Kind::Group,
+            kind: if chat.kind.ends_with("_channel") {
+                Kind::Channel
+            } else {
+                Kind::Group
             },
             name: chat.name.clone(),
             senders_are_members: true,

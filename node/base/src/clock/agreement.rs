@@ -112,9 +112,10 @@ impl Estimate {
 
     /// The cluster time, since 1970.
     pub fn time_ms(&self, now: Reading) -> i64 {
-        match (now.wall_offset_ms() - self.offset_ms).abs() <= SAME_MS_MAX {
-            true => now.wall_ms,
-            false => now.monotonic_ms + self.offset_ms,
+        if (now.wall_offset_ms() - self.offset_ms).abs() <= SAME_MS_MAX {
+            now.wall_ms
+        } else {
+            now.monotonic_ms + self.offset_ms
         }
     }
 }

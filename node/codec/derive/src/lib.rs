@@ -143,9 +143,10 @@ fn write_fields(fields: &[Field]) -> TokenStream {
         }
     });
     let flags = flags_of(fields);
-    let write_flags = match flags.is_empty() {
-        true => quote!(),
-        false => quote!(::carillon_codec::put_flags(out, [#(#flags),*]);),
+    let write_flags = if flags.is_empty() {
+        quote!()
+    } else {
+        quote!(::carillon_codec::put_flags(out, [#(#flags),*]);)
     };
     let write_values = fields.iter().map(|field| {
         let (value, flag) = (&field.value, &field.flag);
@@ -166,9 +167,10 @@ fn write_fields(fields: &[Field]) -> TokenStream {
 fn read_fields(name: &TokenStream, fields: &[Field]) -> TokenStream {
     let flags = flags_of(fields);
     let count = flags.len();
-    let read_flags = match flags.is_empty() {
-        true => quote!(),
-        false => quote!(let [#(#flags),*] = reader.flags::<#count>()?;),
+    let read_flags = if flags.is_empty() {
+        quote!()
+    } else {
+        quote!(let [#(#flags),*] = reader.flags::<#count>()?;)
     };
     let members = fields.iter().map(|field| &field.member);
     let values = fields.iter().map(|field| {
@@ -263,9 +265,10 @@ fn decode(input: &DeriveInput) -> syn::Result<TokenStream> {
         }
     });
     let (impl_generics, generics, bounds) = input.generics.split_for_impl();
-    let check_tags = match tags.is_empty() {
-        true => quote!(),
-        false => quote!(const _: () = ::carillon_codec::check_tags(&[#(#tags),*]);),
+    let check_tags = if tags.is_empty() {
+        quote!()
+    } else {
+        quote!(const _: () = ::carillon_codec::check_tags(&[#(#tags),*]);)
     };
     Ok(quote! {
         #check_tags

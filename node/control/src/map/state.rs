@@ -110,17 +110,19 @@ impl MetaState {
     /// An opaque value that differs after each event that can rewind history: a restore, a
     /// promotion, a recovery, or accepted data loss. Empty before the cluster is created.
     pub fn history_generation(&self) -> String {
-        match self.exists() {
-            true => format!("{:.16}-{}", self.cluster_id, self.rewound_at.0),
-            false => String::new(),
+        if self.exists() {
+            format!("{:.16}-{}", self.cluster_id, self.rewound_at.0)
+        } else {
+            String::new()
         }
     }
 
     fn check(&self) -> Result<(), &'static str> {
         let registered = self.map.nodes.iter().map(|node| node.node_id);
-        match registered.eq(self.node_states.keys().copied()) {
-            true => Ok(()),
-            false => Err("nodes and node states differ"),
+        if registered.eq(self.node_states.keys().copied()) {
+            Ok(())
+        } else {
+            Err("nodes and node states differ")
         }
     }
 

@@ -181,9 +181,10 @@ impl Layout {
 
     /// The scopes for balancing, in order.
     pub(super) fn scopes(&self) -> &'static [Scope] {
-        match self.repair_only {
-            true => &[Scope::New],
-            false => &[Scope::New, Scope::All],
+        if self.repair_only {
+            &[Scope::New]
+        } else {
+            &[Scope::New, Scope::All]
         }
     }
 

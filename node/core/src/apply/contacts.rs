@@ -198,9 +198,12 @@ impl ContactRequest {
     fn system_message(&self, actor: UserId) -> NewEntry {
         NewEntry {
             is_withheld: self.is_withheld,
-            ..NewEntry::system_message(actor, |actor| match self.is_mutual {
-                true => system_message::contact_accepted(actor),
-                false => system_message::contact_requested(actor, &self.request_message),
+            ..NewEntry::system_message(actor, |actor| {
+                if self.is_mutual {
+                    system_message::contact_accepted(actor)
+                } else {
+                    system_message::contact_requested(actor, &self.request_message)
+                }
             })
         }
     }

@@ -21,9 +21,10 @@ use crate::view::View;
 
 impl Apply for Deliver {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let capacity = match cx.with_deliveries {
-            true => self.users.len(),
-            false => 0,
+        let capacity = if cx.with_deliveries {
+            self.users.len()
+        } else {
+            0
         };
         let mut deliveries = Vec::with_capacity(capacity);
         let mut record = InboxRecord {

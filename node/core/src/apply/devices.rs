@@ -70,9 +70,10 @@ impl Apply for UpdateDevice {
         };
         record.seen_at = record.seen_at.max(cx.at);
         cx.save(view, &key, &record);
-        match disconnected.is_empty() && !is_unchanged {
-            true => report_presence(cx, user),
-            false => report_disconnected(cx, user, disconnected),
+        if disconnected.is_empty() && !is_unchanged {
+            report_presence(cx, user)
+        } else {
+            report_disconnected(cx, user, disconnected)
         }
         Ok(())
     }

@@ -118,9 +118,10 @@ fn created_before(
     let mut invited = distinct(members);
     invited.retain(|user| is_member && view.get(&keys.invitations().key(user)).is_some());
     GroupCreated {
-        summary: match is_member {
-            true => ConversationSummary::new(conversation, info, &head),
-            false => ConversationSummary::for_outsider(conversation, info),
+        summary: if is_member {
+            ConversationSummary::new(conversation, info, &head)
+        } else {
+            ConversationSummary::for_outsider(conversation, info)
         },
         existed: true,
         invited,
@@ -193,12 +194,13 @@ pub(super) fn apply_settings(
 ) -> Result<(), CommandError> {
     change.apply_to(&mut info.name, &mut info.profile, &mut head.rules);
     let bytes = attributes_bytes(&info.profile.attributes);
-    match bytes > ATTRIBUTES_BYTES_MAX {
-        true => Err(CommandError::AttributesLimit {
+    if bytes > ATTRIBUTES_BYTES_MAX {
+        Err(CommandError::AttributesLimit {
             max: ATTRIBUTES_BYTES_MAX as u32,
             actual: u32::try_from(bytes).unwrap_or(u32::MAX),
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 
@@ -329,9 +331,10 @@ fn delete_group(
     group.allows(Action::DeleteGroup)?;
     let keys = ConversationKeys::new(&conversation);
     // Keep the records of a large group: with a member count of 0, none of them counts as a member.
-    let members = match group.head.is_large {
-        true => Vec::new(),
-        false => members_all(view, &conversation),
+    let members = if group.head.is_large {
+        Vec::new()
+    } else {
+        members_all(view, &conversation)
     };
     remove_departed(view, &keys, group.delivered_through, &members);
     let invited = invitations::pending(view, &conversation);

@@ -170,12 +170,13 @@ impl Invitees {
                 inviter: actor.clone(),
                 at: cx.at,
                 is_shared: new.known.as_ref().is_some_and(is_shared),
-                offer: match new.is_offered {
-                    true => Some(Offer {
+                offer: if new.is_offered {
+                    Some(Offer {
                         seq: head.last_seq,
                         inviter: actor.clone(),
-                    }),
-                    false => new.known.and_then(|known| known.offer),
+                    })
+                } else {
+                    new.known.and_then(|known| known.offer)
                 },
             };
             cx.save(view, &keys.invitations().key(&new.user), &record);

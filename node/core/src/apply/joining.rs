@@ -40,16 +40,18 @@ impl Apply for JoinGroup {
             return add_users(view, cx, conversation, group, user, members).map(Some);
         }
         if current_member(view, &keys, &group.head, &user).is_ok() {
-            return match conversation.is_group() {
-                true => Ok(Some(group.unchanged(&conversation))),
-                false => Err(CommandError::NotAGroup),
+            return if conversation.is_group() {
+                Ok(Some(group.unchanged(&conversation)))
+            } else {
+                Err(CommandError::NotAGroup)
             };
         }
         let has_code = read::invite_code(view, &conversation) == Some(invite_code)
             && !invitations::departure(view, &keys, &user).was_removed;
-        let join_rule = match has_code {
-            true => JoinRule::Public,
-            false => group.head.rules.join_rule,
+        let join_rule = if has_code {
+            JoinRule::Public
+        } else {
+            group.head.rules.join_rule
         };
         // Only a group that users can join shows outsiders that it exists.
         if group.head.is_room || join_rule == JoinRule::Invite || group.head.member_count == 0 {

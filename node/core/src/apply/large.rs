@@ -24,13 +24,15 @@ const SMALL_AGAIN_PART: u32 = 10;
 
 /// The group's new size, if it changes with the next entry.
 pub(super) fn resize(head: &mut ConversationHead, delivered_through: Seq) -> Option<GroupSize> {
-    let threshold = match head.is_room {
-        true => 0,
-        false => head.rules.large_group_threshold,
+    let threshold = if head.is_room {
+        0
+    } else {
+        head.rules.large_group_threshold
     };
-    let threshold = match head.is_large {
-        true => threshold - threshold / SMALL_AGAIN_PART,
-        false => threshold,
+    let threshold = if head.is_large {
+        threshold - threshold / SMALL_AGAIN_PART
+    } else {
+        threshold
     };
     let is_large = head.member_count > threshold;
     if is_large == head.is_large || delivered_through < head.resized_seq {
@@ -93,9 +95,10 @@ fn remove(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key<SeqBlock>, 
         return false;
     };
     block.remove(seq);
-    match block == SeqBlock::default() {
-        true => view.delete(key),
-        false => cx.save(view, key, &block),
+    if block == SeqBlock::default() {
+        view.delete(key)
+    } else {
+        cx.save(view, key, &block)
     }
     true
 }

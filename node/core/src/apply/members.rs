@@ -36,9 +36,10 @@ pub(super) fn distinct(mut users: Vec<UserId>) -> Vec<UserId> {
 }
 
 pub(super) fn within_limit(actual: u32, max: u32) -> Result<(), CommandError> {
-    match actual > max {
-        true => Err(CommandError::MembersLimit { max, actual }),
-        false => Ok(()),
+    if actual > max {
+        Err(CommandError::MembersLimit { max, actual })
+    } else {
+        Ok(())
     }
 }
 

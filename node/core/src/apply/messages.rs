@@ -81,9 +81,12 @@ impl Apply for ChangeMessage {
             });
         }
         let seq = self.seq;
-        let system_message = NewEntry::system_message(self.actor, |actor| match is_deletion {
-            true => system_message::message_deleted(Some(actor), seq),
-            false => system_message::edited(actor, seq),
+        let system_message = NewEntry::system_message(self.actor, |actor| {
+            if is_deletion {
+                system_message::message_deleted(Some(actor), seq)
+            } else {
+                system_message::edited(actor, seq)
+            }
         });
         let (head, message) = (&mut target.head, &target.message);
         let changed = (seq, message, is_deletion);
@@ -222,11 +225,12 @@ fn delete(
     }
     let keys = ConversationKeys::new(&change.conversation);
     let is_own = message.sender == change.actor;
-    let role = match is_own {
-        true => Role::Member,
+    let role = if is_own {
+        Role::Member
+    } else {
         // A sender who has left the conversation counts as an ordinary member.
-        false => current_member(view, &keys, &target.head, &message.sender)
-            .map_or(Role::Member, |sender| sender.role),
+        current_member(view, &keys, &target.head, &message.sender)
+            .map_or(Role::Member, |sender| sender.role)
     };
     let is_moderator = allows(
         target.member.role,

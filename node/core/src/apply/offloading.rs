@@ -82,9 +82,10 @@ impl Apply for Offload {
             pruned_at = pruned_at.max(message.at);
             let id = message.client_message_id.as_ref();
             dedups.extend(id.map(|id| keys.dedups(&message.sender).key(id)));
-            match is_late {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
+            if is_late {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
             }
         });
         if !is_late {

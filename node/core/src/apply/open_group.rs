@@ -101,9 +101,10 @@ impl OpenGroup {
 
     /// Returns an error unless the actor's role allows the action.
     pub fn allows(&self, action: Action) -> Result<(), CommandError> {
-        match allows(self.actor_role, action, self.head.rules) {
-            true => Ok(()),
-            false => Err(CommandError::InsufficientRole),
+        if allows(self.actor_role, action, self.head.rules) {
+            Ok(())
+        } else {
+            Err(CommandError::InsufficientRole)
         }
     }
 }

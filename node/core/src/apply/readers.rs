@@ -39,10 +39,12 @@ impl Apply for UpdateReceipt {
         // A member has not read the messages that they may not see.
         let first = first.max(member.sees_from(head.rules));
         let starts_expiries = head.awaiting_readers > 0 && first <= seq;
-        match is_private {
-            false if seq > reader.read_seq => reader.read_seq = seq,
-            true if starts_expiries => reader.private_read_seq = seq,
-            _ => return Ok(()),
+        if !is_private && seq > reader.read_seq {
+            reader.read_seq = seq;
+        } else if is_private && starts_expiries {
+            reader.private_read_seq = seq;
+        } else {
+            return Ok(());
         }
         cx.save(view, &key, &reader);
         if starts_expiries {

@@ -244,9 +244,10 @@ fn arriving(
     if let Some(before) = keys.members().get(view, agent) {
         member.earlier = undelivered_periods(&before, delivered_through(view, keys, head));
     }
-    match member.earlier.len() > EARLIER_PERIODS_MAX {
-        true => Err(CommandError::NotDeliveredYet),
-        false => Ok(member),
+    if member.earlier.len() > EARLIER_PERIODS_MAX {
+        Err(CommandError::NotDeliveredYet)
+    } else {
+        Ok(member)
     }
 }
 

@@ -86,9 +86,12 @@ pub(super) fn append(
         deletes: entry.deletes,
         reads: entry.reads,
         is_withheld: entry.is_withheld,
-        expires: entry.expiry.map(|expiry| match expiry.starts_on_read {
-            true => Expires::AfterRead(expiry.after_s),
-            false => Expires::At(expiry.ends(at)),
+        expires: entry.expiry.map(|expiry| {
+            if expiry.starts_on_read {
+                Expires::AfterRead(expiry.after_s)
+            } else {
+                Expires::At(expiry.ends(at))
+            }
         }),
     };
     match message.expires {
@@ -206,9 +209,10 @@ pub(super) fn may_write(
     if let Some(until) = member.muted_at(now) {
         return Err(CommandError::Muted { until });
     }
-    match allows(member.role, Action::Send, rules) {
-        true => Ok(()),
-        false => Err(CommandError::InsufficientRole),
+    if allows(member.role, Action::Send, rules) {
+        Ok(())
+    } else {
+        Err(CommandError::InsufficientRole)
     }
 }
 

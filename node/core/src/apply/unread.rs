@@ -190,11 +190,12 @@ pub(super) fn check_position(
     verified_end: Option<Seq>,
 ) -> Result<(), CommandError> {
     let exists = seq <= row.last_delivered || verified_end.is_some_and(|end| seq <= end);
-    match exists || seq <= row.read_seq {
-        true => Ok(()),
-        false => Err(CommandError::SeqBeyondEnd {
+    if exists || seq <= row.read_seq {
+        Ok(())
+    } else {
+        Err(CommandError::SeqBeyondEnd {
             end: row.last_delivered,
-        }),
+        })
     }
 }
 

@@ -94,9 +94,10 @@ impl<'a, V: ReadView> BackwardIterator<'a, V> {
         let Membership::Member(member) = membership(view, id, query.user) else {
             return None;
         };
-        let is_included = match query.channels_only {
-            true => info.kind == ConversationKind::Channel,
-            false => !head.is_room,
+        let is_included = if query.channels_only {
+            info.kind == ConversationKind::Channel
+        } else {
+            !head.is_room
         };
         if !is_included {
             return None;
@@ -168,9 +169,10 @@ fn last_before(
         // A missing message was trimmed, so it is older than all remaining ones.
         let is_before =
             message(view, id, Seq(middle)).is_none_or(|message| message.message_id < before);
-        match is_before {
-            true => low = middle + 1,
-            false => high = middle,
+        if is_before {
+            low = middle + 1
+        } else {
+            high = middle
         }
     }
     Seq(low - 1)

@@ -164,9 +164,10 @@ pub fn large_group_summary(
         for excluded in [own, hidden.flatten()].into_iter().flatten() {
             unread.subtract(&excluded);
         }
-        let from = match number == SeqBlock::of(first) {
-            true => first,
-            false => Seq(0),
+        let from = if number == SeqBlock::of(first) {
+            first
+        } else {
+            Seq(0)
         };
         large_group_summary.unread += unread.count_from(from);
         let mut named = SeqBlock::default();

@@ -423,9 +423,10 @@ impl<'a, V: ReadView> TieredView<'a, V> {
             is_any = true;
             let Some(values) = self.rehydrated.values(&message_range) else {
                 // A user who scrolls will need the following range soon.
-                let beyond = match reverse {
-                    true => (Seq(1), message_range.first.previous()),
-                    false => (message_range.last.next(), Seq(u64::MAX)),
+                let beyond = if reverse {
+                    (Seq(1), message_range.first.previous())
+                } else {
+                    (message_range.last.next(), Seq(u64::MAX))
                 };
                 let next = one_of(self.hot, conversation, beyond, reverse);
                 self.add_missing(message_range);
@@ -442,9 +443,10 @@ impl<'a, V: ReadView> TieredView<'a, V> {
             } {
                 f(&keys.messages().key(value.seq), &value.value)?;
             }
-            match reverse {
-                true => last = message_range.first.previous(),
-                false => first = message_range.last.next(),
+            if reverse {
+                last = message_range.first.previous()
+            } else {
+                first = message_range.last.next()
             }
         }
         ControlFlow::Continue(is_any)
@@ -470,9 +472,10 @@ impl<'a, V: ReadView> TieredView<'a, V> {
                     beyond = Some(seq);
                     return ControlFlow::Break(());
                 }
-                match reverse {
-                    true => last = seq.previous(),
-                    false => first = seq.next(),
+                if reverse {
+                    last = seq.previous()
+                } else {
+                    first = seq.next()
                 }
                 flow = f(entry.key, entry.value);
                 flow

@@ -153,9 +153,10 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
     /// Reads a page, without unlisted and hidden entries.
     pub fn page(&self, query: &PageQuery) -> Page {
         let (first, last) = (self.first.max(query.min_seq), self.head.last_seq);
-        let skipped: &[EntryClass] = match query.without_deleted {
-            true => &[EntryClass::Unlisted, EntryClass::Deleted],
-            false => &[EntryClass::Unlisted],
+        let skipped: &[EntryClass] = if query.without_deleted {
+            &[EntryClass::Unlisted, EntryClass::Deleted]
+        } else {
+            &[EntryClass::Unlisted]
         };
         let through = |seq: Seq, limit| {
             self.walk((first, seq.min(last)), Direction::Backward, skipped, limit)
@@ -196,13 +197,12 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
     /// The newest message of a user through the entry `through`, which may be deleted.
     pub fn preview(&mut self, through: Seq) -> Option<(Seq, MessageRecord)> {
         let last = self.head.last_message.seq;
-        let seq = match last <= through && self.is_visible(last) {
-            true => last,
-            false => {
-                let range = (self.first, last.min(through));
-                let skipped = [EntryClass::Unlisted, EntryClass::System];
-                self.seqs(range, Direction::Backward, &skipped, 1).pop()?
-            }
+        let seq = if last <= through && self.is_visible(last) {
+            last
+        } else {
+            let range = (self.first, last.min(through));
+            let skipped = [EntryClass::Unlisted, EntryClass::System];
+            self.seqs(range, Direction::Backward, &skipped, 1).pop()?
         };
         Some((seq, message(self.view, self.conversation, seq)?))
     }
@@ -251,9 +251,10 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
                 }
             }
             let begin = first.0.max(number * SEQ_BLOCK);
-            let end = match left_out.is_full() {
-                true => begin,
-                false => last.next().0.min((number + 1) * SEQ_BLOCK),
+            let end = if left_out.is_full() {
+                begin
+            } else {
+                last.next().0.min((number + 1) * SEQ_BLOCK)
             };
             (begin..end)
                 .map(Seq)
@@ -343,9 +344,10 @@ pub fn changes(
                 seqs.push(seq);
                 revisions.push(revision);
             }
-            match seqs.len() > limit.messages {
-                true => ControlFlow::Break(()),
-                false => ControlFlow::Continue(()),
+            if seqs.len() > limit.messages {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
             }
         });
     }

@@ -132,9 +132,10 @@ pub fn missed(
             continue;
         }
         let mentions_user = row.mentions > 0 && is_among(BlockKind::Mentioned);
-        let needed = match mentions_user {
-            true => NotificationLevel::Mentions,
-            false => NotificationLevel::All,
+        let needed = if mentions_user {
+            NotificationLevel::Mentions
+        } else {
+            NotificationLevel::All
         };
         if row.notification_level(&missed.settings, NotificationLevel::All, now) < needed {
             continue;

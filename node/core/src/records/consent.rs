@@ -33,9 +33,10 @@ impl BlockedUsers {
 
     /// Adds a user who was not blocked.
     pub(crate) fn add(&mut self, user: &UserId) {
-        match self.named.len() < NAMED_BLOCKED_MAX {
-            true => self.named.push(user.clone()),
-            false => self.unnamed += 1,
+        if self.named.len() < NAMED_BLOCKED_MAX {
+            self.named.push(user.clone())
+        } else {
+            self.unnamed += 1
         }
     }
 

@@ -199,9 +199,10 @@ impl ConversationHead {
 
     /// The group's size class.
     pub fn size(&self) -> GroupSize {
-        match self.is_large {
-            true => GroupSize::Large,
-            false => GroupSize::Small,
+        if self.is_large {
+            GroupSize::Large
+        } else {
+            GroupSize::Small
         }
     }
 

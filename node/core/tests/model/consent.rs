@@ -355,9 +355,10 @@ impl Model {
             contact: id(other),
             change: ContactChange::Status(ContactStatus {
                 version: MessageId(self.version),
-                state: match is_contact {
-                    true => ContactState::Contact,
-                    false => ContactState::Stranger,
+                state: if is_contact {
+                    ContactState::Contact
+                } else {
+                    ContactState::Stranger
                 },
                 block_mode: blocks.then_some(BlockMode::Shadow),
             }),

@@ -188,9 +188,10 @@ impl Driver {
         }
         self.last_message_id = message.message_id.0;
         // In a large group, only affected users get an entry. The callers add them.
-        let to = match message.is_withheld {
-            true => Some([message.sender.clone()].into()),
-            false => timeline.is_large.then(BTreeSet::new),
+        let to = if message.is_withheld {
+            Some([message.sender.clone()].into())
+        } else {
+            timeline.is_large.then(BTreeSet::new)
         };
         let is_message = message.client_message_id.is_some();
         timeline.entries.push(Entry {
@@ -210,9 +211,10 @@ impl Driver {
             is_pinned: false,
             to,
             size: None,
-            names: match is_message {
-                true => mentions(&message.content),
-                false => Mentions::Nobody,
+            names: if is_message {
+                mentions(&message.content)
+            } else {
+                Mentions::Nobody
             },
             is_withheld: message.is_withheld,
             contact_link: None,
@@ -263,11 +265,13 @@ impl Driver {
             sender: sender.clone(),
             client_message_id: id,
             content: words(&format!("message {message} of {sender}")),
-            can_message: match needs_consent {
-                true => Some(Who::Contacts),
+            can_message: if needs_consent {
+                Some(Who::Contacts)
+            } else if self.chat.sent.keys().any(|sent| sent.0 == to) {
                 // Only a first message needs the setting.
-                false if self.chat.sent.keys().any(|sent| sent.0 == to) => None,
-                false => Some(Who::Everyone),
+                None
+            } else {
+                Some(Who::Everyone)
             },
             expiry,
             first_attempt,
@@ -288,9 +292,10 @@ impl Driver {
         }
         if let Some((_, at)) = first {
             let timeline = &self.chat.conversations[&to];
-            let window_ms = match timeline.had_retention {
-                true => DAY_MS,
-                false => WEEK_MS,
+            let window_ms = if timeline.had_retention {
+                DAY_MS
+            } else {
+                WEEK_MS
             };
             assert!(
                 self.latest.0 - at.0 >= window_ms,
@@ -347,9 +352,12 @@ impl Driver {
         let entry = timeline.entry(seq);
         let at = entry.at;
         assert_eq!(Ok(entry.is_withheld), shadow_blocked);
-        let expires = expiry.map(|expiry| match expiry.starts_on_read && !is_notes {
-            true => Expires::AfterRead(60),
-            false => Expires::At(TimestampMs(at.0 + 60_000)),
+        let expires = expiry.map(|expiry| {
+            if expiry.starts_on_read && !is_notes {
+                Expires::AfterRead(60)
+            } else {
+                Expires::At(TimestampMs(at.0 + 60_000))
+            }
         });
         assert_eq!(entry.expires, expires);
         let sent = Reply::Sent(MessageSent {

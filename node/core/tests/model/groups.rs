@@ -92,16 +92,18 @@ impl Driver {
             Some(CommandError::UserNotAMember)
         } else {
             // The owner may mute all others. Admins may mute members who are no admins.
-            let may = match group.owner.as_ref() == Some(&actor) {
-                true => actor != member,
-                false => !group.is_admin(&member),
+            let may = if group.owner.as_ref() == Some(&actor) {
+                actor != member
+            } else {
+                !group.is_admin(&member)
             };
             (!may).then_some(CommandError::InsufficientRole)
         };
         let until = TimestampMs(self.now.0 + for_ms as i64);
-        let is_so = match group.is_muted(&member, self.now) {
-            true => group.muted[&member] == until,
-            false => for_ms == 0,
+        let is_so = if group.is_muted(&member, self.now) {
+            group.muted[&member] == until
+        } else {
+            for_ms == 0
         };
         let change = GroupChange::Mute {
             member: member.clone(),
@@ -170,9 +172,10 @@ impl Driver {
         let group = self.chat.conversation(&to);
         let error = (!group.is_admin(&actor)).then_some(CommandError::InsufficientRole);
         let change = GroupChange::Settings(SettingsChange {
-            history_visibility: Some(match from_start {
-                true => HistoryVisibility::FromStart,
-                false => HistoryVisibility::FromJoin,
+            history_visibility: Some(if from_start {
+                HistoryVisibility::FromStart
+            } else {
+                HistoryVisibility::FromJoin
             }),
             ..SettingsChange::default()
         });

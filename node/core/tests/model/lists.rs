@@ -144,9 +144,10 @@ impl Driver {
         for (row, is_listed) in changed {
             let listed = list.iter().find(|one| one.conversation == row.conversation);
             assert_eq!(listed, is_listed.then_some(&row));
-            match is_listed {
-                true => device.rows.insert(row.conversation.clone(), row),
-                false => device.rows.remove(&row.conversation),
+            if is_listed {
+                device.rows.insert(row.conversation.clone(), row)
+            } else {
+                device.rows.remove(&row.conversation)
             };
         }
         device.version = InboxSeq(inbox.entries.len() as u64);

@@ -86,9 +86,10 @@ impl Driver {
         if has_reacted && (!is_theirs || timeline.members().is_empty()) {
             assert_eq!(effects.side_effect.take(), Some(self.revised(&of, None)));
         }
-        match is_theirs {
-            true => self.expect_content_removed(&effects, &of, seq),
-            false => assert_eq!(effects.side_effect, None),
+        if is_theirs {
+            self.expect_content_removed(&effects, &of, seq)
+        } else {
+            assert_eq!(effects.side_effect, None)
         }
     }
 
@@ -123,9 +124,10 @@ impl Driver {
             if is_owner || outranks || (is_own && (in_time || timeline.is_admin(actor))) {
                 return Ok(true);
             }
-            return Err(match is_own {
-                true => CommandError::ChangeWindowExpired,
-                false => CommandError::InsufficientRole,
+            return Err(if is_own {
+                CommandError::ChangeWindowExpired
+            } else {
+                CommandError::InsufficientRole
             });
         };
         if !is_own {

@@ -84,9 +84,10 @@ impl Entry {
             self.reactions.push((reaction.clone(), BTreeSet::new()));
         }
         let users = &mut self.reactions[index].1;
-        let is_changed = match is_set {
-            true => users.insert(user.clone()),
-            false => users.remove(user),
+        let is_changed = if is_set {
+            users.insert(user.clone())
+        } else {
+            users.remove(user)
         };
         self.reactions.retain(|(_, users)| !users.is_empty());
         is_changed
@@ -212,9 +213,10 @@ impl Conversation {
     /// Returns whether a member sees this entry. Members of direct and support conversations see
     /// all entries.
     pub fn shows(&self, user: &UserId, seq: Seq) -> bool {
-        let first = match self.direct || self.history_from_start {
-            true => Some(Seq(1)),
-            false => self.joined_seq(user),
+        let first = if self.direct || self.history_from_start {
+            Some(Seq(1))
+        } else {
+            self.joined_seq(user)
         };
         self.trimmed < seq && seq <= self.end() && Some(seq) >= first
     }

@@ -29,9 +29,10 @@ pub enum Help {
 
 /// Returns the kind of a conversation that is created with this id.
 pub fn kind(of: &ConversationId) -> ConversationKind {
-    match *of == conversation(TEAM) {
-        true => ConversationKind::SupportTeam,
-        false => ConversationKind::Group,
+    if *of == conversation(TEAM) {
+        ConversationKind::SupportTeam
+    } else {
+        ConversationKind::Group
     }
 }
 

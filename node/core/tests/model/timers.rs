@@ -120,12 +120,11 @@ impl Driver {
             let entry = timeline.entry_mut(seq);
             (entry.reactions, entry.is_pinned) = (Vec::new(), false);
         }
-        match is_told {
-            true => {
-                self.stored(of, &effects);
-                self.chat.conversation_mut(of).last_mut().is_unlisted = true;
-            }
-            false => assert_eq!(effects.side_effect, None),
+        if is_told {
+            self.stored(of, &effects);
+            self.chat.conversation_mut(of).last_mut().is_unlisted = true;
+        } else {
+            assert_eq!(effects.side_effect, None)
         }
     }
 

@@ -149,9 +149,10 @@ fn split_shards_keep_their_own_dead_letters() {
     let (before, after) = SlotRange::ALL.split(at).expect("the slots can be split");
     for group in groups {
         let id = format!("message_created/{group}/1");
-        let (own, other) = match before.contains(slot(group)) {
-            true => (before, after),
-            false => (after, before),
+        let (own, other) = if before.contains(slot(group)) {
+            (before, after)
+        } else {
+            (after, before)
         };
         assert_eq!(chat.dead_letters(own, LIMIT), named(&[(&id, 400)]));
         let mut cx = ApplyContext::new(ShardId(1), other, chat.now, &mut chat.clock);

@@ -46,14 +46,15 @@ impl Chat {
     /// Reports that the phone connects, or is still connected. Returns whether it is disconnected.
     fn phone(&mut self, comes: bool) -> bool {
         let node = NodeId(1);
-        let device_event = match comes {
-            true => DeviceEvent::Connected {
+        let device_event = if comes {
+            DeviceEvent::Connected {
                 platform: text("ios"),
                 node,
                 concurrent_devices: ConcurrentDevices::Unlimited,
                 client: Text::default(),
-            },
-            false => DeviceEvent::StillConnected { node },
+            }
+        } else {
+            DeviceEvent::StillConnected { node }
         };
         let effects = self.apply(UpdateDevice {
             user: user("al"),

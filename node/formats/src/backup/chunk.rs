@@ -190,9 +190,10 @@ impl Content {
         if zstd_safe::decompress(&mut content[..], stored) != Ok(length) {
             return Err(ChunkError::Compression);
         }
-        match ChunkName::of(&content) == *name {
-            true => Ok(Self(content.into())),
-            false => Err(ChunkError::Name),
+        if ChunkName::of(&content) == *name {
+            Ok(Self(content.into()))
+        } else {
+            Err(ChunkError::Name)
         }
     }
 

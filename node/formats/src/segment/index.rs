@@ -126,11 +126,12 @@ impl Index {
             .is_some_and(|conversation_range| {
                 conversation_range.first <= to && from <= conversation_range.last && from <= to
             });
-        match is_there {
+        if is_there {
             // The earlier contents of a message may be in the next block, whose first entry then
             // has the same seq.
-            true => self.begins_before(conversation, from)..begins_until(to),
-            false => 0..0,
+            self.begins_before(conversation, from)..begins_until(to)
+        } else {
+            0..0
         }
     }
 
@@ -180,9 +181,10 @@ impl Index {
         let end = end.map_or(MAGIC.len() as u64, |last| {
             last.at + u64::from(last.size.bytes)
         });
-        match end == trailer.index_at {
-            true => Ok(index),
-            false => Err(SegmentError::Checksum("trailer")),
+        if end == trailer.index_at {
+            Ok(index)
+        } else {
+            Err(SegmentError::Checksum("trailer"))
         }
     }
 

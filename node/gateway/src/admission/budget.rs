@@ -117,9 +117,10 @@ impl Budgets {
             ),
             Class::Trusted => return Ok(Arc::new(permit)),
         };
-        match others < max.saturating_add(spare) {
-            true => Ok(Arc::new(permit)),
-            false => Err(Failure::rate_limited(limit, max as u64, others as u64 + 1)),
+        if others < max.saturating_add(spare) {
+            Ok(Arc::new(permit))
+        } else {
+            Err(Failure::rate_limited(limit, max as u64, others as u64 + 1))
         }
     }
 
@@ -248,9 +249,10 @@ impl Permit {
             Class::Call | Class::Stream => ("user_bytes_max", budget.budgets.user_bytes_max),
             Class::Trusted => ("connection_bytes_max", budget.budgets.connection_bytes_max),
         };
-        match total <= max {
-            true => Ok(()),
-            false => Err(Failure::rate_limited(limit, max as u64, total as u64)),
+        if total <= max {
+            Ok(())
+        } else {
+            Err(Failure::rate_limited(limit, max as u64, total as u64))
         }
     }
 }

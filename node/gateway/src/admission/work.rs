@@ -184,13 +184,14 @@ impl Meter {
     /// RESOURCE_EXHAUSTED when the user's debt is too large, or the turn does not come in time.
     pub async fn run<F: Future>(self, method: &Method, call: F) -> Result<F::Output, Failure> {
         if method.is_read() {
-            let (kind, limit, max) = match method.name().starts_with("Search") {
-                true => (
+            let (kind, limit, max) = if method.name().starts_with("Search") {
+                (
                     Kind::Search,
                     "searches_concurrent_max",
                     SEARCHES_CONCURRENT_MAX,
-                ),
-                false => (Kind::Read, "reads_concurrent_max", READS_CONCURRENT_MAX),
+                )
+            } else {
+                (Kind::Read, "reads_concurrent_max", READS_CONCURRENT_MAX)
             };
             let turn = self.admission.turns.of((self.user.clone(), kind), max);
             let turn = tokio::time::timeout(self.admission.limits.op_timeout, turn.acquire_owned());

@@ -124,9 +124,10 @@ impl Call {
                 query: search.words.clone(),
                 groups: search.groups,
                 slot: slot.into(),
-                after_id: match slot == from.slot {
-                    true => from.after_id.clone(),
-                    false => String::new(),
+                after_id: if slot == from.slot {
+                    from.after_id.clone()
+                } else {
+                    String::new()
                 },
                 limit,
                 now_ms: now().0,
@@ -141,14 +142,15 @@ impl Call {
         let ends = ends.unwrap_or_else(Instant::now);
         let (mut page, mut bytes) = (Vec::new(), 0);
         loop {
-            let answer = match next == from {
+            let answer = if next == from {
                 // Without progress, wait for the error. With a token for the same position, the
                 // caller would only repeat the request.
-                true => answers.next().await,
-                false => match timeout_at(ends, answers.next()).await {
+                answers.next().await
+            } else {
+                match timeout_at(ends, answers.next()).await {
                     Ok(answer) => answer,
                     Err(_) => return Ok((page, next.token())),
-                },
+                }
             };
             let Some(answer) = answer else {
                 return Ok((page, String::new()));

@@ -261,9 +261,10 @@ impl Reader {
             Ok(())
         });
         if let Err(why) = activity.run(served).await {
-            match was_live {
-                true => self.session.remove(&why.message),
-                false => self.session.reject(why),
+            if was_live {
+                self.session.remove(&why.message)
+            } else {
+                self.session.reject(why)
             }
         }
         for room in self.session.leave_rooms() {

@@ -33,9 +33,10 @@ pub(crate) fn check(encoded: &[u8]) -> Result<(), Failure> {
         ));
     }
     walk(&CONTENT, encoded, 0)?;
-    match is_plain(encoded) {
-        true => Ok(()),
-        false => rules::check(&v1::Content::decode(encoded).map_err(malformed)?),
+    if is_plain(encoded) {
+        Ok(())
+    } else {
+        rules::check(&v1::Content::decode(encoded).map_err(malformed)?)
     }
 }
 

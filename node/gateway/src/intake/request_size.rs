@@ -121,9 +121,10 @@ pub(crate) fn count_json_values(json: &[u8]) -> Result<usize, Failure> {
 
 fn within_limit(fields: usize) -> Result<usize, Failure> {
     let (max, actual) = (REQUEST_FIELDS_MAX as u64, fields as u64);
-    match actual <= max {
-        true => Ok(fields),
-        false => Err(Failure::argument_limit("request_fields_max", max, actual)),
+    if actual <= max {
+        Ok(fields)
+    } else {
+        Err(Failure::argument_limit("request_fields_max", max, actual))
     }
 }
 

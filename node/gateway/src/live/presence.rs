@@ -224,10 +224,11 @@ impl Live {
         self.unwatch(gone, watch);
         let mut subscribed = Vec::new();
         for user in new {
-            match self.watches.add(&user, watch) {
+            if self.watches.add(&user, watch) {
                 // The user is marked when the leader has accepted the subscription.
-                true => self.subscriptions.presence_watchers_changed(user),
-                false => subscribed.push(user),
+                self.subscriptions.presence_watchers_changed(user)
+            } else {
+                subscribed.push(user)
             }
         }
         watch.enqueue(subscribed);

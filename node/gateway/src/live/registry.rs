@@ -201,9 +201,10 @@ impl Registry {
                 Listener::InboxWaiter(waiter) => waiter.advance(entry.inbox_seq),
             }
         }
-        match is_queued {
-            true => PushResult::Queued,
-            false => PushResult::NotQueued,
+        if is_queued {
+            PushResult::Queued
+        } else {
+            PushResult::NotQueued
         }
     }
 

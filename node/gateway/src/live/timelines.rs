@@ -338,9 +338,10 @@ impl Timelines {
             group.expect(user).is_member = true;
             stale.push(id.clone());
         }
-        let before = match groups.is_empty() {
-            true => state.of_users.remove(user),
-            false => state.of_users.insert(user.clone(), groups.clone()),
+        let before = if groups.is_empty() {
+            state.of_users.remove(user)
+        } else {
+            state.of_users.insert(user.clone(), groups.clone())
         };
         for id in before.unwrap_or_default() {
             if groups.contains(&id) {

@@ -163,9 +163,10 @@ impl Watchers {
         (count > 0).then(|| WatchersRequest {
             number: state.requests,
             count,
-            users: match count > UNCROWDED_WATCHERS_MAX {
-                true => Vec::new(),
-                false => users.keys().cloned().collect(),
+            users: if count > UNCROWDED_WATCHERS_MAX {
+                Vec::new()
+            } else {
+                users.keys().cloned().collect()
             },
         })
     }
@@ -251,9 +252,10 @@ impl Watchers {
     async fn run(self: Arc<Self>, id: ConversationId) {
         while let Some(mut behind) = self.take_behind(&id) {
             behind.sort_unstable_by_key(|(_, watcher)| watcher.after());
-            let mut interval = match behind.is_empty() {
-                true => LONG_UPDATE_INTERVAL,
-                false => UPDATE_INTERVAL,
+            let mut interval = if behind.is_empty() {
+                LONG_UPDATE_INTERVAL
+            } else {
+                UPDATE_INTERVAL
             };
             let mut rest = &behind[..];
             while let Some((_, first)) = rest.first() {
@@ -355,12 +357,13 @@ impl Watchers {
                     let after = before.after().filter(|_| !answer.is_gap);
                     let after = after.map_or(answer.revision, |after| after.min(answer.revision));
                     let encode = || update_frame(id, after, answer, view);
-                    match view.own_reactions.is_empty() {
-                        true => shared
+                    if view.own_reactions.is_empty() {
+                        shared
                             .entry((after, &view.hidden))
                             .or_insert_with(encode)
-                            .clone(),
-                        false => encode(),
+                            .clone()
+                    } else {
+                        encode()
                     }
                 });
             let mut state = self.state.lock();

@@ -182,17 +182,19 @@ fn page(
             (Some(_), None) if inbox.rest_before == 0 => false,
             _ => break,
         };
-        let next = match is_next_in_inbox {
-            true => in_inbox.peek().map(|(_, message)| message),
-            false => in_groups.peek(),
+        let next = if is_next_in_inbox {
+            in_inbox.peek().map(|(_, message)| message)
+        } else {
+            in_groups.peek()
         };
         bytes += next.map_or(0, prost::Message::encoded_len);
         if bytes > PAGE_BYTES_MAX as usize && !messages.is_empty() {
             break;
         }
-        let next = match is_next_in_inbox {
-            true => in_inbox.next().map(|(_, message)| message),
-            false => in_groups.next(),
+        let next = if is_next_in_inbox {
+            in_inbox.next().map(|(_, message)| message)
+        } else {
+            in_groups.next()
         };
         // All remaining messages of groups are older than each returned one.
         messages.extend(next.inspect(|message| {

@@ -31,9 +31,12 @@ impl Call {
     /// read while other shards are down.
     pub(super) async fn available_profiles(&self, ids: Vec<&str>) -> BTreeMap<String, v1::Profile> {
         let deadline = self.deadline.min(Instant::now() + PROFILES_TIMEOUT);
-        let skip = |failure: Failure| match failure.is_moved() {
-            true => Err(failure),
-            false => Ok(Vec::new()),
+        let skip = |failure: Failure| {
+            if failure.is_moved() {
+                Err(failure)
+            } else {
+                Ok(Vec::new())
+            }
         };
         self.ask_for_profiles(ids, deadline, skip)
             .await

@@ -32,12 +32,11 @@ impl Call {
     ) -> Result<v1::SearchResponse, Failure> {
         let base_query = self.gateway.search_query(&request)?;
         let is_one = !request.conversation_id.is_empty();
-        let ids = match is_one {
-            true => {
-                ConversationId::copied(&request.conversation_id)?;
-                vec![request.conversation_id]
-            }
-            false => self.conversation_ids().await?,
+        let ids = if is_one {
+            ConversationId::copied(&request.conversation_id)?;
+            vec![request.conversation_id]
+        } else {
+            self.conversation_ids().await?
         };
         let query = |_, conversation_ids| SearchQuery {
             user_id: self.user_id(),

@@ -41,9 +41,10 @@ impl Call {
         let stored = self.gateway.router.command(&receipt, self.deadline).await?;
         // Direct conversations have no events during a block. In groups, a user who blocks too many
         // users to name them gives no live receipts.
-        let blocked = match conversation.is_direct() {
-            true => Some(&[][..]),
-            false => marked.blocked.all(),
+        let blocked = if conversation.is_direct() {
+            Some(&[][..])
+        } else {
+            marked.blocked.all()
         };
         if let Some(blocked) = blocked.filter(|_| stored.is_ok() && !receipt.is_private) {
             // The caller's own position may be further, after a private read.

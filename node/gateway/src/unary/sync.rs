@@ -175,9 +175,10 @@ impl Call {
         limit: u32,
     ) -> Result<v1::SyncResponse, Failure> {
         let history_generation = self.gateway.history_generation();
-        let cursor = match is_stale(request, &history_generation) {
-            true => 0,
-            false => request.inbox_cursor,
+        let cursor = if is_stale(request, &history_generation) {
+            0
+        } else {
+            request.inbox_cursor
         };
         let (mut inbox, mut refs, mut resolved) = self.read_inbox(cursor, limit).await?;
         let positions = refs.iter().map(|one| (&*one.conversation_id, one.seq));

@@ -17,12 +17,13 @@ pub(super) fn routes(
     has_page: bool,
 ) -> Router {
     // The answer has no reason, because the caller needs no credential.
-    let check = any(
-        async move || match *ready.borrow() && !sessions.is_draining() {
-            true => (StatusCode::OK, "ready\n"),
-            false => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
-        },
-    );
+    let check = any(async move || {
+        if *ready.borrow() && !sessions.is_draining() {
+            (StatusCode::OK, "ready\n")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+        }
+    });
     let paths = ["/healthz", "/readyz"]
         .into_iter()
         .chain((!has_page).then_some("/"));

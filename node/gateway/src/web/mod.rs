@@ -118,12 +118,13 @@ pub async fn serve(
         .allow_headers(HEADERS)
         .max_age(ALLOWED_FOR);
     // The demo chat page is served only without authentication.
-    let page = match origins_are_local {
-        true => Router::new().route("/", get(async || Html(CHAT))).route(
+    let page = if origins_are_local {
+        Router::new().route("/", get(async || Html(CHAT))).route(
             "/service-worker.js",
             get(async || ([JAVASCRIPT], CHAT_WORKER)),
-        ),
-        false => Router::new(),
+        )
+    } else {
+        Router::new()
     };
     let connect = format!("/{}/Connect", chat_server::SERVICE_NAME);
     let app = Router::new()

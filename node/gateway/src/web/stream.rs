@@ -134,9 +134,10 @@ pub(super) async fn connect(
         let pacer = || web.admission.pacer(caller.as_ref().ok()?);
         let mut chat = Guard::new(web.admission.clone(), PortKind::WebSocket, web.chat.clone());
         let Ok(answer) = chat.call(call).await;
-        let bytes_max = match answer.headers().contains_key(Status::GRPC_STATUS) {
-            true => REJECTED_MESSAGE_BYTES_MAX,
-            false => MESSAGE_BYTES_MAX,
+        let bytes_max = if answer.headers().contains_key(Status::GRPC_STATUS) {
+            REJECTED_MESSAGE_BYTES_MAX
+        } else {
+            MESSAGE_BYTES_MAX
         };
         let config = WebSocketConfig::default()
             .read_buffer_size(BUFFER_BYTES)

@@ -135,14 +135,14 @@ impl Archive {
 
 impl LogRetention for Archive {
     fn needed_after(&self, shard: ShardId) -> u64 {
-        match self.is_on {
-            true => self
-                .archived_through
+        if self.is_on {
+            self.archived_through
                 .lock()
                 .get(&shard)
                 .copied()
-                .unwrap_or(0),
-            false => u64::MAX,
+                .unwrap_or(0)
+        } else {
+            u64::MAX
         }
     }
 }

@@ -70,9 +70,10 @@ impl SegmentCollector {
         // List the segments first, then read the references.
         let old = self.cold.segments_before(clock::ago(orphan_ttl).0);
         let old = old.await?;
-        let needed = match old.is_empty() {
-            true => BTreeSet::new(),
-            false => referred_to(&self.router, Instant::now() + QUERY_TIMEOUT).await?,
+        let needed = if old.is_empty() {
+            BTreeSet::new()
+        } else {
+            referred_to(&self.router, Instant::now() + QUERY_TIMEOUT).await?
         };
         let unneeded: BTreeSet<SegmentId> =
             old.into_iter().filter(|id| !needed.contains(id)).collect();

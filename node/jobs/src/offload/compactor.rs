@@ -65,9 +65,10 @@ impl Offloader {
             if !replica.is_leader() {
                 return Ok(damaged);
             }
-            let is_due = match is_requested || created_at_ms(segment) < before_ms {
-                true => self.is_due(replica, segment, is_requested).await,
-                false => Ok(false),
+            let is_due = if is_requested || created_at_ms(segment) < before_ms {
+                self.is_due(replica, segment, is_requested).await
+            } else {
+                Ok(false)
             };
             let rehydrated = match is_due {
                 Ok(false) => {
@@ -152,10 +153,11 @@ impl Offloader {
                 let has = read::offloaded_to(&reader, conversation, range, segment);
                 let missing = had.messages.saturating_sub(has);
                 let trimmed_through = read::trimmed_through(&reader, conversation);
-                let is_old = match is_requested {
+                let is_old = if is_requested {
                     // Other messages of the conversation may have been deleted as well.
-                    true => trimmed_through >= had.last,
-                    false => trimmed_through >= had.first,
+                    trimmed_through >= had.last
+                } else {
+                    trimmed_through >= had.first
                 };
                 if missing > 0 && !is_old {
                     return true;

@@ -83,9 +83,10 @@ impl PendingTimelines {
     /// When the next timeline can be checked without a new hint.
     pub fn next_at(&self) -> Option<Instant> {
         let is_now = !self.conversations.is_empty() || (self.is_incomplete && self.has_space());
-        match is_now {
-            true => Some(Instant::now()),
-            false => self.inboxes.front().map(|(at, _)| *at),
+        if is_now {
+            Some(Instant::now())
+        } else {
+            self.inboxes.front().map(|(at, _)| *at)
         }
     }
 

@@ -57,9 +57,10 @@ impl Round {
     /// Adds an event that occurred at `at_ms`.
     pub fn add(&mut self, event: v1::WebhookEvent, at_ms: i64) {
         self.event_bytes += event.encoded_len();
-        self.oldest_ms = match self.events.is_empty() {
-            true => at_ms,
-            false => self.oldest_ms.min(at_ms),
+        self.oldest_ms = if self.events.is_empty() {
+            at_ms
+        } else {
+            self.oldest_ms.min(at_ms)
         };
         self.events.push(event);
     }

@@ -299,10 +299,12 @@ async fn operations_are_applied_once_and_in_order() {
             );
             // After a leader has rejected one operation, it rejects all later ones.
             let gave_up = replies.iter().any(|(_, settled)| settled.is_err());
-            let keeps = match gave_up {
-                true => 0,
-                false if rng.random_bool(0.3) => rng.random_range(0..=arrived.len()),
-                false => arrived.len(),
+            let keeps = if gave_up {
+                0
+            } else if rng.random_bool(0.3) {
+                rng.random_range(0..=arrived.len())
+            } else {
+                arrived.len()
             };
             if !gave_up && keeps < arrived.len() {
                 term += 1;
@@ -313,12 +315,11 @@ async fn operations_are_applied_once_and_in_order() {
                 } else {
                     &fixture.third
                 };
-                let settled = match place < keeps {
-                    true => {
-                        applied.push(operation.request);
-                        replied(operation.request)
-                    }
-                    false => next.leader_hint(term),
+                let settled = if place < keeps {
+                    applied.push(operation.request);
+                    replied(operation.request)
+                } else {
+                    next.leader_hint(term)
                 };
                 replies.push((operation, settled));
             }

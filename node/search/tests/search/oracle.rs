@@ -187,9 +187,10 @@ fn has_phrase(message: &Document, phrase: &str, is_prefix: bool) -> bool {
                 let is_last = position + 1 == count;
                 words.iter().any(|word| {
                     word.position == first + position
-                        && match is_prefix && is_last && searched.is_open {
-                            true => word.text.starts_with(&searched.text),
-                            false => word.text == searched.text,
+                        && if is_prefix && is_last && searched.is_open {
+                            word.text.starts_with(&searched.text)
+                        } else {
+                            word.text == searched.text
                         }
                 })
             })
@@ -204,12 +205,11 @@ fn name(letter: &str, number: u64) -> String {
 fn text(random: &mut StdRng, count: usize) -> String {
     let mut text = String::new();
     for _ in 0..count {
-        match random.random_bool(0.6) {
-            true => text.push_str(SPACED.choose(random).expect("a non-empty list")),
-            false => {
-                for _ in 0..random.random_range(1..4) {
-                    text.push_str(UNSPACED.choose(random).expect("a non-empty list"));
-                }
+        if random.random_bool(0.6) {
+            text.push_str(SPACED.choose(random).expect("a non-empty list"))
+        } else {
+            for _ in 0..random.random_range(1..4) {
+                text.push_str(UNSPACED.choose(random).expect("a non-empty list"));
             }
         }
         text.push_str([" ", ", ", "-"].choose(random).expect("a non-empty list"));
@@ -317,9 +317,10 @@ fn compare(random: &mut StdRng, index: &Index, messages: &Messages) {
     };
     let mut expected: Vec<_> = expected.map(id).collect();
     expected.sort_unstable_by(|one, other| other.cmp(one));
-    let order = match random.random_bool(0.7) {
-        true => Order::Newest,
-        false => Order::Relevant,
+    let order = if random.random_bool(0.7) {
+        Order::Newest
+    } else {
+        Order::Relevant
     };
     let mut page = Page {
         order,

@@ -168,9 +168,10 @@ impl Node {
             for step in steps {
                 let what = format!("{step:?}");
                 let (before, after) = points(&step);
-                let (limit, is_merge_step) = match step.is_merge_step() {
-                    true => (MERGE_STEP_TIMEOUT, true),
-                    false => (STEP_TIMEOUT, false),
+                let (limit, is_merge_step) = if step.is_merge_step() {
+                    (MERGE_STEP_TIMEOUT, true)
+                } else {
+                    (STEP_TIMEOUT, false)
                 };
                 failpoint::hit(before);
                 let done = tokio::time::timeout(limit, self.run_step(step, &meta_group));

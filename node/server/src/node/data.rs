@@ -191,9 +191,10 @@ fn delete_directories(parent: &Path, names: &[&str]) -> anyhow::Result<()> {
         let deleted = entries.and_then(|mut entries| {
             entries.try_for_each(|entry| {
                 let entry = entry?;
-                match entry.file_type()?.is_dir() {
-                    true => fs::remove_dir_all(entry.path()),
-                    false => fs::remove_file(entry.path()),
+                if entry.file_type()?.is_dir() {
+                    fs::remove_dir_all(entry.path())
+                } else {
+                    fs::remove_file(entry.path())
                 }
             })?;
             carillon_log::directory::sync(&path)

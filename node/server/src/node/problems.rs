@@ -128,9 +128,10 @@ impl Node {
         loop {
             sleep(DIAGNOSIS_INTERVAL).await;
             let is_first = self.cluster().reachable_nodes().first() == Some(&self.config.node());
-            let (diagnosis, nodes) = match is_first {
-                true => admin.diagnose().await,
-                false => Default::default(),
+            let (diagnosis, nodes) = if is_first {
+                admin.diagnose().await
+            } else {
+                Default::default()
             };
             let mut counts = BTreeMap::new();
             for problem in diagnosis.problems {
@@ -185,9 +186,10 @@ impl Node {
         let lifetime_s = expiry_s.map(|expiry_s| expiry_s - clock::now().0 / 1_000);
         let damage = state.damage.lock().clone();
         vec![
-            match pending > WRITE_TIME_MAX {
-                true => Some(stalled(format!("a write of the log has taken {}s", pending.as_secs()))),
-                false => state.state_writes.error().map(|_| stalled("the state waits for flushes or compactions".to_owned())),
+            if pending > WRITE_TIME_MAX {
+Some(stalled(format!("a write of the log has taken {}s", pending.as_secs())))
+            } else {
+state.state_writes.error().map(|_| stalled("the state waits for flushes or compactions".to_owned()))
             },
             damage.map(|damage| Problem::new(
                 Kind::DataDamaged,

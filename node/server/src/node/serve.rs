@@ -300,9 +300,10 @@ async fn report_health(
         let each = services.iter().map(|service| (*service, serves(service)));
         let all: Vec<_> = each.chain([port]).collect();
         for (service, is_serving) in all {
-            let status = match is_serving {
-                true => ServingStatus::Serving,
-                false => ServingStatus::NotServing,
+            let status = if is_serving {
+                ServingStatus::Serving
+            } else {
+                ServingStatus::NotServing
             };
             reporter.set_service_status(service, status).await;
         }

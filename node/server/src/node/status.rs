@@ -36,9 +36,10 @@ const LAG_ENTRIES_MAX: u64 = 256;
 /// starting node waits for all leaders. Later it stays ready with half of them: a partitioned node
 /// finds none, and a few shards without a quorum must not stop the service for the others.
 fn serves(shards: usize, leaderless: usize, began: bool) -> bool {
-    match began {
-        false => leaderless == 0,
-        true => leaderless * 2 <= shards,
+    if began {
+        leaderless * 2 <= shards
+    } else {
+        leaderless == 0
     }
 }
 

@@ -154,9 +154,10 @@ impl ColdTier {
             let _ = router.command(&command, deadline).await;
             failpoint::hit("cold.offloaded");
             let now = read::offloaded_range_at(reader, &conversation, range.first);
-            match now.is_some_and(|now| now.location == place) {
-                true => messages_of(&range),
-                false => 0,
+            if now.is_some_and(|now| now.location == place) {
+                messages_of(&range)
+            } else {
+                0
             }
         });
         let offloads =

@@ -299,9 +299,10 @@ impl Media {
 
     fn check_size(&self, actual: u64) -> Result<(), MediaError> {
         let max = self.config.upload_bytes_max;
-        match (1..=max).contains(&actual) {
-            true => Ok(()),
-            false => Err(MediaError::Size { max, actual }),
+        if (1..=max).contains(&actual) {
+            Ok(())
+        } else {
+            Err(MediaError::Size { max, actual })
         }
     }
 

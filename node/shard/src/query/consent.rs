@@ -20,9 +20,10 @@ pub(super) fn check_may_add(
 ) -> Result<(), QueryError> {
     let member = member(reader, group, user)?;
     let summary = read::conversation(reader, group).ok_or(CommandError::ConversationNotFound)?;
-    match allows(member.role, Action::Add, summary.rules) {
-        true => Ok(()),
-        false => Err(CommandError::InsufficientRole.into()),
+    if allows(member.role, Action::Add, summary.rules) {
+        Ok(())
+    } else {
+        Err(CommandError::InsufficientRole.into())
     }
 }
 

@@ -64,9 +64,10 @@ pub(super) fn page(
         unread_total: page.unread_total,
         badge: page.badge,
         version: page.version.0,
-        large_groups: match summaries.is_empty() {
-            true => large::of_user(reader, &user),
-            false => Vec::new(),
+        large_groups: if summaries.is_empty() {
+            large::of_user(reader, &user)
+        } else {
+            Vec::new()
         },
         rows_scanned: rows_scanned as u64,
     })

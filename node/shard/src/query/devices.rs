@@ -22,9 +22,10 @@ impl Answerable for internal::DevicesQuery {
                 .is_some();
             let hides_presence =
                 user != requester && read::user_settings(reader, &user).hides_presence;
-            let known = match is_hidden || hides_presence {
-                true => Vec::new(),
-                false => read::devices(reader, &user),
+            let known = if is_hidden || hides_presence {
+                Vec::new()
+            } else {
+                read::devices(reader, &user)
             };
             let devices = known.into_iter().map(|(device, record)| KnownDevice {
                 node_id: record.node.0,

@@ -47,9 +47,10 @@ impl Answerable for internal::MessagesByRefQuery {
                 let is_outsider = user.is_some()
                     && !self.for_backend
                     && member(reader, &id, &self.user_id).is_err();
-                answer.conversations.push(match is_outsider {
-                    true => messages::for_outsider(shown),
-                    false => shown,
+                answer.conversations.push(if is_outsider {
+                    messages::for_outsider(shown)
+                } else {
+                    shown
                 });
             }
         }

@@ -395,9 +395,10 @@ impl World {
             _ => false,
         };
         let drained = matches!(node.state, NodeState::Draining | NodeState::Decommissioning);
-        let restart_violations = match self.may_lose(id) {
-            true => Vec::new(),
-            false => vec!["a shard would lose its majority".to_owned()],
+        let restart_violations = if self.may_lose(id) {
+            Vec::new()
+        } else {
+            vec!["a shard would lose its majority".to_owned()]
         };
         NodeObservation {
             id,

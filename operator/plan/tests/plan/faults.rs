@@ -264,9 +264,10 @@ fn container_is_started_again(world: &mut World) {
 fn drained_by_hand(world: &mut World) {
     let ids: Vec<_> = world.cluster.nodes.keys().copied().collect();
     let removal = world.rng.chance(50);
-    let state = match removal {
-        true => NodeState::Decommissioning,
-        false => NodeState::Draining,
+    let state = if removal {
+        NodeState::Decommissioning
+    } else {
+        NodeState::Draining
     };
     if let Some(id) = world.rng.pick(&ids) {
         world.note(format!("a user sets node {} to {state:?}", id.0));

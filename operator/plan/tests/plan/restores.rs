@@ -86,9 +86,10 @@ impl State {
             _ => seen.cluster = Err("no member answers".to_owned()),
         }
         for (name, (set, pod)) in &self.pods {
-            match *set == selection.active {
-                true => seen.pods.insert(name.clone(), pod.clone()),
-                false => seen.inactive.pods.insert(name.clone(), pod.clone()),
+            if *set == selection.active {
+                seen.pods.insert(name.clone(), pod.clone())
+            } else {
+                seen.inactive.pods.insert(name.clone(), pod.clone())
             };
         }
         for ((set, name), disk) in &self.disks {
@@ -170,9 +171,10 @@ impl World {
             may_create && disk.is_some_and(|disk| disk.data.is_none())
         };
         let creators = self.now.pods.iter().filter(|one| creates(*one)).count();
-        let cluster = match creators == MEMBERS as usize {
-            true => Some(self.name("cluster")),
-            false => self.now.running(set).cloned(),
+        let cluster = if creators == MEMBERS as usize {
+            Some(self.name("cluster"))
+        } else {
+            self.now.running(set).cloned()
         };
         let serves = cluster.is_some() && !set.0.starts_with("hangs");
         if serves && !set.0.is_empty() {

@@ -143,9 +143,10 @@ impl World {
 
     /// Returns a recent state, which may be outdated.
     pub fn stale(&mut self) -> (DesiredState, ObservedState) {
-        let age = match self.rng.chance(50) {
-            true => 0,
-            false => self.rng.below(self.history.len() as u64) as usize,
+        let age = if self.rng.chance(50) {
+            0
+        } else {
+            self.rng.below(self.history.len() as u64) as usize
         };
         self.history[age].clone()
     }

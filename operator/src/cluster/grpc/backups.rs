@@ -32,9 +32,10 @@ fn has_reason(status: &Status, reason: &str) -> bool {
 }
 
 fn store_error(status: Status) -> AdminError {
-    match has_reason(&status, "BACKUP_INTERRUPTED") {
-        true => AdminError::BackupInterrupted(status.message().to_owned()),
-        false => admin_error(status),
+    if has_reason(&status, "BACKUP_INTERRUPTED") {
+        AdminError::BackupInterrupted(status.message().to_owned())
+    } else {
+        admin_error(status)
     }
 }
 
@@ -117,9 +118,10 @@ impl GrpcAdmin {
             is_complete = answer.files == answer.files_total;
             problem = problem.or(answer.problems.into_iter().next());
         }
-        match is_complete {
-            true => Ok(problem),
-            false => Err(interrupted("the member has stopped")),
+        if is_complete {
+            Ok(problem)
+        } else {
+            Err(interrupted("the member has stopped"))
         }
     }
 
@@ -158,9 +160,10 @@ impl GrpcAdmin {
             names: vec![name.to_owned()],
         };
         let answer = self.client.clone().delete_backups(request(asked)).await;
-        match answer.map_err(store_error)?.get_ref().cleanup_deferred {
-            true => Err(AdminError::CleanupDeferred),
-            false => Ok(()),
+        if answer.map_err(store_error)?.get_ref().cleanup_deferred {
+            Err(AdminError::CleanupDeferred)
+        } else {
+            Ok(())
         }
     }
 }

@@ -60,9 +60,10 @@ impl Cluster {
             is_there(shard_id),
             "shard {shard_id} is missing: {shards:?}"
         );
-        Ok(match is_there(absorbed_shard_id) {
-            true => MergeEnd::Cancelled,
-            false => MergeEnd::Merged,
+        Ok(if is_there(absorbed_shard_id) {
+            MergeEnd::Cancelled
+        } else {
+            MergeEnd::Merged
         })
     }
 }

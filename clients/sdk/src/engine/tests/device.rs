@@ -259,13 +259,13 @@ impl Session {
                 if entry.inbox_seq <= stream.synced_through {
                     entry.unread = 0;
                     entry.state = entry.state.map(|_| Box::new(cluster.state()));
-                    entry.message =
-                        entry
-                            .message
-                            .map(|old| match cluster.hidden.contains(&old.seq) {
-                                true => cluster::hidden(old.seq),
-                                false => cluster.entries[old.seq as usize - 1].clone(),
-                            });
+                    entry.message = entry.message.map(|old| {
+                        if cluster.hidden.contains(&old.seq) {
+                            cluster::hidden(old.seq)
+                        } else {
+                            cluster.entries[old.seq as usize - 1].clone()
+                        }
+                    });
                 }
                 Some(Event::Message(entry))
             }

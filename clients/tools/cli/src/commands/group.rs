@@ -169,9 +169,10 @@ async fn create(
         .into_iter()
         .chain([&*arguments.actor.user])
         .collect();
-    let invited = match named.len() > group.member_count as usize {
-        true => "; the others are invited",
-        false => "",
+    let invited = if named.len() > group.member_count as usize {
+        "; the others are invited"
+    } else {
+        ""
     };
     match output {
         Output::Table => output::line(&format!(

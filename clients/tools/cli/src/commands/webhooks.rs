@@ -55,12 +55,11 @@ pub async fn run(
     match command {
         DeadLettersCommand::List => show(output, dead_letters(&server).await?),
         DeadLettersCommand::Delete(DeleteArguments { ids, all }) => {
-            let ids = match all {
-                true => {
-                    let events = dead_letters(&server).await?.into_iter();
-                    events.filter_map(|one| Some(one.event?.id)).collect()
-                }
-                false => ids,
+            let ids = if all {
+                let events = dead_letters(&server).await?.into_iter();
+                events.filter_map(|one| Some(one.event?.id)).collect()
+            } else {
+                ids
             };
             for ids in ids.chunks(DEAD_LETTERS_MAX) {
                 let request = v1::DeleteDeadLettersRequest { ids: ids.to_vec() };

@@ -105,9 +105,10 @@ pub async fn export(
 ) -> anyhow::Result<()> {
     let user = connect(cluster, &arguments.actor.user).await?;
     let are_all = arguments.conversations.is_empty();
-    let ids = match are_all {
-        true => all_of(&user).await?,
-        false => arguments.conversations,
+    let ids = if are_all {
+        all_of(&user).await?
+    } else {
+        arguments.conversations
     };
     let out: Box<dyn Write + Send> = match &arguments.to {
         Some(file) => {

@@ -222,9 +222,10 @@ fn refer_to(upload: v1::Media, mut reference: FileReference<'_>) {
 /// bytes decide.
 fn type_of(reference: &FileReference<'_>, file: &FileRange) -> String {
     if let FileReference::Media(media) = reference {
-        return match media.mime_type.contains('/') {
-            true => media.mime_type.clone(),
-            false => mime_type(Path::new(&media.name)).to_owned(),
+        return if media.mime_type.contains('/') {
+            media.mime_type.clone()
+        } else {
+            mime_type(Path::new(&media.name)).to_owned()
         };
     }
     let mut start = [0; 12];

@@ -226,9 +226,10 @@ impl<'a> Import<'a> {
             let outcome = conversation::import(self, exported).await;
             let error = outcome.as_ref().err();
             let error = error.and_then(|error| error.downcast_ref::<ClientError>());
-            unavailable.set(match error.is_some_and(ClientError::is_transient) {
-                true => unavailable.get() + 1,
-                false => 0,
+            unavailable.set(if error.is_some_and(ClientError::is_transient) {
+                unavailable.get() + 1
+            } else {
+                0
             });
             (id, outcome)
         });

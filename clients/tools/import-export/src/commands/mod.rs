@@ -61,9 +61,10 @@ async fn members(user: &Api, id: &str) -> Result<Vec<v1::Member>, ClientError> {
 
 /// Creates a progress bar that counts `unit`.
 fn progress_bar(total: u64, unit: &str, is_shown: bool) -> ProgressBar {
-    let bar = match is_shown {
-        true => ProgressBar::new(total),
-        false => ProgressBar::hidden(),
+    let bar = if is_shown {
+        ProgressBar::new(total)
+    } else {
+        ProgressBar::hidden()
     };
     let style =
         ProgressStyle::with_template(&format!("{{bar:32}} {{pos}}/{{len}} {unit}  {{eta}}"));

@@ -116,9 +116,10 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
     for file in entry.list(post, "files").iter().chain(single) {
         let name = first_text([&file["name"], &file["title"], &file["id"]]).unwrap_or_default();
         let Some(url) = first_text([&file["url_private"], &file["external_url"]]) else {
-            let what = match file["mode"] == "tombstone" {
-                true => Omission::FileDeleted,
-                false => Omission::FileNotExported,
+            let what = if file["mode"] == "tombstone" {
+                Omission::FileDeleted
+            } else {
+                Omission::FileNotExported
             };
             entry.omit_part(what, &name);
             continue;

@@ -336,9 +336,12 @@ async fn files_beside_an_export_are_uploaded(cluster: &Cluster) -> Result<()> {
 /// Returns all that a user sees of some conversations, with the bytes of files in place of their
 /// addresses, and without what differs between clusters.
 async fn snapshot(api: &Api, ids: &[&str]) -> Result<Vec<String>> {
-    let file = async |url: &str| match url.starts_with("media:") {
-        true => anyhow::Ok(xxhash_rust::xxh3::xxh3_64(&download(api, url).await?).to_string()),
-        false => Ok(url.to_owned()),
+    let file = async |url: &str| {
+        if url.starts_with("media:") {
+            anyhow::Ok(xxhash_rust::xxh3::xxh3_64(&download(api, url).await?).to_string())
+        } else {
+            Ok(url.to_owned())
+        }
     };
     let mut seen = Vec::new();
     for id in ids {

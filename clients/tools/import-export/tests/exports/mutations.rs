@@ -105,9 +105,10 @@ fn mutate(value: &mut Value, random: &mut StdRng) {
         Value::Object(fields) if goes_deeper && !fields.is_empty() => {
             let index = random.random_range(0..fields.len());
             let name = fields.keys().nth(index).expect("a field").clone();
-            match random.random_bool(0.15) {
-                true => _ = fields.remove(&name),
-                false => mutate(&mut fields[&name], random),
+            if random.random_bool(0.15) {
+                _ = fields.remove(&name);
+            } else {
+                mutate(&mut fields[&name], random)
             }
         }
         _ => {

@@ -34,9 +34,10 @@ pub fn check_invariants(state: &MetaState) {
             matches!(event.kind, ClusterEventKind::RecoveryStarted { shard_id, .. } if shard_id == shard.shard_id)
         });
         // A recovered shard starts with one replica, and gets the other ones one at a time.
-        let least = match recovered {
-            true => 1,
-            false => state.replication_factor as usize,
+        let least = if recovered {
+            1
+        } else {
+            state.replication_factor as usize
         };
         check_replicas(&shard.replicas, &nodes, least);
         assert!(shard.replica_on(shard.preferred_leader).is_some());

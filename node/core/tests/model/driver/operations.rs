@@ -338,9 +338,12 @@ impl Driver {
                 send_permission,
                 add_members_permission,
             } => {
-                let group_permission = |admins| match admins {
-                    true => GroupPermission::Admins,
-                    false => GroupPermission::Everyone,
+                let group_permission = |admins| {
+                    if admins {
+                        GroupPermission::Admins
+                    } else {
+                        GroupPermission::Everyone
+                    }
                 };
                 let (send_permission, add_members_permission) = (
                     group_permission(send_permission),

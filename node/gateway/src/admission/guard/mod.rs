@@ -106,9 +106,10 @@ impl<S> Guard<S> {
 
 fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
     let (max, actual) = (HEADERS_MAX as u64, headers.len() as u64);
-    match actual <= max {
-        true => Ok(()),
-        false => Err(Failure::argument_limit("headers_max", max, actual)),
+    if actual <= max {
+        Ok(())
+    } else {
+        Err(Failure::argument_limit("headers_max", max, actual))
     }
 }
 
@@ -140,9 +141,10 @@ fn admit(
         None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), is_health)?,
         Some(Ok(Caller::User(token))) => {
             let holder = Holder::User(token.user_id.as_bytes().into());
-            let class = match is_stream {
-                true => Class::Stream,
-                false => Class::Call,
+            let class = if is_stream {
+                Class::Stream
+            } else {
+                Class::Call
             };
             match budgets.admit(holder, class, begin(Client::User(&token.user_id))) {
                 Err(failure) if port == PortKind::Web => {

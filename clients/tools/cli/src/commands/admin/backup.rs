@@ -263,13 +263,14 @@ fn list(found: &proto::ListBackupsResponse, output: Output) -> anyhow::Result<()
         "lacks",
     ]);
     for backup in all {
-        let [at, size, new] = match backup.unfinished {
-            true => ["incomplete", "", ""].map(str::to_owned),
-            false => [
+        let [at, size, new] = if backup.unfinished {
+            ["incomplete", "", ""].map(str::to_owned)
+        } else {
+            [
                 format::format_time(backup.taken_at_ms),
                 format::bytes(backup.bytes),
                 format::bytes(backup.new_bytes),
-            ],
+            ]
         };
         let (cluster, called) = (&backup.cluster_id, &backup.cluster_name);
         let cells = [cluster, called, &backup.name].map(|text| format::printable(text));
@@ -353,9 +354,10 @@ async fn verify(
             problems.len()
         ))?;
     }
-    Ok(match problems.is_empty() && lost == 0 {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    Ok(if problems.is_empty() && lost == 0 {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 
@@ -389,9 +391,10 @@ async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Res
             all.lost.len()
         ))?;
     }
-    Ok(match all.lost.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    Ok(if all.lost.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 
@@ -433,12 +436,13 @@ async fn delete(
         value["names"] = names.into();
         return Ok(output::json(&value)?);
     }
-    output::line(&match deleted.cleanup_deferred {
-        false => format!("deleted {}: {} files", names.join(", "), deleted.files),
-        true => format!(
+    output::line(&if deleted.cleanup_deferred {
+        format!(
             "deleted {}; a backup is running, so the next deletion removes the unused files",
             names.join(", ")
-        ),
+        )
+    } else {
+        format!("deleted {}: {} files", names.join(", "), deleted.files)
     })?;
     Ok(())
 }

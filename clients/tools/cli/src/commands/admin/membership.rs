@@ -154,9 +154,10 @@ pub async fn drain(
     status.leaders = drain.leaders_remaining;
     print_state(&status, selector, output)?;
     if output == Output::Table {
-        output::line(&match drain.done {
-            true => "done: you can stop the node".to_owned(),
-            false => format!("not done, but continuing; {}", remaining(&drain)),
+        output::line(&if drain.done {
+            "done: you can stop the node".to_owned()
+        } else {
+            format!("not done, but continuing; {}", remaining(&drain))
         })?;
     }
     Ok(if drain.done {
@@ -303,9 +304,10 @@ pub async fn join_token(
     arguments: &JoinTokenArguments,
     output: Output,
 ) -> anyhow::Result<()> {
-    let token = match arguments.rotate {
-        true => admin.rotate_join_token().await,
-        false => admin.get_join_token().await,
+    let token = if arguments.rotate {
+        admin.rotate_join_token().await
+    } else {
+        admin.get_join_token().await
     };
     let token = token.context("cannot get the join token")?;
     match output {

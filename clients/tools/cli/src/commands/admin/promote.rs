@@ -24,12 +24,13 @@ pub(super) fn standby_line(standby: &proto::Standby) -> String {
         "replicated through {}, lag {behind_s} s",
         format::format_time(standby.replicated_through_ms)
     );
-    match standby.promoted {
-        true => format!("being promoted from a standby of cluster {cluster}: {has}"),
-        false => format!(
+    if standby.promoted {
+        format!("being promoted from a standby of cluster {cluster}: {has}")
+    } else {
+        format!(
             "standby of cluster {cluster}: {has}. To promote it, stop the other cluster and run: \
              carillon admin promote"
-        ),
+        )
     }
 }
 

@@ -250,9 +250,12 @@ fn show(
         "last command",
     ]);
     for replica in &recovery.replicas {
-        let known = |value: String| match replica.reachable {
-            true => value,
-            false => "-".to_owned(),
+        let known = |value: String| {
+            if replica.reachable {
+                value
+            } else {
+                "-".to_owned()
+            }
         };
         let votes = if replica.voter { "" } else { ", no voter yet" };
         table.add_row([

@@ -40,9 +40,10 @@ pub async fn run(
     arguments: &RollingRestartArguments,
     output: Output,
 ) -> anyhow::Result<()> {
-    let nodes = match arguments.nodes.is_empty() {
-        true => all(admin).await?,
-        false => arguments.nodes.clone(),
+    let nodes = if arguments.nodes.is_empty() {
+        all(admin).await?
+    } else {
+        arguments.nodes.clone()
     };
     let bar = match output {
         Output::Table => ProgressBar::new(nodes.len() as u64),

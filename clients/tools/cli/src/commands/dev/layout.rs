@@ -277,14 +277,13 @@ pub fn restore(from: &Path, at: Option<&str>, dir: &Path) -> anyhow::Result<Rest
     let found = fs::canonicalize(from);
     let found = found.with_context(|| format!("cannot find a backup in {}", from.display()))?;
     let name = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
-    let (store, backup) = match found.join(MANIFEST_FILE).exists() {
-        false => (Some(found.as_path()), None),
-        true => {
-            let cluster = found.parent();
-            let backup = cluster.and_then(name).zip(name(&found));
-            let backup = backup.map(|(cluster, name)| format!("{cluster}/{name}"));
-            (cluster.and_then(Path::parent), backup)
-        }
+    let (store, backup) = if found.join(MANIFEST_FILE).exists() {
+        let cluster = found.parent();
+        let backup = cluster.and_then(name).zip(name(&found));
+        let backup = backup.map(|(cluster, name)| format!("{cluster}/{name}"));
+        (cluster.and_then(Path::parent), backup)
+    } else {
+        (Some(found.as_path()), None)
     };
     let store = store.context("the backup must be in a directory CLUSTER/NAME")?;
     Ok(Restore {

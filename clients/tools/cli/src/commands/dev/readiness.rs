@@ -31,9 +31,10 @@ pub async fn wait(
     progress: &Progress,
     begins_with_backup: bool,
 ) -> anyhow::Result<()> {
-    let limit = match begins_with_backup {
-        true => RESTORE_LIMIT,
-        false => READY_LIMIT,
+    let limit = if begins_with_backup {
+        RESTORE_LIMIT
+    } else {
+        READY_LIMIT
     };
     let all = plans.iter().map(|plan| {
         let name = format!("node {}", plan.node_id);

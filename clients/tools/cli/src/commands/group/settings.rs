@@ -202,9 +202,10 @@ fn shown(output: Output, group: &v1::Conversation) -> anyhow::Result<()> {
     row("join requests", &number(group.join_requests));
     row("retention, days", &number(group.retention_days));
     row("retention, messages", &number(group.retention_entries));
-    let messages_are = match group.large {
-        true => "only in the timeline (large group)",
-        false => "in the inbox of every member",
+    let messages_are = if group.large {
+        "only in the timeline (large group)"
+    } else {
+        "in the inbox of every member"
     };
     row("messages", messages_are);
     let members = format!("more than {} members", group.large_group_threshold);

@@ -33,9 +33,10 @@ pub struct Areas {
 impl Areas {
     pub fn new(size: Size, input_rows: u16, note: Option<&str>) -> Self {
         let screen = Rect::from((Position::ORIGIN, size));
-        let list_width = match size.width >= WIDTH_FOR_LIST {
-            true => (size.width / 4).clamp(LIST_WIDTH_MIN, LIST_WIDTH_MAX),
-            false => 0,
+        let list_width = if size.width >= WIDTH_FOR_LIST {
+            (size.width / 4).clamp(LIST_WIDTH_MIN, LIST_WIDTH_MAX)
+        } else {
+            0
         };
         let columns = [Constraint::Length(list_width), Constraint::Fill(1)];
         let spacing = MARGIN * u16::from(list_width > 0);
@@ -58,14 +59,15 @@ impl Areas {
         ])
         .areas(main);
         let indented = |area: Rect| area.inner(Margin::new(MARGIN, 0));
-        let input_text = match has_border {
+        let input_text = if has_border {
             // Leave one column besides the border on both sides.
-            true => input.inner(Margin::new(2, 1)),
-            false => Rect {
+            input.inner(Margin::new(2, 1))
+        } else {
+            Rect {
                 x: input.x + UNBOXED_PROMPT_CELLS,
                 width: input.width.saturating_sub(UNBOXED_PROMPT_CELLS),
                 ..input
-            },
+            }
         };
         Self {
             conversations,

@@ -43,9 +43,10 @@ pub fn safe(text: &str) -> String {
 }
 
 fn width_of(character: char) -> u16 {
-    match character.is_control() {
-        true => 0,
-        false => character.encode_utf8(&mut [0; 4]).cell_width(),
+    if character.is_control() {
+        0
+    } else {
+        character.encode_utf8(&mut [0; 4]).cell_width()
     }
 }
 
