@@ -12,7 +12,7 @@ use crate::keys::{ConversationKeys, EntryClass};
 use crate::permissions::{Action, allows};
 use crate::records::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, Expires, LastMessage,
-    MemberRecord, MessageRecord, OutboxRecord, ReaderRecord, SeqBlock,
+    MemberRecord, MessageRecord, OutboxRecord, SeqBlock,
 };
 use crate::settings::{GroupRules, Retention, Role};
 use crate::system_message;
