@@ -13,7 +13,6 @@ use carillon_tests::scenario::Scenario;
 use carillon_tests::{eventually, rpc};
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -89,7 +88,8 @@ impl Fault {
             Self::HangingDisk,
             Self::FailingDisk,
             Self::SlowLinks(Duration::from_millis(rng.random_range(LINK_DELAY_MS))),
-            Self::BlockedStderr(*[Pipe::Full, Pipe::Closed].choose(rng).expect("two pipes")),
+            Self::BlockedStderr(Pipe::Full),
+            Self::BlockedStderr(Pipe::Closed),
             Self::Isolation,
             Self::OutgoingCut,
             Self::IncomingCut,

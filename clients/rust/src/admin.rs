@@ -55,14 +55,8 @@ impl AdminClient {
         Self::made(endpoints, None, Credentials::default())
     }
 
-    /// Like [`AdminClient::new`], with the name of the caller. The cluster records the name with
-    /// each change. It has at most 128 ASCII characters and grants no permissions.
-    pub fn acting_as(endpoints: &[String], name: &str) -> Result<Self, ClientError> {
-        Self::with_credentials(endpoints, name, Credentials::default())
-    }
-
-    /// Like [`AdminClient::acting_as`], with a certificate that determines the caller's
-    /// permissions.
+    /// Like [`AdminClient::new`], with a certificate that determines the caller's permissions. The
+    /// cluster records `name` with each change. It has at most 128 ASCII characters.
     pub fn with_credentials(
         endpoints: &[String],
         name: &str,

@@ -48,7 +48,7 @@ use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
 use carillon_core::command::RoutedCommand;
-use carillon_core::{NodeId, Slot, SlotRange};
+use carillon_core::{NodeId, Slot};
 use carillon_proto::methods::Method;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;

@@ -48,7 +48,7 @@ impl Replica {
                     Some(GroupSize::Large) => EntryKind::Enlarging,
                     Some(GroupSize::Small) | None => EntryKind::Message,
                 };
-                if changes_invitations {
+                if *changes_invitations {
                     self.push_invitations(kind, message, deliveries)
                 } else {
                     self.push_entry(kind, message, deliveries.iter().map(target_of))

@@ -177,7 +177,7 @@ fn key_ranges_contain_exactly_their_keys() {
     ));
     let after = keys.members().after(Some(&al));
     assert!(!within(&after, &keys.members().key(&al)) && within(&after, &keys.members().key(&bo)));
-    assert!(within(&after, &keys.members().key(&user("al-"))));
+    assert!(within(&after, &keys.members().key(user("al-"))));
 
     let range = keys.messages().between(Seq(2), Seq(3));
     let inside = [1, 2, 3, 4].map(|seq| within(&range, &keys.messages().key(Seq(seq))));

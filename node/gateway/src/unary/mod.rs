@@ -40,6 +40,7 @@ use carillon_core::{Slot, UserId};
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1::chat_server::Chat;
 use carillon_proto::{USER_METADATA_KEY, v1};
+use prost::Message;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};

@@ -106,7 +106,7 @@ pub fn settings_and_private_reads_apply(place: &Place) {
     CarillonProcess::start(&mut place.carillon(&chat)).finish();
     let list = ask(place, "conversation list --as sam");
     assert_eq!(list["conversations"][0]["state"]["read_seq"], 2, "{list:#}");
-    let receipts = ask(place, "receipts --as sue --with sam");
+    let receipts = place.call("sue", "ListReceipts", &json!({"conversation_id": "@sam"}));
     assert!(receipts["read_count"].is_null(), "{receipts:#}");
 }
 

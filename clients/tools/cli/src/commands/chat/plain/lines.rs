@@ -7,7 +7,7 @@ use anyhow::Context;
 use tokio::sync::mpsc;
 
 /// Maximum length of a line in bytes, equal to the maximum size of a message's content.
-const LINE_BYTES_MAX: usize = 65_536;
+const LINE_BYTES_MAX: usize = carillon_proto::limits::CONTENT_BYTES_MAX;
 
 /// Returns the lines of stdin, or for each why it cannot be read. The channel ends with the input.
 pub fn read() -> anyhow::Result<mpsc::Receiver<Result<String, String>>> {

@@ -14,7 +14,7 @@ pub const INPUT_ROWS_MAX: u16 = 6;
 /// Maximum number of sent lines in the history.
 const HISTORY_MAX: usize = 200;
 /// Maximum length of a text in bytes, equal to the maximum size of a message's content.
-pub const INPUT_BYTES_MAX: usize = 65_536;
+pub const INPUT_BYTES_MAX: usize = carillon_proto::limits::CONTENT_BYTES_MAX;
 
 /// The input box: the text that the user edits, and the history of sent lines.
 #[derive(Debug)]
