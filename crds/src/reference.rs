@@ -61,7 +61,7 @@ fn object(page: &mut String, path: &str, schema: &JSONSchemaProps) {
     );
     let fields = schema.properties.iter().flatten();
     for (name, field) in fields.clone() {
-        let required = schema.required.iter().flatten().any(|one| one == name);
+        let required = schema.required.iter().flatten().any(|field| field == name);
         let default = match &field.default {
             Some(value) => format!("`{}`", value.0),
             None if required => "required".to_owned(),

@@ -206,7 +206,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             scale_in
                 .candidates
                 .iter()
-                .all(|one| one.starts_with(&prefix)),
+                .all(|member| member.starts_with(&prefix)),
             "spec.scaleIn.candidates",
             "must be names of members: the name of the ImCluster, '-' and a number",
         );

@@ -214,7 +214,7 @@ impl Applier {
             Api::namespaced_with(self.client.clone(), &namespace, &resource(kind));
         let found = watches::list(&api, &name, watches::trim_metadata).await;
         match found.map_err(|error| *error) {
-            Ok(found) => Ok(found.into_iter().map(|one| one.metadata).collect()),
+            Ok(found) => Ok(found.into_iter().map(|object| object.metadata).collect()),
             // An optional API was uninstalled.
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(Vec::new()),
             Err(error) => Err(ApplyError::new("list", kind, &name, error)),
@@ -258,9 +258,9 @@ impl Applier {
     ) -> Result<(), ApplyError> {
         let namespace = cluster.namespace().unwrap_or_default();
         let mut found = self.labelled(cluster, kind).await?;
-        found.retain(|one| {
-            ownership::of(cluster, one) == Ownership::Owned
-                && !is_needed(one.name.as_deref().unwrap_or_default())
+        found.retain(|object| {
+            ownership::of(cluster, object) == Ownership::Owned
+                && !is_needed(object.name.as_deref().unwrap_or_default())
         });
         for one in found.into_iter().take(PRUNED_MAX) {
             let (name, uid) = (one.name.unwrap_or_default(), one.uid.unwrap_or_default());

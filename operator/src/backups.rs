@@ -156,7 +156,8 @@ impl Backups {
         // The cache may not have the result of the last attempt yet.
         let api = Api::<ImBackup>::namespaced(self.client.clone(), &key(cached).0);
         let backup = api.get_opt(&cached.name_any()).await.map_err(Box::new)?;
-        let Some(mut backup) = backup.filter(|one| one.spec.purge || !has_ended(one)) else {
+        let Some(mut backup) = backup.filter(|backup| backup.spec.purge || !has_ended(backup))
+        else {
             return Ok(());
         };
         let result = if backup.spec.purge {
@@ -185,10 +186,11 @@ impl Backups {
     /// The cluster of a backup, and its ID.
     fn cluster_of(&self, backup: &ImBackup) -> Result<(ImCluster, String), BackupError> {
         let key = (key(backup).0, backup.spec.cluster.clone());
-        let cluster = caches::resource(&self.caches.clusters, &key).and_then(|one| one.readable());
+        let cluster =
+            caches::resource(&self.caches.clusters, &key).and_then(|stored| stored.readable());
         let cluster = cluster.ok_or_else(|| BackupError::NoCluster(key.1.clone()))?;
         let status = cluster.status.as_ref();
-        let id = status.and_then(|one| one.cluster_id.clone());
+        let id = status.and_then(|status| status.cluster_id.clone());
         Ok((cluster, id.ok_or(BackupError::NotCreated(key.1))?))
     }
 
@@ -301,9 +303,9 @@ impl Backups {
     /// Updates the complete backups of the same cluster from their store. It may have lost them or got them back, and
     /// it has the results of all verifications.
     async fn refresh_earlier(&self, new: &ImBackup, admin: &GrpcAdmin) -> Result<(), BackupError> {
-        let earlier = self.caches.backups(&key(new).0, |one| {
-            (&one.spec.cluster, &one.spec.store) == (&new.spec.cluster, &new.spec.store)
-                && (point_in_time(one).is_some() || status::was_complete(one))
+        let earlier = self.caches.backups(&key(new).0, |other| {
+            (&other.spec.cluster, &other.spec.store) == (&new.spec.cluster, &new.spec.store)
+                && (point_in_time(other).is_some() || status::was_complete(other))
         });
         if earlier.is_empty() {
             return Ok(());
@@ -322,12 +324,12 @@ impl Backups {
             let restores_it = |cluster: &StoredCluster| {
                 cluster
                     .readable()
-                    .is_some_and(|one| is_restoring(&one, &backup.spec.store, &stored))
+                    .is_some_and(|other| is_restoring(&other, &backup.spec.store, &stored))
             };
             let readers = self
                 .caches
                 .clusters
-                .state_filter(|one| one.0.as_ref().is_ok_and(restores_it));
+                .state_filter(|stored| stored.0.as_ref().is_ok_and(restores_it));
             if !readers.is_empty() {
                 return Err(BackupError::InUse);
             }
@@ -431,7 +433,7 @@ fn phase(backup: &ImBackup) -> BackupPhase {
     backup
         .status
         .as_ref()
-        .map(|one| one.phase)
+        .map(|status| status.phase)
         .unwrap_or_default()
 }
 

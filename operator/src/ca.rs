@@ -249,7 +249,7 @@ impl CaState {
     fn tidy(&mut self) {
         let mut all: Vec<String> = Vec::new();
         let current = self.current();
-        let current = current.flat_map(|one| tls::blocks(&one.issued.certificate));
+        let current = current.flat_map(|authority| tls::blocks(&authority.issued.certificate));
         for block in current.chain(self.trusted.iter().cloned()) {
             if !all.contains(&block) {
                 all.push(block);

@@ -47,11 +47,14 @@ impl Caches {
         namespace: &str,
         is_selected: impl Fn(&ImBackup) -> bool,
     ) -> Vec<ImBackup> {
-        let found = self.backups.state_filter(|one| {
-            one.meta().namespace.as_deref() == Some(namespace)
-                && one.0.as_ref().is_ok_and(&is_selected)
+        let found = self.backups.state_filter(|stored| {
+            stored.meta().namespace.as_deref() == Some(namespace)
+                && stored.0.as_ref().is_ok_and(&is_selected)
         });
-        found.iter().filter_map(|one| one.0.clone().ok()).collect()
+        found
+            .iter()
+            .filter_map(|stored| stored.0.clone().ok())
+            .collect()
     }
 }
 

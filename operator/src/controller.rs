@@ -92,7 +92,7 @@ impl Queues {
         let observed = backup
             .status
             .as_ref()
-            .and_then(|one| one.observed_generation);
+            .and_then(|status| status.observed_generation);
         if observed == backup.metadata.generation {
             self.backups.add(key(backup))
         } else {

@@ -42,7 +42,10 @@ impl Discovery {
         for kind in OPTIONAL {
             let group = format!("{}/{}", kind.group, kind.version);
             let is_available = match self.client.list_api_group_resources(&group).await {
-                Ok(all) => all.resources.iter().any(|one| one.name == kind.plural),
+                Ok(all) => all
+                    .resources
+                    .iter()
+                    .any(|resource| resource.name == kind.plural),
                 Err(kube::Error::Api(status)) if status.code == 404 => false,
                 Err(error) => {
                     tracing::warn!(kind = kind.kind, %error, "cannot check for an optional API");

@@ -69,7 +69,7 @@ fn victim(addresses: &[IpAddr]) -> usize {
     let count = |at: &usize| {
         addresses
             .iter()
-            .filter(|one| **one == addresses[*at])
+            .filter(|address| **address == addresses[*at])
             .count()
     };
     (0..addresses.len()).rev().max_by_key(count).unwrap_or(0)

@@ -320,7 +320,8 @@ pub fn last_words(container: &ContainerStatus) -> Option<String> {
 
 pub fn node_container(pod: &Pod) -> Option<&ContainerStatus> {
     let all = pod.status.as_ref()?.container_statuses.as_ref()?;
-    all.iter().find(|one| one.name == NODE_CONTAINER)
+    all.iter()
+        .find(|container| container.name == NODE_CONTAINER)
 }
 
 /// Returns the reason of the last restart, such as `OOMKilled (exit code 137)`.
@@ -343,7 +344,7 @@ fn other_containers_trouble(pod: &Pod) -> Option<String> {
         let reason = waiting
             .reason
             .as_deref()
-            .filter(|one| !ON_ITS_WAY.contains(one))?;
+            .filter(|reason| !ON_ITS_WAY.contains(reason))?;
         let message = waiting.message.as_deref().unwrap_or_default();
         Some(format!("container {}: {reason}: {message}", container.name))
     })
@@ -485,7 +486,7 @@ pub fn is_ready(host: &Node) -> bool {
     let conditions = host.status.iter().flat_map(|status| &status.conditions);
     conditions
         .flatten()
-        .any(|one| one.type_ == "Ready" && one.status == "True")
+        .any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 fn parse_host(host: &Node, zone: String) -> plan::Host {

@@ -59,14 +59,14 @@ fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
     let is_any_or = |given: &Option<String>, actual: &str| {
         given
             .as_deref()
-            .is_none_or(|one| one.is_empty() || one == actual)
+            .is_none_or(|text| text.is_empty() || text == actual)
     };
-    let tolerates = |one: &Toleration| {
+    let tolerates = |toleration: &Toleration| {
         let value = |value: &Option<String>| value.clone().unwrap_or_default();
-        is_any_or(&one.key, &taint.key)
-            && is_any_or(&one.effect, &taint.effect)
-            && (one.operator.as_deref() == Some("Exists")
-                || value(&one.value) == value(&taint.value))
+        is_any_or(&toleration.key, &taint.key)
+            && is_any_or(&toleration.effect, &taint.effect)
+            && (toleration.operator.as_deref() == Some("Exists")
+                || value(&toleration.value) == value(&taint.value))
     };
     taint.effect == "PreferNoSchedule" || tolerations.iter().any(tolerates)
 }
@@ -75,7 +75,11 @@ fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
 fn matches(term: &NodeSelectorTerm, host: &Node) -> bool {
     let holds = |rule: &NodeSelectorRequirement, labels: &BTreeMap<String, String>| {
         let value = labels.get(&rule.key);
-        let is_listed = rule.values.iter().flatten().any(|one| Some(one) == value);
+        let is_listed = rule
+            .values
+            .iter()
+            .flatten()
+            .any(|listed| Some(listed) == value);
         match rule.operator.as_str() {
             "In" => is_listed,
             "NotIn" => !is_listed,
@@ -101,13 +105,13 @@ pub fn require_new_place(
     let others = members.all.iter().filter(|member| member.has_data());
     let (field, rules): (_, Vec<Value>) = match members.repair() {
         Some(MoveReason::SharedZone) => {
-            let zones: BTreeSet<_> = others.filter_map(|one| one.zone(observed)).collect();
+            let zones: BTreeSet<_> = others.filter_map(|member| member.zone(observed)).collect();
             let exists = json!({"key": zone_key, "operator": "Exists"});
             let is_new = json!({"key": zone_key, "operator": "NotIn", "values": zones});
             ("matchExpressions", vec![exists, is_new])
         }
         Some(MoveReason::SharedHost) => {
-            let hosts: BTreeSet<_> = others.filter_map(|one| one.host()).collect();
+            let hosts: BTreeSet<_> = others.filter_map(|member| member.host()).collect();
             // A rule for a field takes only one value.
             let rule =
                 |host| json!({"key": "metadata.name", "operator": "NotIn", "values": [host]});

@@ -55,14 +55,21 @@ fn required_secrets(pod: &PodSpec) -> SecretKeys {
         }
     };
     let keys = |items: &Option<Vec<KeyToPath>>| -> Vec<String> {
-        items.iter().flatten().map(|one| one.key.clone()).collect()
+        items
+            .iter()
+            .flatten()
+            .map(|item| item.key.clone())
+            .collect()
     };
     for volume in pod.volumes.iter().flatten() {
         if let Some(secret) = &volume.secret {
             let name = secret.secret_name.as_deref().unwrap_or_default();
             add(name, secret.optional, keys(&secret.items));
         }
-        let sources = volume.projected.iter().flat_map(|one| &one.sources);
+        let sources = volume
+            .projected
+            .iter()
+            .flat_map(|projected| &projected.sources);
         for secret in sources.flatten().flat_map(|source| &source.secret) {
             add(&secret.name, secret.optional, keys(&secret.items));
         }
@@ -195,7 +202,7 @@ pub async fn check(
 /// Returns the result of a preflight Pod. With `may_skip`, a Pod that finds no capacity passes.
 pub fn result(pod: &Pod, may_skip: bool) -> Preflight {
     let container = observe::node_container(pod);
-    let exit = container.and_then(|one| one.state.as_ref()?.terminated.as_ref());
+    let exit = container.and_then(|container| container.state.as_ref()?.terminated.as_ref());
     if exit.is_some_and(|exit| exit.exit_code == 0) {
         return pulled_images(pod);
     }
@@ -208,7 +215,7 @@ pub fn result(pod: &Pod, may_skip: bool) -> Preflight {
     match (container.and_then(observe::last_words), trouble) {
         (Some(error), _) => Preflight::Failed(format!("the node rejects this spec: {error}")),
         (None, Some(trouble))
-            if may_skip && NODE_IS_FULL.iter().any(|one| trouble.contains(one)) =>
+            if may_skip && NODE_IS_FULL.iter().any(|text| trouble.contains(text)) =>
         {
             Preflight::Passed
         }
@@ -243,7 +250,8 @@ fn pulled_images(pod: &Pod) -> Preflight {
 
 /// Whether the check of a backup is too old to begin a restore in place, such as after a pause.
 pub fn has_expired(pod: &Pod, observed: &ObservedState) -> bool {
-    let exit = observe::node_container(pod).and_then(|one| one.state.as_ref()?.terminated.as_ref());
+    let exit = observe::node_container(pod)
+        .and_then(|container| container.state.as_ref()?.terminated.as_ref());
     let ended_s = exit
         .and_then(|exit| exit.finished_at.as_ref())
         .map(observe::seconds);

@@ -65,7 +65,7 @@ pub fn for_status(
     before: &ImClusterStatus,
     now: &Time,
 ) -> (Vec<ProblemStatus>, Option<Time>) {
-    let Some(diagnosis) = diagnosis.filter(|one| !one.problems.is_empty()) else {
+    let Some(diagnosis) = diagnosis.filter(|diagnosis| !diagnosis.problems.is_empty()) else {
         return (Vec::new(), None);
     };
     let without_texts = |problem: &ProblemStatus| ProblemStatus {

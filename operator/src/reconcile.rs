@@ -239,7 +239,11 @@ impl<C: Connect> Reconciler<C> {
         };
         let mistake = format!("the spec is not applied: {mistake}");
         let before = stored.status.clone().unwrap_or_default();
-        if before.conditions.iter().all(|one| one.message != mistake) {
+        if before
+            .conditions
+            .iter()
+            .all(|condition| condition.message != mistake)
+        {
             self.events.warning(stored, "InvalidSpec", &mistake).await;
         }
         if let Some(cluster) = stored.last_valid() {
@@ -307,7 +311,7 @@ impl<C: Connect> Reconciler<C> {
         if !planned.is_empty() && !desired.paused {
             // The invalid spec may be an attempt to withdraw the rollout or the restore.
             let is_changing =
-                observed.is_replaced || members.all.iter().any(|one| one.outdated(&desired));
+                observed.is_replaced || members.all.iter().any(|member| member.outdated(&desired));
             desired.preflight = match mistake.filter(|_| is_changing) {
                 Some(mistake) => Preflight::Failed(mistake.to_owned()),
                 None => {
@@ -349,7 +353,7 @@ impl<C: Connect> Reconciler<C> {
         let is_settled = planned.is_empty();
         let diagnosis = observation.diagnosis.as_ref();
         // No watch reports the end of an election.
-        let is_available = diagnosis.is_some_and(|one| one.is_available);
+        let is_available = diagnosis.is_some_and(|diagnosis| diagnosis.is_available);
         let after = if is_settled && is_available {
             IDLE
         } else {
@@ -426,7 +430,10 @@ impl<C: Connect> Reconciler<C> {
         // These members get their certificates all the same: the preflight Pod needs one.
         steps::skip_unchecked_members(context.cluster, (desired, observation), &mut planned);
         let members: Vec<MemberName> = members.into_iter().collect();
-        let ca = cache.credentials.as_ref().map(|one| one.ca.clone());
+        let ca = cache
+            .credentials
+            .as_ref()
+            .map(|credentials| credentials.ca.clone());
         let inputs = ObjectInputs {
             members: &members,
             files,
@@ -520,7 +527,7 @@ impl<C: Connect> Reconciler<C> {
             }
         }
         let selection = &kubernetes.selection;
-        let answered = report.as_ref().ok().map(|one| one.cluster.id.clone());
+        let answered = report.as_ref().ok().map(|report| report.cluster.id.clone());
         let cluster_made = selection.cluster_made(answered.as_deref());
         let other_cluster = answered.filter(|id| selection.rejects(id));
         if let Some(other) = &other_cluster {

@@ -132,7 +132,7 @@ pub fn desired(
         },
         paused: spec.paused,
         restores: spec.restore.is_some(),
-        standby: spec.restore.as_ref().is_some_and(|one| one.standby),
+        standby: spec.restore.as_ref().is_some_and(|restore| restore.standby),
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
         preflight: Preflight::Passed,
     }

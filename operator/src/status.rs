@@ -229,7 +229,7 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
             .filter(|zone| !zone.is_empty()),
         version: known
             .map(|(version, _)| version.clone())
-            .filter(|one| !one.is_empty()),
+            .filter(|version| !version.is_empty()),
         updated: member.pod.is_some() && !member.outdated(facts.desired),
         volume: capacity.map(quantity::text),
         restarts: member.pod.map_or(0, |pod| pod.restarts),
@@ -384,7 +384,9 @@ fn weight(kind: BlockerKind) -> u32 {
 }
 
 fn available(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
-    let is_available = facts.diagnosis.is_some_and(|one| one.is_available);
+    let is_available = facts
+        .diagnosis
+        .is_some_and(|diagnosis| diagnosis.is_available);
     let outage = problems.first().filter(|_| !is_available);
     match (&facts.observed.cluster, outage) {
         (Err(reason), _) if facts.desired.stands_by(facts.observed) => {
@@ -434,13 +436,14 @@ fn degraded(
 ) -> ConditionState {
     let mut problems = problems
         .iter()
-        .filter(|one| one.severity != ProblemSeverity::Info);
+        .filter(|problem| problem.severity != ProblemSeverity::Info);
     let problem = problems.next();
-    let others = problems.map(|one| one.kind.as_str());
-    let others =
-        BTreeSet::from_iter(others.filter(|kind| problem.is_some_and(|one| one.kind != *kind)));
+    let others = problems.map(|problem| problem.kind.as_str());
+    let others = BTreeSet::from_iter(
+        others.filter(|kind| problem.is_some_and(|problem| problem.kind != *kind)),
+    );
     let others = others.into_iter().map(|kind| format!("also {kind}"));
-    let failed = facts.failure.iter().map(|one| one.message.clone());
+    let failed = facts.failure.iter().map(|failure| failure.message.clone());
     let missing = members
         .staying()
         .filter(|member| !member.whole())
@@ -471,7 +474,10 @@ fn degraded(
 
 fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
     // A replica on a disk that hangs still answers, and may not lag.
-    if let Some(problem) = problems.iter().find(|one| !one.shard_ids.is_empty()) {
+    if let Some(problem) = problems
+        .iter()
+        .find(|problem| !problem.shard_ids.is_empty())
+    {
         let message = problems::describe(problem);
         return condition_state("ShardsHealthy", false, &problem.kind, message);
     }
@@ -521,7 +527,7 @@ fn from_blockers(plan: &Plan) -> [ConditionState; 3] {
         ("Paused", BlockerKind::Paused, "SpecPaused", "NotPaused"),
     ];
     conditions.map(|(condition, kind, reason, otherwise)| {
-        let found = plan.blockers.iter().find(|one| one.kind == kind);
+        let found = plan.blockers.iter().find(|blocker| blocker.kind == kind);
         match found {
             Some(blocker) => condition_state(condition, true, reason, blocker.reason.clone()),
             None => condition_state(condition, false, otherwise, ""),

@@ -180,7 +180,11 @@ impl Telemetry {
                 cluster,
             };
             let status = found.0.as_ref().map(|cluster| cluster.status.as_ref());
-            if let Some(backups) = status.ok().flatten().and_then(|one| one.backups.as_ref()) {
+            if let Some(backups) = status
+                .ok()
+                .flatten()
+                .and_then(|status| status.backups.as_ref())
+            {
                 let since_s = backups.recoverable_since.0.as_second();
                 self.recoverable_since.get_or_create(&name).set(since_s);
                 if let Some(last) = &backups.last_success_time {
@@ -190,7 +194,7 @@ impl Telemetry {
                 }
             }
             let reason = match status {
-                Ok(status) => status.and_then(|one| not_ready_reason(&one.conditions)),
+                Ok(status) => status.and_then(|status| not_ready_reason(&status.conditions)),
                 Err(_) => Some("Unreadable".to_owned()),
             };
             if let Some(reason) = reason {
@@ -207,8 +211,12 @@ impl Telemetry {
             }
         }
         for found in caches.schedules.state() {
-            let status = found.0.as_ref().ok().and_then(|one| one.status.as_ref());
-            if let Some(reason) = status.and_then(|one| not_ready_reason(&one.conditions)) {
+            let status = found
+                .0
+                .as_ref()
+                .ok()
+                .and_then(|object| object.status.as_ref());
+            if let Some(reason) = status.and_then(|status| not_ready_reason(&status.conditions)) {
                 let (cluster_namespace, schedule) = key(&*found);
                 let labels = ScheduleNotReady {
                     cluster_namespace,
@@ -267,8 +275,8 @@ impl Telemetry {
 
 fn not_ready_reason(conditions: &[Condition]) -> Option<String> {
     let mut all = conditions.iter();
-    let ready = all.find(|one| one.type_ == "Ready" && one.status != "True");
-    ready.map(|one| one.reason.clone())
+    let ready = all.find(|condition| condition.type_ == "Ready" && condition.status != "True");
+    ready.map(|condition| condition.reason.clone())
 }
 
 pub fn router(telemetry: Arc<Telemetry>) -> Router {

@@ -107,10 +107,10 @@ pub fn trim_claim(claim: &mut PersistentVolumeClaim) {
 pub fn trim_host(host: &mut Node) {
     let conditions = host.status.take().and_then(|status| status.conditions);
     let ready = conditions.into_iter().flatten();
-    let ready = ready.filter(|one| one.type_ == "Ready");
-    let ready = ready.map(|one| NodeCondition {
-        type_: one.type_,
-        status: one.status,
+    let ready = ready.filter(|condition| condition.type_ == "Ready");
+    let ready = ready.map(|condition| NodeCondition {
+        type_: condition.type_,
+        status: condition.status,
         ..NodeCondition::default()
     });
     *host = Node {
@@ -137,10 +137,10 @@ pub fn trim_pod(pod: &mut Pod) {
     let node = spec
         .containers
         .iter()
-        .filter(|one| one.name == NODE_CONTAINER);
-    let containers = node.map(|one| Container {
-        name: one.name.clone(),
-        image: one.image.clone(),
+        .filter(|container| container.name == NODE_CONTAINER);
+    let containers = node.map(|container| Container {
+        name: container.name.clone(),
+        image: container.image.clone(),
         ..Container::default()
     });
     let volumes = spec.volumes.iter().flatten();
@@ -201,7 +201,7 @@ impl Watches {
                     Event::InitDone => before
                         .iter()
                         .chain(&cache.state())
-                        .for_each(|one| changed(one)),
+                        .for_each(|object| changed(object)),
                     Event::Init | Event::InitApply(_) => {}
                 }
             }

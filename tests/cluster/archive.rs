@@ -44,8 +44,11 @@ pub(super) async fn are_there(
     all: &[TimedMessage],
 ) -> Result<Vec<bool>> {
     let now = timeline(&api(cluster, user)?, &group(user)).await?;
-    let places: BTreeSet<_> = now.iter().map(|one| (one.seq, one.sent_at_ms)).collect();
-    let there = all.iter().map(|one| places.contains(&one.place));
+    let places: BTreeSet<_> = now
+        .iter()
+        .map(|message| (message.seq, message.sent_at_ms))
+        .collect();
+    let there = all.iter().map(|message| places.contains(&message.place));
     Ok(there.collect())
 }
 
@@ -271,7 +274,7 @@ async fn archive_deletes_data_older_than_retention() -> Result<()> {
     })
     .await?;
     let problem = cluster
-        .wait_problem(|one| one.kind() == proto::ProblemKind::ArchiveLagging)
+        .wait_problem(|problem| problem.kind() == proto::ProblemKind::ArchiveLagging)
         .await?;
     ensure!(problem.message.contains("Not a directory"), "{problem:?}");
     std::fs::remove_file(&directory)?;

@@ -325,8 +325,10 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
     }
     let list = admin.list_backups(&address(&store)).await?.backups;
     // The third one was verified before the files expired that it shares with the first one.
-    let states = list.iter().map(|one| (one.verified_at_ms > 0, one.damaged));
-    let states = Vec::from_iter(list.iter().map(|one| &*one.name).zip(states));
+    let states = list
+        .iter()
+        .map(|backup| (backup.verified_at_ms > 0, backup.damaged));
+    let states = Vec::from_iter(list.iter().map(|backup| &*backup.name).zip(states));
     let (verified, damaged) = ((true, false), (false, true));
     ensure!(
         states
@@ -355,8 +357,11 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
     std::fs::write(manifest, "")?;
     later.push(try_backup(&admin, &address(&store), "fifth").await?);
     let list = admin.list_backups(&address(&store)).await?.backups;
-    let unfinished = list.iter().filter(|one| one.unfinished);
-    ensure!(unfinished.map(|one| &*one.name).eq(["fourth"]), "{list:?}");
+    let unfinished = list.iter().filter(|backup| backup.unfinished);
+    ensure!(
+        unfinished.map(|backup| &*backup.name).eq(["fourth"]),
+        "{list:?}"
+    );
 
     for backup in later.iter().chain([&second]) {
         delete(&admin, &store, backup).await?;
@@ -489,7 +494,7 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     let content = std::fs::read(file)?;
     std::fs::remove_file(file)?;
     // No client has read it.
-    let is_lost = |one: &proto::Problem| one.kind() == proto::ProblemKind::SegmentLost;
+    let is_lost = |problem: &proto::Problem| problem.kind() == proto::ProblemKind::SegmentLost;
     let problem = cluster.wait_problem(is_lost).await?;
     ensure!(problem.message.contains(name), "{problem:?}");
     let read = al.list_messages("victim", Range::after(0)).await;
@@ -509,7 +514,7 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     delete(&admin, &store, &older).await?;
     let kept = files_in(store.path())?;
     ensure!(
-        kept.iter().any(|one| one.ends_with(name)),
+        kept.iter().any(|file| file.ends_with(name)),
         "the last copy is deleted"
     );
     let erased = super::erasure::erase(&admin, "stranger", false).await?;
@@ -527,7 +532,10 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     cluster.spawn_all()?;
     cluster.wait_all_ready(OFFLOAD_LIMIT).await?;
     // Both groups have this many texts.
-    let texts = before.iter().filter(|one| one.content().is_some()).count() as u64;
+    let texts = before
+        .iter()
+        .filter(|message| message.content().is_some())
+        .count() as u64;
     for is_repaired in [false, true] {
         if is_repaired {
             std::fs::write(file, &content)?;
@@ -560,7 +568,10 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     );
     ensure!(listed.messages > 0 && admin.abandon_segment(name, false).await? == listed);
     let after = timeline(&al, "victim").await?;
-    let deleted = after.iter().filter(|one| one.deletion().is_some()).count();
+    let deleted = after
+        .iter()
+        .filter(|message| message.deletion().is_some())
+        .count();
     ensure!(
         after.len() == before.len() && deleted as u64 == listed.messages,
         "{after:?}"
@@ -601,7 +612,7 @@ async fn scrub_names_the_replica_that_differs() -> Result<()> {
         )?;
     }
     cluster.restart(3).await?;
-    let differ = |one: &proto::Problem| one.kind() == proto::ProblemKind::ReplicasDiffer;
+    let differ = |problem: &proto::Problem| problem.kind() == proto::ProblemKind::ReplicasDiffer;
     let problem = cluster.wait_problem(differ).await?;
     ensure!(problem.node_ids == [3], "{problem:?}");
     Ok(())

@@ -150,7 +150,7 @@ impl Crash {
         let shards = cluster.wait_idle(Duration::ZERO).await?;
         let widest = shards
             .iter()
-            .max_by_key(|one| one.slot_last - one.slot_first);
+            .max_by_key(|shard| shard.slot_last - shard.slot_first);
         let widest = widest.context("there is no shard")?.shard_id;
         match self.trigger {
             Trigger::Traffic | Trigger::Archive => Ok(()),

@@ -163,7 +163,7 @@ async fn node_with_damaged_data_is_rebuilt() {
         let data = cluster.node(victim).data_dir();
         Damage::Zeroed.inflict(data, "log/*.segment", data)?;
         cluster
-            .wait_problem(|one| one.kind() == ProblemKind::DataDamaged)
+            .wait_problem(|problem| problem.kind() == ProblemKind::DataDamaged)
             .await?;
         load.wait_progress().await?;
         let victim = wait_rebuilt(cluster, victim).await?;

@@ -239,7 +239,10 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
         // Devices that have the message learn of the change.
         let changes = Range::changed_after(revision);
         let changed = bo.list_messages(conversation, changes).await?.messages;
-        ensure!(changed.iter().map(|one| one.seq).eq([seq]), "{changed:?}");
+        ensure!(
+            changed.iter().map(|message| message.seq).eq([seq]),
+            "{changed:?}"
+        );
     }
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }

@@ -160,7 +160,8 @@ impl Fault {
                 return Ok(());
             }
         };
-        let names_it = |one: &Problem| kinds.contains(&one.kind()) && one.node_ids.contains(&node);
+        let names_it =
+            |problem: &Problem| kinds.contains(&problem.kind()) && problem.node_ids.contains(&node);
         let found = cluster.wait_problem(names_it).await;
         found
             .map(drop)
@@ -234,9 +235,9 @@ async fn cluster_stays_available_during_each_fault() -> Result<()> {
     scenario.cluster.network = Some(Network::simulated());
     let mut faults = Fault::all(&mut StdRng::seed_from_u64(scenario.load.seed));
     // `partitions` and `clocks` check more of these.
-    faults.retain(|one| {
+    faults.retain(|fault| {
         !matches!(
-            one,
+            fault,
             Fault::Isolation | Fault::LinkCut | Fault::WrongClock(_)
         )
     });
@@ -284,8 +285,8 @@ async fn shard_without_working_followers_is_unavailable() -> Result<()> {
             for node in &followers {
                 fault.inject(cluster, *node).await?;
             }
-            let is_it = |one: &Problem| {
-                one.kind() == ProblemKind::ShardUnavailable && one.node_ids == followers
+            let is_it = |problem: &Problem| {
+                problem.kind() == ProblemKind::ShardUnavailable && problem.node_ids == followers
             };
             cluster.wait_problem(is_it).await?;
             let overview = cluster.overview(shard.leader_node_id).await?;

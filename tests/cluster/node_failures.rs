@@ -336,7 +336,7 @@ async fn due_timers_run_once_when_leader_crashes() -> Result<()> {
             let messages = page.into_inner().messages;
             let later = messages
                 .iter()
-                .filter(|one| one.client_message_id == "second");
+                .filter(|message| message.client_message_id == "second");
             let (later, is_gone) = (later.count(), messages[0].deletion().is_some());
             assert!(later <= 1, "user{number}'s message was sent {later} times");
             ensure!(later == 1 && is_gone, "of user{number}: {messages:?}");
@@ -366,7 +366,7 @@ async fn all_of(
     for conversation in list.await?.into_inner().conversations {
         let id = conversation.conversation_id;
         let entries = timeline::read(chat, user, &id).await?.entries;
-        let texts = entries.into_iter().map(|one| one.client_message_id);
+        let texts = entries.into_iter().map(|message| message.client_message_id);
         let state = conversation.state.context("a row has no state")?;
         shown.insert(id, (texts.collect(), state.unread));
     }

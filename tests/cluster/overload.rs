@@ -110,7 +110,9 @@ impl Shards {
         let lost = shards
             .iter()
             .filter(|shard| shard.shard_id != 0 && shard.leader_node_id == LOST);
-        let lost: Vec<_> = lost.map(|one| (one.slot_first, one.slot_last)).collect();
+        let lost: Vec<_> = lost
+            .map(|shard| (shard.slot_first, shard.slot_last))
+            .collect();
         ensure!(!lost.is_empty(), "node {LOST} leads nothing: {shards:?}");
         Ok(Self { lost })
     }

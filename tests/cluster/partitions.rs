@@ -96,7 +96,7 @@ fn cut_off_leader() {
             let shards = cluster.shards_seen_by(other).await?;
             let stale = shards
                 .iter()
-                .find(|one| [0, leader].contains(&one.leader_node_id));
+                .find(|shard| [0, leader].contains(&shard.leader_node_id));
             ensure!(stale.is_none(), "node {other} sees {stale:?}");
         }
         heal(cluster, load).await

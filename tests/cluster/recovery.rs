@@ -47,16 +47,20 @@ fn scenario() -> Scenario {
 }
 
 fn nodes_of(shard: &ShardStatus) -> BTreeSet<u64> {
-    shard.replicas.iter().map(|one| one.node_id).collect()
+    shard
+        .replicas
+        .iter()
+        .map(|replica| replica.node_id)
+        .collect()
 }
 
 /// Returns the two nodes that have the most shards in common, and these shards.
 async fn worst_pair(cluster: &Cluster) -> Result<([u64; 2], Vec<u32>)> {
     let shards = cluster.shards().await?;
     let nodes = cluster.node_ids();
-    let pairs = nodes.iter().flat_map(|one| {
-        let others = nodes.iter().filter(move |other| *other > one);
-        others.map(move |other| [*one, *other])
+    let pairs = nodes.iter().flat_map(|node| {
+        let others = nodes.iter().filter(move |other| *other > node);
+        others.map(move |other| [*node, *other])
     });
     let hit = |pair: &[u64; 2]| -> Vec<u32> {
         let on_both = |shard: &&ShardStatus| {
@@ -66,7 +70,7 @@ async fn worst_pair(cluster: &Cluster) -> Result<([u64; 2], Vec<u32>)> {
         shards
             .iter()
             .filter(on_both)
-            .map(|one| one.shard_id)
+            .map(|shard| shard.shard_id)
             .collect()
     };
     let worst = pairs.max_by_key(|pair| hit(pair).len());
@@ -222,7 +226,9 @@ async fn inboxes_follow_a_conversation_that_lost_messages() -> Result<()> {
         let entries = user.sync(0, 100, Duration::ZERO).await?.entries;
         let messages = entries.into_iter().filter_map(|entry| entry.message);
         let messages = messages.filter(|message| message.system().is_none());
-        anyhow::Ok(Vec::from_iter(messages.map(|one| one.content().cloned())))
+        anyhow::Ok(Vec::from_iter(
+            messages.map(|message| message.content().cloned()),
+        ))
     };
     let kept = sender.send(group.as_str(), text("kept")).await?.seq;
     cluster.check_checksums(RECOVERY_LIMIT).await?;
@@ -326,7 +332,7 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
         cluster.kill9(survivor).await?;
         cluster.spawn(survivor)?;
         let advice = cluster
-            .wait_problem(|one| one.kind() == ProblemKind::MetaGroupUnavailable)
+            .wait_problem(|problem| problem.kind() == ProblemKind::MetaGroupUnavailable)
             .await?;
         ensure!(advice.action.contains("recover-cluster"), "{advice:?}");
         let admin = AdminClient::new(&[cluster.node(survivor).addresses().client.clone()])?;

@@ -67,7 +67,7 @@ async fn found(api: &Api, query: &str) -> Result<Vec<String>> {
     loop {
         let found = page(api, query, &token, 7).await?;
         let messages = found.hits.into_iter().filter_map(|hit| hit.message);
-        all.extend(messages.map(|one| format!("{}/{}", one.conversation_id, one.seq)));
+        all.extend(messages.map(|message| format!("{}/{}", message.conversation_id, message.seq)));
         token = found.next_page_token;
         if token.is_empty() {
             return Ok(all);
@@ -438,7 +438,7 @@ async fn readable(api: &Api, word: &str) -> Result<Vec<String>> {
         let messages = tiers::all_pages(api, group, Range::after(0)).await;
         for message in messages.unwrap_or_default() {
             if let Some(content) = message.content()
-                && content.text.split(' ').any(|one| one == word)
+                && content.text.split(' ').any(|part| part == word)
             {
                 all.push(format!("{group}/{}", message.seq));
             }

@@ -157,7 +157,9 @@ pub(super) async fn reactions(
     let page = api.list_messages(conversation, Range::seqs([seq])).await?;
     let message = page.messages.first().context("there is no such message")?;
     let all = message.reactions().iter();
-    Ok(all.map(|one| (one.reaction.clone(), one.count)).collect())
+    Ok(all
+        .map(|count| (count.reaction.clone(), count.count))
+        .collect())
 }
 
 /// Returns the segments of the only cluster in the store.

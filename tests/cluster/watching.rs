@@ -43,7 +43,10 @@ impl Watcher {
         let session = watch(&cluster.node(node).addresses().client, device).await?;
         let api = api(cluster, "dov")?;
         let page = api.list_messages(GROUP, Range::newest(500)).await?;
-        let messages = page.messages.into_iter().map(|one| (one.seq, one));
+        let messages = page
+            .messages
+            .into_iter()
+            .map(|message| (message.seq, message));
         Ok(Self {
             api,
             session,

@@ -230,7 +230,10 @@ async fn blocked_inviter_sees_an_invitation_that_is_never_made() -> Result<()> {
     };
     let listed = as_alice.call(request).await?.invitations;
     assert_eq!(
-        listed.iter().map(|one| &one.user_id).collect::<Vec<_>>(),
+        listed
+            .iter()
+            .map(|invitation| &invitation.user_id)
+            .collect::<Vec<_>>(),
         [&bob]
     );
     assert_eq!(
@@ -414,7 +417,7 @@ async fn blocked_user_sees_no_status_and_no_read_position() -> Result<()> {
         let of_bob = page
             .receipts
             .iter()
-            .find(|one| one.user_id == bob)
+            .find(|receipt| receipt.user_id == bob)
             .context("no bob")?;
         anyhow::Ok((of_bob.read_seq.max(of_bob.delivered_seq), page.read_count))
     };

@@ -159,7 +159,10 @@ async fn blocked_sender_gets_error_and_shadow_blocked_sender_does_not() -> Resul
         .iter()
         .filter_map(|entry| entry.message.as_ref())
         .collect();
-    assert_eq!(heard.iter().map(|one| one.seq).collect::<Vec<_>>(), [1, 3]);
+    assert_eq!(
+        heard.iter().map(|message| message.seq).collect::<Vec<_>>(),
+        [1, 3]
+    );
 
     // The message keeps its `seq`, but only its sender can read it.
     for (user, said) in [(&alice, "unheard"), (&bob, "")] {

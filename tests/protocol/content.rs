@@ -133,7 +133,10 @@ async fn text_with_styles_and_attachments_arrives_unchanged() -> Result<()> {
     }
     let history = cast.history(&bob, &direct).await?;
     let stored: Vec<_> = history.iter().filter_map(v1::Message::content).collect();
-    let sent: Vec<_> = contents.iter().flat_map(|one| [one, one]).collect();
+    let sent: Vec<_> = contents
+        .iter()
+        .flat_map(|content| [content, content])
+        .collect();
     assert_eq!(stored, sent);
     Ok(())
 }

@@ -153,7 +153,8 @@ impl Cast {
     pub async fn delivered(&self, user: &str, of: &str, seq: u64) -> Result<v1::Message> {
         let find = |entries: &[v1::InboxEntry]| {
             let mut messages = entries.iter().filter_map(|entry| entry.message.as_ref());
-            let found = messages.find(|one| one.conversation_id == of && one.seq == seq);
+            let found =
+                messages.find(|message| message.conversation_id == of && message.seq == seq);
             found.cloned()
         };
         let entries = self.inbox_when(user, |entries| find(entries).is_some());
@@ -247,7 +248,7 @@ pub fn deleted_as(message: &v1::Message) -> Option<v1::deletion::Reason> {
 /// Returns the reactions to a message as emoji, count and `own`.
 pub fn reactions(message: &v1::Message) -> Vec<(&str, u32, Option<bool>)> {
     let all = message.reactions().iter();
-    all.map(|one| (&*one.reaction, one.count, one.own))
+    all.map(|count| (&*count.reaction, count.count, count.own))
         .collect()
 }
 

@@ -119,7 +119,10 @@ impl Watcher {
             assert!(range.contains(&self.revision), "{update:?}");
             self.revision = update.revision;
             let count = update.messages.len();
-            let messages = update.messages.into_iter().map(|one| (one.seq, one));
+            let messages = update
+                .messages
+                .into_iter()
+                .map(|message| (message.seq, message));
             let messages: BTreeMap<_, _> = messages.collect();
             assert_eq!(messages.len(), count, "a frame has a message twice");
             changed.extend(messages);

@@ -20,7 +20,7 @@ impl Cast {
             let page = self.chat(3)?.list_feed(rpc::as_user(user, request)).await?;
             let page = page.into_inner();
             assert!(page.messages.len() <= page_size as usize);
-            said.extend(page.messages.iter().map(|one| body(one).to_owned()));
+            said.extend(page.messages.iter().map(|message| body(message).to_owned()));
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(said);

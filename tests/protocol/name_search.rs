@@ -76,7 +76,7 @@ async fn backend_finds_users_and_groups_by_name_and_attributes() -> Result<()> {
     let found = server.call(request).await?.groups;
     let found: Vec<&str> = found
         .iter()
-        .map(|one| one.conversation_id.as_str())
+        .map(|group| group.conversation_id.as_str())
         .collect();
     assert_eq!(found, [&group]);
     for (words, token, reason) in [
@@ -123,9 +123,9 @@ async fn user_finds_only_own_conversations() -> Result<()> {
                     break;
                 }
             }
-            let found = found.into_iter().map(|one| {
-                let other = one.other.map(|other| other.name).unwrap_or_default();
-                let id = one.conversation.unwrap_or_default().conversation_id;
+            let found = found.into_iter().map(|found| {
+                let other = found.other.map(|other| other.name).unwrap_or_default();
+                let id = found.conversation.unwrap_or_default().conversation_id;
                 (id, other)
             });
             anyhow::Ok(found.collect::<Vec<_>>())

@@ -122,7 +122,7 @@ async fn channel_opens_with_its_posts_after_reactions_edits_and_joins() -> Resul
     assert!(
         deleted
             .iter()
-            .all(|one| deleted_as(one) == Some(Reason::Sender))
+            .all(|message| deleted_as(message) == Some(Reason::Sender))
     );
     assert_eq!(seqs(rest), [6, 5, 4, 3, 2, 1]);
     assert_eq!(reactions(&rest[0]), [("🎉", READERS, Some(true))]);
@@ -274,7 +274,7 @@ async fn page_has_profile_of_each_sender_once() -> Result<()> {
     profiles.sort_by(|one, other| one.user_id.cmp(&other.user_id));
     let names: Vec<_> = profiles
         .iter()
-        .map(|one| (&one.user_id, &*one.name))
+        .map(|profile| (&profile.user_id, &*profile.name))
         .collect();
     assert_eq!(names, [(&alice, "Alice"), (&bob, "")]);
     assert!(profiles[0].attributes.is_empty() && !profiles[0].avatar_url.is_empty());

@@ -62,7 +62,11 @@ async fn changes_have_each_message_once_in_its_present_form() -> Result<()> {
     // A device that applies the changes has the same as one that lists the messages again.
     let mut kept = opened.messages;
     for message in &mut kept {
-        if let Some(changed) = changes.messages.iter().find(|one| one.seq == message.seq) {
+        if let Some(changed) = changes
+            .messages
+            .iter()
+            .find(|changed| changed.seq == message.seq)
+        {
             message.clone_from(changed);
         }
     }

@@ -31,7 +31,9 @@ impl Cast {
 
     async fn message(&self, user: &str, of: &str, seq: u64) -> Result<v1::Message> {
         let mut messages = self.history(user, of).await?.into_iter();
-        messages.find(|one| one.seq == seq).context("no message")
+        messages
+            .find(|message| message.seq == seq)
+            .context("no message")
     }
 
     /// Waits until a message is deleted.
@@ -117,7 +119,7 @@ async fn scheduled_message_is_sent_unless_cancelled() -> Result<()> {
     let waiting = cast.scheduled(&alice).await?;
     let ids: Vec<&str> = waiting
         .iter()
-        .map(|one| one.client_message_id.as_str())
+        .map(|message| message.client_message_id.as_str())
         .collect();
     assert_eq!(ids, ["never", "soon"]);
     assert!(cast.scheduled(&bob).await?.is_empty());

@@ -49,7 +49,7 @@ async fn watchers_on_all_nodes_get_the_changes_that_a_page_has() -> Result<()> {
         // Live frames do not tell the own reactions of a user who has not reacted.
         let annotations = expected
             .iter_mut()
-            .filter_map(|one| one.annotations.as_mut());
+            .filter_map(|message| message.annotations.as_mut());
         for reaction in annotations.flat_map(|all| &mut all.reactions) {
             reaction.own = None;
         }
@@ -119,7 +119,11 @@ async fn watcher_gets_no_content_of_hidden_messages() -> Result<()> {
     let mut bobs = Watcher::open(&cast, 2, &bob, &direct).await?;
     cast.hide(&bob, &direct, &[3]).await?;
     assert_eq!(
-        bobs.session.delivery().await?.message.map(|one| one.seq),
+        bobs.session
+            .delivery()
+            .await?
+            .message
+            .map(|message| message.seq),
         Some(3)
     );
     for seq in 1..=4 {
@@ -229,7 +233,7 @@ async fn watch_replaces_previous_conversations() -> Result<()> {
     let watched: Vec<_> = ack
         .conversations
         .iter()
-        .map(|one| &one.conversation_id)
+        .map(|conversation| &conversation.conversation_id)
         .collect();
     assert_eq!((watched, ack.not_found_ids.len()), (vec![&direct], 0));
     assert_eq!(next_update(&mut session, &direct).await?.revision, 0);

@@ -311,7 +311,7 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
     let query = head.uri.query().unwrap_or_default();
     let query: BTreeMap<String, String> = query
         .split('&')
-        .map(|one| one.split_once('=').unwrap_or((one, "")))
+        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
         .map(|(name, value)| (name.to_owned(), value.replace("%2F", "/")))
         .collect();
     let range = head.headers.get(header::RANGE);

@@ -114,7 +114,7 @@ impl TimedConversation {
         ensure!(first.is_some(), "a message is missing: {self:?}");
         let mut scheduled = messages
             .iter()
-            .filter(|one| one.client_message_id == SCHEDULED);
+            .filter(|message| message.client_message_id == SCHEDULED);
         let sent_ms = scheduled.next().map(|message| message.sent_at_ms);
         ensure!(scheduled.next().is_none(), "sent twice: {self:?}");
         for (what, done_ms, due_ms) in [
@@ -144,7 +144,7 @@ impl TimedMessages {
     /// Checks that no timer has run before its time, and returns whether all have run. The cluster
     /// is `skipped_ms` ahead of the test, because its machines have slept.
     pub async fn check(&self, chat: &Chat, skipped_ms: i64) -> Result<bool> {
-        let all = self.0.iter().map(|one| one.is_done(chat, skipped_ms));
+        let all = self.0.iter().map(|timers| timers.is_done(chat, skipped_ms));
         Ok(try_join_all(all).await?.into_iter().all(|is_done| is_done))
     }
 
@@ -166,7 +166,10 @@ pub async fn check_dates(chat: &Chat, load: &Load) -> Result<()> {
     for (conversation, members) in load.conversations() {
         let member = members.first().context("no member")?;
         let messages = newest(chat, member.as_str(), conversation.as_str()).await?;
-        let ahead_ms = messages.iter().map(|one| one.sent_at_ms - now_ms()).max();
+        let ahead_ms = messages
+            .iter()
+            .map(|message| message.sent_at_ms - now_ms())
+            .max();
         ensure!(
             ahead_ms <= Some(ERROR_MS_MAX),
             "{conversation} has a message that is dated {ahead_ms:?} ms ahead"

@@ -217,7 +217,7 @@ fn item_json(item: &TimelineItem) -> Value {
         .into_iter()
         .flat_map(|content| &content.attachments);
     let reactions = (item.reactions.iter())
-        .map(|one| json!({"reaction": one.reaction, "count": one.count, "own": one.own}));
+        .map(|count| json!({"reaction": count.reaction, "count": count.count, "own": count.own}));
     json!({
         "id": item.id,
         "seq": item.seq,

@@ -103,7 +103,7 @@ async fn views_show_names_receipts_and_presence() {
     .await;
     read.mark_read().await.expect("queued");
     until(written.updates(), |_, state| {
-        state.receipts.iter().any(|one| one.read_seq == 1)
+        state.receipts.iter().any(|receipt| receipt.read_seq == 1)
     })
     .await;
     let presence = cat.presence(vec!["dan".to_owned()]).await.expect("opened");

@@ -190,7 +190,8 @@ impl PodTemplate {
             let reserved = keys.filter(|key| is_reserved(key));
             all.extend(reserved.map(|key| format!("{key} is reserved for the node")));
         };
-        let has_prefix = |all: [&str; 2], text: &str| all.iter().any(|one| text.starts_with(one));
+        let has_prefix =
+            |all: [&str; 2], text: &str| all.iter().any(|prefix| text.starts_with(prefix));
         reserve(&self.sidecars, "name", &|name| name == NODE_CONTAINER);
         reserve(&self.init_containers, "name", &|name| {
             name == NODE_CONTAINER

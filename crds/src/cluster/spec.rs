@@ -174,10 +174,10 @@ impl ImCluster {
     /// Returns a condition if it is true for the current spec.
     pub fn true_condition(&self, kind: &str) -> Option<&Condition> {
         let mut conditions = self.status.iter().flat_map(|status| &status.conditions);
-        conditions.find(|one| {
-            one.type_ == kind
-                && one.status == "True"
-                && one.observed_generation == self.metadata.generation
+        conditions.find(|condition| {
+            condition.type_ == kind
+                && condition.status == "True"
+                && condition.observed_generation == self.metadata.generation
         })
     }
 }

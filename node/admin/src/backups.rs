@@ -144,7 +144,10 @@ impl AdminService {
         let backup_store = self.backup_store(store)?;
         let backups = backup_store.list().await;
         let backups = backups.map_err(|error| interrupted(&error))?;
-        let clusters: BTreeSet<&str> = backups.iter().map(|one| one.cluster.as_str()).collect();
+        let clusters: BTreeSet<&str> = backups
+            .iter()
+            .map(|backup| backup.cluster.as_str())
+            .collect();
         let mut log_archives = Vec::new();
         for cluster in clusters {
             let window = backup_store.window(cluster).await;

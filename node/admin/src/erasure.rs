@@ -193,7 +193,10 @@ impl Erasure {
                 },
             };
             let page = gateway.query(user.slot(), query, deadline).await?;
-            let contents = page.messages.iter().filter_map(|one| one.content.as_ref());
+            let contents = page
+                .messages
+                .iter()
+                .filter_map(|message| message.content.as_ref());
             named.extend(contents.flat_map(uploads));
             after = page.next_page_token;
             if after.is_empty() {

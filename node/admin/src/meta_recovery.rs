@@ -41,8 +41,8 @@ impl AdminService {
                 None => None,
             };
             let own = status.iter().flat_map(|status| &status.replicas);
-            let mut own = own.filter(|one| one.shard_id == META_SHARD.0);
-            let own = own.find_map(|one| one.status).unwrap_or_default();
+            let mut own = own.filter(|replica| replica.shard_id == META_SHARD.0);
+            let own = own.find_map(|replica| replica.status).unwrap_or_default();
             RecoverableReplica {
                 node_id: node_id.0,
                 replica_id: replica_id.0,
@@ -62,8 +62,9 @@ impl AdminService {
             confirmation: CONFIRMATION.to_owned(),
             ..PlanShardRecoveryResponse::default()
         };
-        let with_log = replicas.iter().filter(|one| one.last.is_some());
-        let Some(survivor) = with_log.max_by_key(|one| one.last.map(position_from_proto)) else {
+        let with_log = replicas.iter().filter(|replica| replica.last.is_some());
+        let Some(survivor) = with_log.max_by_key(|replica| replica.last.map(position_from_proto))
+        else {
             response.blockers = vec!["no node that answers has the meta group's data".to_owned()];
             return response;
         };
@@ -77,7 +78,9 @@ impl AdminService {
         for replica in &mut replicas {
             replica.voter = voters.contains(&replica.node_id);
         }
-        let answering = replicas.iter().filter(|one| one.voter && one.reachable);
+        let answering = replicas
+            .iter()
+            .filter(|replica| replica.voter && replica.reachable);
         if let Some(quorum) = quorums(&statuses).get(&META_SHARD) {
             response.blockers = vec![format!(
                 "the meta group is led by node {} and has a quorum: no recovery is necessary",
@@ -119,9 +122,9 @@ impl AdminService {
                 metadata,
             ));
         }
-        let lost = plan.replicas.iter().filter(|one| !one.reachable);
+        let lost = plan.replicas.iter().filter(|replica| !replica.reachable);
         let request = RecoverMetaGroupRequest {
-            lost_node_ids: lost.map(|one| one.node_id).collect(),
+            lost_node_ids: lost.map(|replica| replica.node_id).collect(),
         };
         let survivor = NodeId(plan.survivor_node_id);
         let recovered = self.client(survivor)?.recover_meta_group(request).await;

@@ -64,7 +64,10 @@ impl AdminService {
     /// Waits until this node has applied what the answering nodes have. Returns whether it was
     /// behind.
     async fn catch_up(&self, statuses: &Statuses) -> bool {
-        let replicas = statuses.values().flatten().flat_map(|one| &one.replicas);
+        let replicas = statuses
+            .values()
+            .flatten()
+            .flat_map(|status| &status.replicas);
         let meta = replicas.filter(|replica| replica.shard_id == META_SHARD.0);
         let newest = meta.filter_map(|replica| replica.status.as_ref()?.applied_index.into());
         let (Some(newest), Some(replica)) = (newest.max(), self.jobs.replicas.get(META_SHARD))

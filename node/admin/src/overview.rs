@@ -66,8 +66,9 @@ impl AdminService {
             .values()
             .flatten()
             .flat_map(|status| &status.unreachable_nodes);
-        let unreachable: BTreeMap<u64, u64> =
-            heard.map(|one| (one.node_id, one.unreachable_ms)).collect();
+        let unreachable: BTreeMap<u64, u64> = heard
+            .map(|silence| (silence.node_id, silence.unreachable_ms))
+            .collect();
         let nodes = meta.map.nodes.iter().map(|node| {
             let answered = statuses
                 .remove(&node.node_id)
@@ -179,11 +180,13 @@ impl AdminService {
             .flat_map(|status| &status.sending)
             .collect();
         let sent = |shard: ShardId, to: u64| {
-            let of = |one: &&&SnapshotProgress| one.shard_id == shard.0 && one.target_node_id == to;
+            let of = |progress: &&&SnapshotProgress| {
+                progress.shard_id == shard.0 && progress.target_node_id == to
+            };
             sending
                 .iter()
                 .find(of)
-                .map_or_else(SnapshotProgress::default, |one| **one)
+                .map_or_else(SnapshotProgress::default, |progress| **progress)
         };
         let moves = meta.moves.values().map(|running| {
             let snapshot = sent(running.shard_id, node(running.add));

@@ -183,7 +183,7 @@ impl<'a> Diagnosis<'a> {
             .map
             .shards
             .iter()
-            .filter(|one| !absorbed.contains(&one.shard_id))
+            .filter(|shard| !absorbed.contains(&shard.shard_id))
         {
             let nodes = shard.replicas.iter().map(|replica| replica.node_id);
             let Some(quorum) = quorums.get(&shard.shard_id) else {
@@ -260,8 +260,8 @@ impl<'a> Diagnosis<'a> {
         let mut silences = self
             .answers()
             .flat_map(|(_, status)| &status.unreachable_nodes);
-        let silence = silences.find(|one| one.node_id == node.0);
-        let silent_ms = silence.map_or(0, |one| one.unreachable_ms);
+        let silence = silences.find(|silence| silence.node_id == node.0);
+        let silent_ms = silence.map_or(0, |silence| silence.unreachable_ms);
         let since = match silent_ms {
             ..1_000 => String::new(),
             ms => format!(" for {}", span(ms)),

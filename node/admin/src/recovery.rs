@@ -58,12 +58,12 @@ impl AdminService {
         let up = |node: NodeId| statuses.get(&node).is_some_and(Option::is_some);
         let answers = |id: u64| {
             let mut replicas = replicas.iter();
-            replicas.any(|one| one.replica_id == id && one.reachable)
+            replicas.any(|replica| replica.replica_id == id && replica.reachable)
         };
         let leader = statuses.iter().find_map(|(node, status)| {
             let of_shard = status.iter().flat_map(|status| &status.replicas);
-            let mut of_shard = of_shard.filter(|one| one.shard_id == shard_id);
-            let leader = of_shard.any(|one| has_majority(one, answers));
+            let mut of_shard = of_shard.filter(|replica| replica.shard_id == shard_id);
+            let leader = of_shard.any(|replica| has_majority(replica, answers));
             leader.then_some(*node)
         });
         Ok(assess(&meta, &shard, replicas, leader, up))
@@ -108,8 +108,8 @@ impl AdminService {
             return Err(not_possible(recovery.blockers.join("; ")));
         }
         let mut replicas = recovery.replicas.iter();
-        let chosen = replicas.find(|one| one.replica_id == recovery.survivor_replica_id);
-        let last = chosen.and_then(|one| one.last);
+        let chosen = replicas.find(|replica| replica.replica_id == recovery.survivor_replica_id);
+        let last = chosen.and_then(|replica| replica.last);
         let Some(last) = last.filter(|_| recovery.survivor_replica_id == survivor.0) else {
             return Err(not_possible(format!(
                 "the replica with the most recent log is {} on node {}, not {survivor}; check the plan again",
@@ -159,9 +159,9 @@ fn replica_status(
     let here = status
         .replicas
         .iter()
-        .filter(|one| one.shard_id == shard_id);
-    let mut here = here.filter_map(|one| one.status.as_ref());
-    here.find(|one| one.replica_id == replica.replica_id.0)
+        .filter(|replica| replica.shard_id == shard_id);
+    let mut here = here.filter_map(|replica| replica.status.as_ref());
+    here.find(|status| status.replica_id == replica.replica_id.0)
 }
 
 /// Whether the replica leads, and a quorum of voters answers both it and this node.
@@ -169,7 +169,10 @@ fn has_majority(replica: &ShardReplica, answers_here: impl Fn(u64) -> bool) -> b
     let Some(group) = &replica.group else {
         return false;
     };
-    let own = replica.status.as_ref().map_or(0, |one| one.replica_id);
+    let own = replica
+        .status
+        .as_ref()
+        .map_or(0, |status| status.replica_id);
     let answers = |id: u64| {
         let mut followers = group.followers.iter();
         let follower = followers.find(|follower| follower.replica_id == id);
@@ -215,17 +218,22 @@ fn assess(
     leader: Option<NodeId>,
     up: impl Fn(NodeId) -> bool,
 ) -> PlanShardRecoveryResponse {
-    let last = |one: &RecoverableReplica| one.last.map(position_from_proto);
+    let last = |replica: &RecoverableReplica| replica.last.map(position_from_proto);
     let survivor = replicas
         .iter()
-        .filter(|one| one.reachable && one.last.is_some())
-        .max_by_key(|one| {
-            let is_leader = one.role() == Role::Leader;
-            (last(one), is_leader, one.voter, u64::MAX - one.replica_id)
+        .filter(|replica| replica.reachable && replica.last.is_some())
+        .max_by_key(|replica| {
+            let is_leader = replica.role() == Role::Leader;
+            (
+                last(replica),
+                is_leader,
+                replica.voter,
+                u64::MAX - replica.replica_id,
+            )
         });
     let mut response = PlanShardRecoveryResponse {
-        survivor_replica_id: survivor.map_or(0, |one| one.replica_id),
-        survivor_node_id: survivor.map_or(0, |one| one.node_id),
+        survivor_replica_id: survivor.map_or(0, |replica| replica.replica_id),
+        survivor_node_id: survivor.map_or(0, |replica| replica.node_id),
         confirmation: confirmation(shard.shard_id),
         blockers: blockers(meta, shard, &replicas, leader, up),
         ..PlanShardRecoveryResponse::default()
@@ -296,7 +304,7 @@ fn blockers(
 
 pub(super) fn reason(replicas: &[RecoverableReplica], survivor: &RecoverableReplica) -> String {
     let last = survivor.last.unwrap_or_default();
-    let answering = replicas.iter().filter(|one| one.reachable).count();
+    let answering = replicas.iter().filter(|replica| replica.reachable).count();
     let position = format!("entry {} of term {}", last.index, last.term);
     match answering {
         1 => format!("it is the only remaining replica; its log ends with {position}"),
@@ -312,12 +320,15 @@ fn possible_data_loss(
     survivor: &RecoverableReplica,
 ) -> Vec<String> {
     let last = survivor.last.unwrap_or_default();
-    let voters = replicas.iter().filter(|one| one.voter).count();
+    let voters = replicas.iter().filter(|replica| replica.voter).count();
     let lost: Vec<&RecoverableReplica> = replicas
         .iter()
-        .filter(|one| one.voter && is_lost(one))
+        .filter(|replica| replica.voter && is_lost(replica))
         .collect();
-    let nodes: Vec<String> = lost.iter().map(|one| one.node_id.to_string()).collect();
+    let nodes: Vec<String> = lost
+        .iter()
+        .map(|replica| replica.node_id.to_string())
+        .collect();
     let nodes = nodes.join(" and ");
     let mut losses = Vec::new();
     if lost.is_empty() {

@@ -433,7 +433,7 @@ mod tests {
         assert!(error.message.starts_with("the url é"));
         assert!(error.message.ends_with("is invalid; use another"));
         let response = failure.into_status().into_http::<()>();
-        let bytes: usize = response.headers().values().map(|one| one.len()).sum();
+        let bytes: usize = response.headers().values().map(|value| value.len()).sum();
         // gRPC libraries accept 8 KiB by default.
         assert!(bytes < 7 << 10, "{bytes} bytes");
     }

@@ -53,7 +53,7 @@ fn find(content: &v1::Content, named: &mut BTreeMap<MediaId, u64>) {
     for kind in content
         .attachments
         .iter()
-        .filter_map(|one| one.kind.as_ref())
+        .filter_map(|attachment| attachment.kind.as_ref())
     {
         let media = match kind {
             Kind::Image(image) => image.media.as_ref(),
@@ -69,7 +69,7 @@ fn find(content: &v1::Content, named: &mut BTreeMap<MediaId, u64>) {
                 let contents = forwarded
                     .messages
                     .iter()
-                    .filter_map(|one| one.content.as_ref());
+                    .filter_map(|message| message.content.as_ref());
                 contents.for_each(|content| find(content, named));
                 None
             }

@@ -167,7 +167,10 @@ impl World {
     }
 
     fn states(&self) -> Vec<ClockState> {
-        let nodes = self.machines.iter().filter_map(|one| one.node.as_ref());
+        let nodes = self
+            .machines
+            .iter()
+            .filter_map(|machine| machine.node.as_ref());
         nodes.map(|node| node.estimate().state).collect()
     }
 }
@@ -259,7 +262,7 @@ fn two_running_nodes_keep_their_time_when_one_clock_is_wrong() {
         let mut world = World::running(nodes);
         world.machines[2..]
             .iter_mut()
-            .for_each(|one| one.node = None);
+            .for_each(|machine| machine.node = None);
         world.machines[0].wall_error_ms = error_ms;
         world.keeps_true_time(10 * MINUTE_MS);
         assert_eq!(world.states(), [Skewed, Disputed]);

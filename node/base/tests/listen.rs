@@ -46,8 +46,8 @@ fn flood_of_one_address_evicts_only_its_own_connections() {
         let probe = open(&table, 1);
         let flood: Vec<_> = (0..100).map(|_| open(&table, 2)).collect();
         assert!(!probe.is_evicted());
-        assert!(flood[..93].iter().all(|one| one.is_evicted()));
-        assert!(!flood[93..].iter().any(|one| one.is_evicted()));
+        assert!(flood[..93].iter().all(|connection| connection.is_evicted()));
+        assert!(!flood[93..].iter().any(|connection| connection.is_evicted()));
     }
 }
 
@@ -55,8 +55,8 @@ fn flood_of_one_address_evicts_only_its_own_connections() {
 fn flood_of_many_addresses_evicts_oldest_connection_first() {
     let table = table(8, 8);
     let flood: Vec<_> = (0..100).rev().map(|host| open(&table, host)).collect();
-    assert!(flood[..92].iter().all(|one| one.is_evicted()));
-    assert!(!flood[92..].iter().any(|one| one.is_evicted()));
+    assert!(flood[..92].iter().all(|connection| connection.is_evicted()));
+    assert!(!flood[92..].iter().any(|connection| connection.is_evicted()));
 }
 
 #[test]
@@ -85,7 +85,11 @@ fn user_keeps_limited_idle_connections_and_proxy_all() {
     };
     let shared: Vec<_> = (0..200).map(|_| used_by(&["eve", "ann"])).collect();
     let own: Vec<_> = (0..200).map(|_| used_by(&["eve"])).collect();
-    let kept = |all: &[OpenConnection]| all.iter().filter(|one| !one.is_evicted()).count();
+    let kept = |all: &[OpenConnection]| {
+        all.iter()
+            .filter(|connection| !connection.is_evicted())
+            .count()
+    };
     assert_eq!((kept(&shared), kept(&own)), (200, CONNECTIONS_PER_USER_MAX));
 }
 
@@ -241,7 +245,7 @@ async fn calls_take_s(clients: &[Client<'_>], succeed: bool) -> u64 {
     let connection = stream.connect_info().connection().clone();
     let calls: Vec<_> = clients
         .iter()
-        .map(|one| connection.begin_call(*one))
+        .map(|client| connection.begin_call(*client))
         .collect();
     client.write_all(&[0; 24]).await.expect("a preface");
     stream.read_exact(&mut [0; 24]).await.expect("a preface");

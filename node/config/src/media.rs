@@ -128,7 +128,7 @@ impl MediaConfig {
             );
             return invalid("media.upload_bytes_per_day", problem);
         }
-        if let Some(wrong) = self.types.iter().find(|one| !one.contains('/')) {
+        if let Some(wrong) = self.types.iter().find(|pattern| !pattern.contains('/')) {
             let problem = format!("has {wrong:?}, must be like image/png or image/*");
             return invalid("media.types", problem);
         }

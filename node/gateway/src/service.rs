@@ -286,7 +286,7 @@ async fn run_unary(
 /// first.
 fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<(), Failure> {
     let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
-    let prepay = |each, items| meter.map_or(Ok(()), |one| one.prepay(work::price(each, items)));
+    let prepay = |each, items| meter.map_or(Ok(()), |meter| meter.prepay(work::price(each, items)));
     prepay(
         REQUEST_KIB_PRICE,
         message.len().saturating_sub(UNCHARGED_BYTES) >> 10,

@@ -18,7 +18,9 @@ pub fn sync(directory: &Path) -> io::Result<()> {
 /// When the operating system reports an error.
 pub fn create(directory: &Path) -> io::Result<()> {
     let directory = path::absolute(directory)?;
-    let missing = directory.ancestors().take_while(|one| !one.exists());
+    let missing = directory
+        .ancestors()
+        .take_while(|ancestor| !ancestor.exists());
     let parents: Vec<&Path> = missing.filter_map(Path::parent).collect();
     fs::create_dir_all(&directory)?;
     parents.into_iter().try_for_each(sync)

@@ -41,7 +41,11 @@ impl LogScrub {
             detail: detail.to_owned(),
         };
         // A segment leaves the set before its file loses its name.
-        let is_in_use = || segments.first_from(file.number()).map(|one| one.number());
+        let is_in_use = || {
+            segments
+                .first_from(file.number())
+                .map(|segment| segment.number())
+        };
         if !file.path().exists() && is_in_use() == Some(file.number()) {
             return Err(corrupt(0, "the segment is missing"));
         }

@@ -54,12 +54,17 @@ pub fn shard_that_needs(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
 ) -> Option<ShardId> {
-    let replicas = statuses.values().flatten().flat_map(|one| &one.replicas);
-    let independent = replicas.filter(|one| {
-        let group = one.group.as_ref();
+    let replicas = statuses
+        .values()
+        .flatten()
+        .flat_map(|status| &status.replicas);
+    let independent = replicas.filter(|replica| {
+        let group = replica.group.as_ref();
         group.is_some_and(|group| has_majority_without(group, node))
     });
-    let independent: BTreeSet<_> = independent.map(|one| ShardId(one.shard_id)).collect();
+    let independent: BTreeSet<_> = independent
+        .map(|replica| ShardId(replica.shard_id))
+        .collect();
     let shards = meta.map.shards.iter().map(|shard| shard.shard_id);
     let shards = shards.filter(|shard| meta.replica_for(*shard, node).is_some());
     let mut shards = shards.chain([META_SHARD]);

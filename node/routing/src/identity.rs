@@ -445,7 +445,9 @@ impl Identity {
             return Err(IdentityError::Revoked { node });
         }
         let handshake = Handshake::of(response.metadata()).filter(|_| answer.cluster_id == cluster);
-        match handshake.map_or(Ok(()), |one| watermarks.check_own(self.own.node_id, &one)) {
+        match handshake.map_or(Ok(()), |handshake| {
+            watermarks.check_own(self.own.node_id, &handshake)
+        }) {
             Ok(()) | Err(Conflict::OtherNode(_)) => Ok(()),
             Err(Conflict::Duplicate) => Err(IdentityError::Duplicate { node, peer }),
             Err(conflict) => Err(IdentityError::Rollback { peer, conflict }),

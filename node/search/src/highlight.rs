@@ -83,7 +83,9 @@ impl Query {
 fn searched_words<'a>(condition: &'a Condition, found: &mut Vec<(&'a [Word], bool)>) {
     match condition {
         Condition::All(several) | Condition::Any(several) => {
-            several.iter().for_each(|one| searched_words(one, found));
+            several
+                .iter()
+                .for_each(|condition| searched_words(condition, found));
         }
         Condition::Words(phrase) => found.push((&phrase.words, false)),
         Condition::Prefix(words) => found.push((words, true)),

@@ -66,7 +66,7 @@ impl Planner<'_> {
             Condition::All(all) => return self.all(all),
             Condition::Not(_) => return self.all(std::slice::from_ref(condition)),
             Condition::Any(any) => {
-                let any = any.iter().map(|one| self.plan(one));
+                let any = any.iter().map(|condition| self.plan(condition));
                 Box::new(BooleanQuery::union(any.collect::<tantivy::Result<_>>()?))
             }
             Condition::Words(phrase) => self.phrase(phrase),

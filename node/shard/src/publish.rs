@@ -187,8 +187,9 @@ impl Replica {
         let Some(entry) = InvitationDelivery::decode(message) else {
             return;
         };
-        let (invited, members): (Vec<_>, Vec<_>) =
-            deliveries.iter().partition(|one| entry.names(&one.user));
+        let (invited, members): (Vec<_>, Vec<_>) = deliveries
+            .iter()
+            .partition(|delivery| entry.names(&delivery.user));
         self.push_entry(kind, message, members.into_iter().map(target_of));
         for delivery in invited {
             let own = entry.encode_for(&delivery.user);

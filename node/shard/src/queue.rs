@@ -495,7 +495,7 @@ mod tests {
         let sizes: Vec<usize> = queue
             .dequeue(1_000)
             .iter()
-            .map(|one| one.command.len())
+            .map(|queued| queued.command.len())
             .collect();
         assert_eq!(sizes, [10, 11, 12]);
     }

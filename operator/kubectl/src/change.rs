@@ -95,11 +95,11 @@ pub(super) async fn restore(
     let complete = found.filter(|found| !found.spec.purge).and_then(|found| {
         let status = found
             .status
-            .filter(|one| one.phase == BackupPhase::Succeeded)?;
+            .filter(|status| status.phase == BackupPhase::Succeeded)?;
         let ready = status
             .conditions
             .into_iter()
-            .find(|one| one.type_ == "Ready");
+            .find(|condition| condition.type_ == "Ready");
         let state = ready.map(|ready| ready.message).unwrap_or_default();
         Some((found.spec, status.backup?, status.point_in_time?, state))
     });
@@ -145,7 +145,7 @@ fn scaled(cluster: &ImCluster, nodes: u32, remove: &[String]) -> anyhow::Result<
     }
     let members = cluster.status.iter().flat_map(|status| &status.members);
     let members: Vec<&str> = members.map(|member| member.name.as_str()).collect();
-    if let Some(unknown) = remove.iter().find(|one| !members.contains(&one.as_str())) {
+    if let Some(unknown) = remove.iter().find(|name| !members.contains(&name.as_str())) {
         let there = members.join(", ");
         let advice = format!("use one of: {there}");
         return Err(advised(format!("member {unknown} does not exist"), advice));

@@ -89,7 +89,7 @@ pub(super) async fn run(
         .collect();
     let wanted: Vec<&String> = members
         .iter()
-        .filter(|member| arguments.member.as_ref().is_none_or(|one| one == *member))
+        .filter(|member| arguments.member.as_ref().is_none_or(|name| name == *member))
         .collect();
     if wanted.is_empty() && !arguments.follow {
         let what = match &arguments.member {
@@ -220,7 +220,7 @@ fn run_of(pod: &Pod) -> Option<Run> {
 }
 
 fn runs(pod: &Pod) -> bool {
-    let state = container(pod).and_then(|one| one.state.as_ref());
+    let state = container(pod).and_then(|container| container.state.as_ref());
     state.is_some_and(|state| state.running.is_some())
 }
 

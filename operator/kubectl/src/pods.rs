@@ -55,14 +55,14 @@ fn is_serving(pod: &Pod) -> bool {
         .iter()
         .flat_map(|status| status.conditions.iter().flatten());
     pod.metadata.deletion_timestamp.is_none()
-        && conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+        && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 /// Returns the status of the node's container.
 pub(super) fn container(pod: &Pod) -> Option<&ContainerStatus> {
     let status = pod.status.as_ref()?;
     let mut all = status.container_statuses.iter().flatten();
-    all.find(|one| one.name == CONTAINER)
+    all.find(|container| container.name == CONTAINER)
 }
 
 /// Returns why each other Pod is not ready.
@@ -76,7 +76,7 @@ fn wait(pod: &Pod) -> String {
     if pod.metadata.deletion_timestamp.is_some() {
         return "its Pod is terminating".to_owned();
     }
-    let state = container(pod).and_then(|one| one.state.as_ref());
+    let state = container(pod).and_then(|container| container.state.as_ref());
     if let Some(waiting) = state.and_then(|state| state.waiting.as_ref()) {
         let reason = waiting.reason.as_deref().unwrap_or("waits");
         return match &waiting.message {
@@ -98,8 +98,9 @@ fn wait(pod: &Pod) -> String {
 
 fn unscheduled(status: &PodStatus) -> Option<&str> {
     let mut conditions = status.conditions.iter().flatten();
-    let found = conditions.find(|one| one.type_ == "PodScheduled" && one.status == "False");
-    found.and_then(|one| one.message.as_deref())
+    let found = conditions
+        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
+    found.and_then(|condition| condition.message.as_deref())
 }
 
 /// Returns the error for a cluster without a ready member.
@@ -149,8 +150,8 @@ impl Choice {
 /// Returns the node ID of a member.
 pub(super) fn node_of(cluster: &ImCluster, member: &str) -> anyhow::Result<u64> {
     let members = cluster.status.iter().flat_map(|status| &status.members);
-    let Some(found) = members.clone().find(|one| one.name == member) else {
-        let there: Vec<&str> = members.map(|one| one.name.as_str()).collect();
+    let Some(found) = members.clone().find(|other| other.name == member) else {
+        let there: Vec<&str> = members.map(|member| member.name.as_str()).collect();
         let advice = if there.is_empty() {
             "the cluster has no members yet".to_owned()
         } else {

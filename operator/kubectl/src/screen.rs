@@ -149,11 +149,20 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
 }
 
 fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String {
-    let of = |kind: &str| status.conditions.iter().find(|one| one.type_ == kind);
+    let of = |kind: &str| {
+        status
+            .conditions
+            .iter()
+            .find(|condition| condition.type_ == kind)
+    };
     if is_ready(cluster) {
         // A standby is never available.
-        let outage = of("Available").filter(|one| one.status != "True" && one.reason != "Standby");
-        return match (outage, of("Degraded").filter(|one| one.status == "True")) {
+        let outage = of("Available")
+            .filter(|condition| condition.status != "True" && condition.reason != "Standby");
+        return match (
+            outage,
+            of("Degraded").filter(|condition| condition.status == "True"),
+        ) {
             (Some(one), _) => paint.bad(&format!(
                 "matches its spec, but is unavailable: {}",
                 one.reason
@@ -247,8 +256,9 @@ fn problems(status: &ImClusterStatus, now_s: i64, paint: Paint) -> Vec<String> {
 /// Returns the problems, conditions of concern, and the last events.
 fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<String> {
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let concern = |one: &&Condition| {
-        let is = |(kind, status): &(&str, &str)| one.type_ == *kind && one.status == *status;
+    let concern = |condition: &&Condition| {
+        let is =
+            |(kind, status): &(&str, &str)| condition.type_ == *kind && condition.status == *status;
         OF_CONCERN.iter().any(is)
     };
     let status = cluster.status.as_ref();

@@ -107,7 +107,7 @@ pub(super) async fn until_ready(
             let since = stall.map_or_else(Instant::now, |(since, _)| since);
             stall = cluster
                 .true_condition("Stalled")
-                .map(|one| (since, one.message.clone()));
+                .map(|condition| (since, condition.message.clone()));
             let now = what(&cluster);
             if now != said && output == Output::Table {
                 output::line(&now)?;
@@ -149,7 +149,10 @@ fn what(cluster: &ImCluster) -> String {
     if status.observed_generation != cluster.metadata.generation {
         return "waiting for the operator to observe the change".to_owned();
     }
-    let ready = status.conditions.iter().find(|one| one.type_ == "Ready");
+    let ready = status
+        .conditions
+        .iter()
+        .find(|condition| condition.type_ == "Ready");
     let is_stuck = ready.is_some_and(|ready| ready.reason == "PodNotStarting");
     if let Some(operation) = status.operation.as_ref().filter(|_| !is_stuck) {
         return operation.summary.clone();

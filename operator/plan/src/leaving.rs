@@ -71,12 +71,15 @@ fn makes_room<'a>(
     };
     let candidates = members
         .leaving()
-        .filter(|one| is_usable(one) || is_empty(one));
+        .filter(|member| is_usable(member) || is_empty(member));
     let emptiest = candidates.min_by_key(|member| {
         let replicas = member.node.map(|node| node.replicas);
         (replicas, member.name.index())
     })?;
-    let others = members.all.iter().filter(|one| one.name != emptiest.name);
+    let others = members
+        .all
+        .iter()
+        .filter(|other| other.name != emptiest.name);
     let has_enough = others.filter(is_usable).count() >= factor;
     (is_stuck && has_enough).then_some(&emptiest.name)
 }

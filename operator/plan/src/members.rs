@@ -275,7 +275,10 @@ fn find_moves(desired: &DesiredState, observed: &ObservedState, all: &mut [Membe
     let factor = desired.replication_factor as usize;
     let lacks_zones = distinct(&zones) < desired.places.zones.min(factor);
     let lacks_hosts = distinct(&hosts) < desired.places.hosts.min(factor);
-    for member in all.iter_mut().filter(|one| one.stays() && one.has_data()) {
+    for member in all
+        .iter_mut()
+        .filter(|member| member.stays() && member.has_data())
+    {
         member.move_reason = if lacks_zones {
             is_shared(&zones, member.zone(observed).as_ref()).then_some(MoveReason::SharedZone)
         } else {
@@ -289,7 +292,7 @@ fn distinct<T: Ord>(places: &[T]) -> usize {
 }
 
 fn is_shared<T: Eq>(places: &[T], place: Option<&T>) -> bool {
-    places.iter().filter(|one| Some(*one) == place).count() > 1
+    places.iter().filter(|other| Some(*other) == place).count() > 1
 }
 
 /// Whether the next move starts now.
@@ -316,7 +319,7 @@ fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [M
         let staying = || all.iter().filter(|member| member.stays());
         let order = |member: &Member<'_>| {
             let (zone, host) = (member.zone(observed), member.host());
-            let on_host = staying().filter(|one| one.host() == host).count();
+            let on_host = staying().filter(|other| other.host() == host).count();
             (
                 // The reason of a move may end with the Pod, and the removal must still continue.
                 has_moves && !member.is_decommissioning(),
@@ -326,7 +329,11 @@ fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [M
                 member.node.is_some(),
                 member.unready_host(observed).is_none(),
                 on_host == 1,
-                Reverse(staying().filter(|one| one.zone(observed) == zone).count()),
+                Reverse(
+                    staying()
+                        .filter(|other| other.zone(observed) == zone)
+                        .count(),
+                ),
                 Reverse(on_host),
                 member.whole(),
                 Reverse(member.name.index()),

@@ -124,7 +124,7 @@ pub fn plan(
     if due.is_empty() {
         return;
     }
-    let outdated = due.iter().filter(|one| one.outdated(desired)).count();
+    let outdated = due.iter().filter(|member| member.outdated(desired)).count();
     let step = match members.staying().count() - outdated {
         _ if outdated == 0 => format!(
             "restarting members that use {MEMORY_PERCENT_MAX} % of their memory; raise \

@@ -39,11 +39,12 @@ pub fn plan<'a>(
 ) -> SchedulePlan<'a> {
     let (spec, before) = (&resource.spec, resource.status.clone().unwrap_or_default());
     // Backups of another cluster or in another store are from an earlier spec, and stay.
-    let is_current = |one: &&ImBackup| {
-        !one.spec.purge && (&one.spec.cluster, &one.spec.store) == (&spec.cluster, &spec.store)
+    let is_current = |backup: &&ImBackup| {
+        !backup.spec.purge
+            && (&backup.spec.cluster, &backup.spec.store) == (&spec.cluster, &spec.store)
     };
     let mut backups: Vec<&ImBackup> = backups.iter().filter(is_current).collect();
-    backups.sort_by_key(|one| Reverse((one.creation_timestamp(), one.name_any())));
+    backups.sort_by_key(|backup| Reverse((backup.creation_timestamp(), backup.name_any())));
 
     let schedule = Schedule::parse(&spec.schedule, spec.time_zone.as_deref());
     let active = schedule.as_ref().ok().filter(|_| !spec.suspend);
@@ -55,11 +56,13 @@ pub fn plan<'a>(
         .and_then(|schedule| schedule.last(now))
         .filter(|due| {
             handled.is_none_or(|handled| handled.0 < *due)
-                && backups.iter().all(|one| has_ended(one))
+                && backups.iter().all(|backup| has_ended(backup))
         });
 
     // A backup that is being retried counts, too: it fails only after an hour.
-    let mut results = backups.iter().filter_map(|one| Some((*one, ready(one)?)));
+    let mut results = backups
+        .iter()
+        .filter_map(|backup| Some((*backup, ready(backup)?)));
     let last = results.find(|(one, ready)| has_ended(one) || ready.reason == RETRYING);
     let failed = last.filter(|(one, _)| phase(one) != BackupPhase::Succeeded);
     let (is_ready, reason, message) = match (&schedule, failed) {
@@ -88,7 +91,10 @@ pub fn plan<'a>(
         ),
     ];
     let generation = resource.metadata.generation;
-    let last_success = backups.iter().filter_map(|one| point_in_time(one)).max();
+    let last_success = backups
+        .iter()
+        .filter_map(|backup| point_in_time(backup))
+        .max();
     SchedulePlan {
         create: due.map(|due| backup(resource, due)),
         purge: active
@@ -106,7 +112,7 @@ pub fn plan<'a>(
 
 fn ready(backup: &ImBackup) -> Option<&Condition> {
     let mut conditions = backup.status.as_ref()?.conditions.iter();
-    conditions.find(|one| one.type_ == "Ready")
+    conditions.find(|condition| condition.type_ == "Ready")
 }
 
 /// Returns the backups that the retention does not keep. `backups` begins with the newest.
@@ -120,7 +126,7 @@ fn expired<'a>(
         backups
             .iter()
             .copied()
-            .filter(move |one| phase(one) == wanted)
+            .filter(move |backup| phase(backup) == wanted)
     };
     let is_recent = |backup: &ImBackup| {
         let age = point_in_time(backup).map(|at| now.duration_since(at).unsigned_abs());
@@ -129,7 +135,7 @@ fn expired<'a>(
     };
     // Restored resources have new creation times, in any order.
     let mut complete: Vec<&ImBackup> = in_phase(BackupPhase::Succeeded).collect();
-    complete.sort_by_key(|one| Reverse(point_in_time(one)));
+    complete.sort_by_key(|backup| Reverse(point_in_time(backup)));
     // A cluster that was recreated empty must not displace the backups of the lost one.
     let mut counts = BTreeMap::<_, u32>::new();
     let mut verified = BTreeSet::new();
@@ -137,20 +143,23 @@ fn expired<'a>(
         let cluster_id = stored_as(one).map(|(id, _)| id);
         let count = counts.entry(cluster_id).or_default();
         *count += 1;
-        let is_verified = one.status.iter().any(|one| one.verified_time.is_some());
+        let is_verified = one
+            .status
+            .iter()
+            .any(|status| status.verified_time.is_some());
         let is_last_verified = is_verified && verified.insert(cluster_id);
         *count > retention.keep_last.max(1) && !is_last_verified
     });
     // One that has lost files may get them back. It stays until newer ones have replaced it.
     let mut newer = 0;
-    let failed = backups.iter().copied().filter(move |one| {
-        newer += u32::from(phase(one) == BackupPhase::Succeeded);
+    let failed = backups.iter().copied().filter(move |backup| {
+        newer += u32::from(phase(backup) == BackupPhase::Succeeded);
         let is_replaced = newer >= retention.keep_last.max(1);
-        phase(one) == BackupPhase::Failed && (is_replaced || !was_complete(one))
+        phase(backup) == BackupPhase::Failed && (is_replaced || !was_complete(backup))
     });
     let failed = failed.skip(FAILED_KEPT);
     complete
-        .filter(|one| !is_recent(one))
+        .filter(|backup| !is_recent(backup))
         .chain(failed)
         .collect()
 }

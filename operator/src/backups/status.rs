@@ -95,7 +95,7 @@ pub fn waiting(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
 /// The status of a backup that has had an attempt.
 fn retried(backup: &ImBackup) -> Option<ImBackupStatus> {
     let status = backup.status.clone();
-    status.filter(|one| one.last_progress_time.is_some())
+    status.filter(|status| status.last_progress_time.is_some())
 }
 
 /// The status before an attempt. The error of the last one stays until there is progress.
@@ -168,7 +168,7 @@ pub fn succeeded(backup: &ImBackup, done: &Backup, now: Timestamp) -> ImBackupSt
 /// Whether a backup has failed only after its success, because of its store.
 pub fn was_complete(backup: &ImBackup) -> bool {
     let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
-    !backup.spec.purge && conditions.any(|one| [LOST, DAMAGED].contains(&&*one.reason))
+    !backup.spec.purge && conditions.any(|condition| [LOST, DAMAGED].contains(&&*condition.reason))
 }
 
 /// The status of a backup that has succeeded, given the complete backups in its store now.
@@ -207,7 +207,7 @@ pub fn after_error(
     let progress = backup
         .status
         .as_ref()
-        .and_then(|one| one.last_progress_time.as_ref());
+        .and_then(|status| status.last_progress_time.as_ref());
     let progress = progress.map_or(now, |time| time.0);
     let (phase, reason) = if backup.spec.purge {
         let phase = has_ended(backup).then(|| super::phase(backup));
@@ -232,7 +232,7 @@ pub fn summary(
     // An earlier cluster may have had the same name.
     let is_its = |one: &&ImBackup| stored_as(one).is_some_and(|(id, _)| id == cluster_id);
     let complete = backups.iter().filter(is_its);
-    let complete = complete.filter_map(|one| Some((point_in_time(one)?, one.name_any())));
+    let complete = complete.filter_map(|backup| Some((point_in_time(backup)?, backup.name_any())));
     let times = complete.clone().map(|(at, _)| at);
     let (last_success_time, last_success) = complete.max().unzip();
     Some(BackupsStatus {
@@ -309,7 +309,9 @@ mod tests {
         );
         backup.status = Some(refreshed(&backup, &store(1_000), now));
         let mut damaged = store(0);
-        damaged.values_mut().for_each(|one| one.damaged = true);
+        damaged
+            .values_mut()
+            .for_each(|backup| backup.damaged = true);
         assert_eq!(refreshed(&backup, &damaged, now).phase, BackupPhase::Failed);
     }
 

@@ -337,7 +337,7 @@ fn clean(value: &Value) -> Value {
     match value {
         Value::Object(table) => Value::Object(without_nulls(table)),
         Value::Array(all) => {
-            let set = all.iter().filter(|one| !one.is_null());
+            let set = all.iter().filter(|value| !value.is_null());
             Value::Array(set.map(clean).collect())
         }
         other => other.clone(),

@@ -32,7 +32,8 @@ pub fn parse_claim(member: &MemberName, name: &str) -> Option<(VolumeSet, Volume
     [Volume::Data, Volume::Warm].into_iter().find_map(|volume| {
         let suffix = name.strip_prefix(claim(member, volume).as_str())?;
         let hash = suffix.strip_prefix(RESTORE_INFIX).filter(|hash| {
-            hash.len() == super::HASH_CHARACTERS && hash.bytes().all(|one| one.is_ascii_hexdigit())
+            hash.len() == super::HASH_CHARACTERS
+                && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
         });
         let set = VolumeSet(hash.unwrap_or_default().to_owned());
         (set_suffix(&set) == suffix).then_some((set, volume))

@@ -21,8 +21,8 @@ pub fn all(context: &Context<'_>, ca: Option<&str>) -> Vec<Object> {
     let Some(web) = &context.cluster.spec.web else {
         return Vec::new();
     };
-    let of_route = web.route.iter().flat_map(|one| route(context, one, ca));
-    let of_ingress = web.ingress.iter().map(|one| ingress(context, one));
+    let of_route = web.route.iter().flat_map(|spec| route(context, spec, ca));
+    let of_ingress = web.ingress.iter().map(|spec| ingress(context, spec));
     of_route.chain(of_ingress).collect()
 }
 

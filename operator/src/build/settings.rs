@@ -26,7 +26,10 @@ pub fn remove_newer(
 ) -> Option<String> {
     let release = Release::parse(version)?;
     let mut advice = None;
-    for setting in new_settings.iter().filter(|one| one.since > release) {
+    for setting in new_settings
+        .iter()
+        .filter(|setting| setting.since > release)
+    {
         if remove(settings, setting.name).is_some()
             && let Some(field) = setting.field
         {

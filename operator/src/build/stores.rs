@@ -123,10 +123,14 @@ fn stores(spec: &ImClusterSpec) -> [Store<'_>; 3] {
     let backups = spec.backups.as_ref();
     let archive = backups.and_then(|backups| backups.log_archive.as_ref());
     [
-        spec.media.as_ref().map(|one| (&*one.store, [media, None])),
-        spec.cold.as_ref().map(|one| (&*one.store, [cold, None])),
+        spec.media
+            .as_ref()
+            .map(|section| (&*section.store, [media, None])),
+        spec.cold
+            .as_ref()
+            .map(|section| (&*section.store, [cold, None])),
         // Backups inherit the settings of the cold tier.
-        archive.map(|one| (&*one.store, [cold, backup])),
+        archive.map(|section| (&*section.store, [cold, backup])),
     ]
 }
 
@@ -135,7 +139,7 @@ fn stores(spec: &ImClusterSpec) -> [Store<'_>; 3] {
 pub fn only_new(spec: &ImClusterSpec, used: &[ImClusterSpec]) -> Option<ImClusterSpec> {
     let wanted = stores(spec);
     let [media, cold, archive] = [0, 1, 2].map(|index: usize| {
-        wanted[index].is_some() && used.iter().all(|one| stores(one)[index] != wanted[index])
+        wanted[index].is_some() && used.iter().all(|spec| stores(spec)[index] != wanted[index])
     });
     (media || cold || archive).then(|| ImClusterSpec {
         media: spec.media.clone().filter(|_| media),

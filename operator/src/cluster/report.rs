@@ -94,7 +94,10 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
 
 /// Returns the nodes whose replicas of the shard are unreachable or lag.
 fn lacking(shard: &proto::ShardStatus) -> Vec<u64> {
-    let leader = shard.replicas.iter().find(|one| one.role() == Role::Leader);
+    let leader = shard
+        .replicas
+        .iter()
+        .find(|replica| replica.role() == Role::Leader);
     let behind = |replica: &&proto::ReplicaStatus| {
         let answers = match replica.role() {
             Role::Leader | Role::Follower => true,

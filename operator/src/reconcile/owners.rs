@@ -81,7 +81,11 @@ impl<C: Connect> Reconciler<C> {
     ) -> Result<Option<NameConflict>, ApplyError> {
         let secrets = [names::ca(context.name), names::admin_tls(context.name)];
         let mut all: Vec<(Kind, String)> = secrets.map(|name| (SECRET, name)).into();
-        all.extend(applied.iter().map(|one| (one.kind, one.name.clone())));
+        all.extend(
+            applied
+                .iter()
+                .map(|object| (object.kind, object.name.clone())),
+        );
         self.first_conflict(context.cluster, all).await
     }
 

@@ -38,7 +38,7 @@ impl<C: Connect> Reconciler<C> {
         let rotates = cache
             .rotation
             .as_ref()
-            .is_some_and(|one| one.retry_at <= now);
+            .is_some_and(|rotation| rotation.retry_at <= now);
         let given = context.cluster.spec.tls.mode == TlsMode::Secret;
         let looks = !cache.checked_recently();
         let mut certificates = Ok(());
@@ -101,7 +101,9 @@ impl<C: Connect> Reconciler<C> {
                 continue;
             }
             let kept = |name: &str| {
-                let applied = all.iter().any(|one| one.kind == kind && one.name == name);
+                let applied = all
+                    .iter()
+                    .any(|object| object.kind == kind && object.name == name);
                 applied || objects::stays(context, inputs, kind, name)
             };
             self.applier.prune(context.cluster, kind, kept).await?;

@@ -59,8 +59,8 @@ fn media(change: impl Fn(&mut Value)) -> (Option<toml::Value>, Vec<Value>) {
     let pod = pod::pod(&context, &files, &member, &Start::Join);
     let env = pod.body["spec"]["containers"][0]["env"].as_array();
     let env = env.expect("container has an environment").iter();
-    let env = env.filter(|one| {
-        let name = one["name"].as_str();
+    let env = env.filter(|variable| {
+        let name = variable["name"].as_str();
         name.is_some_and(|name| name.starts_with("CARILLON_MEDIA_"))
     });
     let join: toml::Table = files.join.parse().expect("valid TOML");

@@ -111,9 +111,9 @@ fn mounted_objects_exist() {
     let all = all(&cluster(|_| ()));
     let exists = |kind: &str, name: &str| {
         all.iter()
-            .any(|one| one.kind.kind == kind && one.name == name)
+            .any(|object| object.kind.kind == kind && object.name == name)
     };
-    for pod in all.iter().filter(|one| one.kind.kind == "Pod") {
+    for pod in all.iter().filter(|object| object.kind.kind == "Pod") {
         let spec = &pod.body["spec"];
         assert!(exists(
             "ServiceAccount",
@@ -136,7 +136,7 @@ fn mounted_objects_exist() {
             .expect("container has mounts");
         let mounts: Vec<&str> = mounts
             .iter()
-            .filter_map(|one| one["name"].as_str())
+            .filter_map(|mount| mount["name"].as_str())
             .collect();
         assert_eq!(mounts.len(), mounted.len());
         assert!(
@@ -169,7 +169,7 @@ fn disruption_budget_counts_existing_members() {
     let budget = |nodes: u32| {
         let cluster = cluster(|object| object["spec"]["nodes"] = json!(nodes));
         let all = all(&cluster);
-        let budget = all.iter().find(|one| one.kind == DISRUPTION_BUDGET);
+        let budget = all.iter().find(|object| object.kind == DISRUPTION_BUDGET);
         budget.map(|budget| budget.body["spec"]["minAvailable"].clone())
     };
     // The cluster has three members.
@@ -180,7 +180,11 @@ fn disruption_budget_counts_existing_members() {
 
 #[test]
 fn single_replica_cluster_has_no_disruption_budget() {
-    let has = |object: &ImCluster| all(object).iter().any(|one| one.kind == DISRUPTION_BUDGET);
+    let has = |object: &ImCluster| {
+        all(object)
+            .iter()
+            .any(|object| object.kind == DISRUPTION_BUDGET)
+    };
     assert!(has(&cluster(|_| ())));
     assert!(!has(&cluster(|object| {
         object["spec"]["nodes"] = json!(1);

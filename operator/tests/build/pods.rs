@@ -15,7 +15,7 @@ use crate::example::{all, cluster, context, files};
 fn pods_meet_the_restricted_security_standard() {
     for pod in all(&cluster(|_| ()))
         .iter()
-        .filter(|one| one.kind.kind == "Pod")
+        .filter(|object| object.kind.kind == "Pod")
     {
         let spec = &pod.body["spec"];
         assert_eq!(spec["securityContext"]["runAsNonRoot"], true);
@@ -136,7 +136,9 @@ fn pod_template_is_merged_by_name() {
     assert_eq!(node["resources"]["requests"]["memory"], "256Mi");
     // The rules of the resource must know all names that the operator uses.
     let volumes = spec["volumes"].as_array().into_iter().flatten();
-    let names: Vec<&str> = volumes.filter_map(|one| one["name"].as_str()).collect();
+    let names: Vec<&str> = volumes
+        .filter_map(|volume| volume["name"].as_str())
+        .collect();
     let is_reserved =
         |name: &&str| carillon_crds::cluster::pod_template::NODE_VOLUMES.contains(name);
     assert_eq!(

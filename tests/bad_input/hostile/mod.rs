@@ -187,7 +187,9 @@ async fn suffer(
         sleep(VISIT_PAUSE).await;
         let reactions = client.reactions();
         // On a busy machine, searches wait too long for their turn to exceed another limit.
-        let has_reacted = attack.reaction.is_none_or(|one| reactions.contains(one))
+        let has_reacted = attack
+            .reaction
+            .is_none_or(|reaction| reactions.contains(reaction))
             || (attack.name.starts_with("`Search")
                 && reactions.contains("searches_concurrent_max"));
         visits_after += usize::from(has_reacted);

@@ -69,7 +69,7 @@ impl MessageState {
         Self {
             text: message.content().map(|content| content.text.clone()),
             reactions: reactions
-                .map(|one| (one.reaction.clone(), one.count))
+                .map(|count| (count.reaction.clone(), count.count))
                 .collect(),
         }
     }
@@ -374,7 +374,9 @@ async fn wait_found(reader: &Api, word: &str, position: &Position) -> Result<()>
     loop {
         let response = retried("search", async || reader.call(request.clone()).await).await?;
         let found = response.hits.into_iter().filter_map(|hit| hit.message);
-        let found: Vec<Position> = found.map(|one| (one.conversation_id, one.seq)).collect();
+        let found: Vec<Position> = found
+            .map(|message| (message.conversation_id, message.seq))
+            .collect();
         if response.incomplete {
             lag_seen = Instant::now();
         }

@@ -55,9 +55,9 @@ impl LostSegment {
         let backup = async || anyhow::Ok(try_backup(&admin, BACKUPS, "").await?);
         let lost = eventually(SETTLE_LIMIT, backup).await?.lost_segments;
         let name = lost.first().context("the backup names no lost segment")?;
-        let is_loss = |one: &Problem| one.kind() == ProblemKind::SegmentLost;
+        let is_loss = |problem: &Problem| problem.kind() == ProblemKind::SegmentLost;
         cluster
-            .wait_problem(|one| is_loss(one) && one.message.contains(name.as_str()))
+            .wait_problem(|problem| is_loss(problem) && problem.message.contains(name.as_str()))
             .await?;
         sleep(DATE_RESOLUTION).await;
         for (name, bytes) in self.0 {

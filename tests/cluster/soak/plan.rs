@@ -127,7 +127,7 @@ impl Plan {
         plan.possible = faults
             .map(name_of)
             .chain([lost_segment::NAME.to_owned()])
-            .chain(points.map(|one| one.point.to_owned()))
+            .chain(points.map(|crash| crash.point.to_owned()))
             .collect();
         plan
     }
@@ -176,7 +176,7 @@ impl Plan {
         let mut operations: Vec<_> = operations.map(|_| operation(rng, self.nodes)).collect();
         operations.extend(
             crash
-                .filter(|one| one.trigger == Trigger::Archive)
+                .filter(|crash| crash.trigger == Trigger::Archive)
                 .map(|_| Operation::Backup),
         );
         Round {

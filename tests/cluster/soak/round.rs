@@ -180,7 +180,7 @@ async fn check_diagnosis(cluster: &Cluster, load: &Load, round: &Round) -> Resul
     }
     let progress = async { load.wait_progress_within(FAILING_TIME_MAX).await };
     // The devices read no old messages.
-    let explains = |one: &Problem| one.kind() != ProblemKind::SegmentLost;
+    let explains = |problem: &Problem| problem.kind() != ProblemKind::SegmentLost;
     let explained = async { cluster.wait_problem(explains).await.map(drop) };
     let either = select_ok([progress.boxed_local(), explained.boxed_local()]).await;
     either

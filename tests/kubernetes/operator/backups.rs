@@ -63,7 +63,7 @@ async fn reaches(
     phase: BackupPhase,
 ) -> anyhow::Result<ImBackupStatus> {
     let (all, what) = (chat.namespace.api::<ImBackup>(), format!("to be {phase:?}"));
-    let is_in_phase = |seen: &ImBackup| seen.status.iter().any(|one| one.phase == phase);
+    let is_in_phase = |seen: &ImBackup| seen.status.iter().any(|status| status.phase == phase);
     let seen = until(&all, name, &what, BACKUP_LIMIT, is_in_phase).await?;
     seen.status.context("no status")
 }
@@ -123,12 +123,12 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     let is_complete = |seen: &ImBackup| {
         seen.status
             .iter()
-            .any(|one| one.phase == BackupPhase::Succeeded)
+            .any(|status| status.phase == BackupPhase::Succeeded)
     };
     let first = until(&all, "first", "to succeed", BACKUP_LIMIT, is_complete).await?;
     let is_explained = |seen: &ImBackup| {
-        let mut conditions = seen.status.iter().flat_map(|one| &one.conditions);
-        conditions.any(|one| one.message.contains("no-such-bucket"))
+        let mut conditions = seen.status.iter().flat_map(|status| &status.conditions);
+        conditions.any(|condition| condition.message.contains("no-such-bucket"))
     };
     until(
         &all,
@@ -165,7 +165,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     let is_suspended = |seen: &ImBackupSchedule| {
         seen.status
             .iter()
-            .any(|one| one.observed_generation == seen.metadata.generation)
+            .any(|status| status.observed_generation == seen.metadata.generation)
     };
     until(
         &schedules,
@@ -176,15 +176,18 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
     )
     .await?;
     let mut complete = all.list(&ListParams::default()).await?.items;
-    complete.retain(|one| is_complete(one) && !one.spec.purge);
+    complete.retain(|backup| is_complete(backup) && !backup.spec.purge);
     let last = complete.pop().context("no backup is left")?;
     let (last_name, last) = (last.name_any(), last.status.context("no status")?);
     ensure!(last.percent == 100 && last.size.is_some(), "{last:?}");
     ensure!(last.verified_time.is_some(), "{last:?}");
     let has_backup = |seen: &ImCluster| {
-        let backups = seen.status.as_ref().and_then(|one| one.backups.as_ref());
+        let backups = seen
+            .status
+            .as_ref()
+            .and_then(|status| status.backups.as_ref());
         backups
-            .and_then(|one| one.last_success.as_ref())
+            .and_then(|backups| backups.last_success.as_ref())
             .is_some_and(|name| name.starts_with(SCHEDULE))
     };
     chat.until("to report its last backup", READY_LIMIT, has_backup)

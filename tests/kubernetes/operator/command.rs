@@ -203,8 +203,8 @@ fn token_file(trial: &Trial, folder: &Folder) -> anyhow::Result<String> {
 
 fn node_of(cluster: &ImCluster, member: &str) -> anyhow::Result<u64> {
     let mut members = cluster.status.iter().flat_map(|status| &status.members);
-    let found = members.find(|one| one.name == member);
-    let id = found.and_then(|one| one.node_id);
+    let found = members.find(|other| other.name == member);
+    let id = found.and_then(|member| member.node_id);
     id.with_context(|| format!("{member} has no node id"))
 }
 

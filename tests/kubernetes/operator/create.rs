@@ -43,7 +43,11 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
                 "clients would trust another CA: {trusted}"
             );
             let status = seen.status.context("no status")?;
-            let zones: BTreeSet<_> = status.members.iter().map(|one| one.zone.clone()).collect();
+            let zones: BTreeSet<_> = status
+                .members
+                .iter()
+                .map(|member| member.zone.clone())
+                .collect();
             ensure!(
                 zones.len() == 3,
                 "the members are not in three zones: {zones:?}"

@@ -124,14 +124,14 @@ async fn full_volumes_grow_automatically() -> anyhow::Result<()> {
                 return Ok(());
             };
             let before = trial.chat.ready().await?;
-            let small = volumes(&before).iter().all(|one| *one == Some(SMALL));
+            let small = volumes(&before).iter().all(|size| *size == Some(SMALL));
             ensure!(
                 small,
                 "the volumes have already grown: {:?}",
                 volumes(&before)
             );
             let grown = |seen: &ImCluster| {
-                is_ready(seen) && volumes(seen).iter().all(|one| *one != Some(SMALL))
+                is_ready(seen) && volumes(seen).iter().all(|size| *size != Some(SMALL))
             };
             let growing = async {
                 for member in ["chat-0", "chat-1", "chat-2"] {

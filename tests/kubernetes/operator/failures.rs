@@ -97,9 +97,11 @@ async fn wait_recovered(trial: &Trial) -> anyhow::Result<()> {
 
 fn is_up(node: &Node) -> bool {
     let conditions = node.status.iter().flat_map(|status| &status.conditions);
-    let mut ready = conditions.flatten().filter(|one| one.type_ == "Ready");
+    let mut ready = conditions
+        .flatten()
+        .filter(|condition| condition.type_ == "Ready");
     let tainted = node.spec.iter().any(|spec| spec.taints.is_some());
-    ready.any(|one| one.status == "True") && !tainted
+    ready.any(|condition| condition.status == "True") && !tainted
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -291,7 +293,7 @@ async fn recover_from_last_member(chat: &ChatCluster) -> anyhow::Result<()> {
     let runs = |pod: &Pod| {
         pod.status
             .iter()
-            .any(|one| one.phase.as_deref() == Some("Running"))
+            .any(|status| status.phase.as_deref() == Some("Running"))
     };
     until(&pods, "chat-0", "to run", HEAL_LIMIT, runs).await?;
     let namespace = chat.namespace.name.as_str();

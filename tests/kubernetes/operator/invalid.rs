@@ -160,7 +160,7 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
     let quota =
         json!({"metadata": {"name": "memory"}, "spec": {"hard": {"requests.memory": "300Mi"}}});
     chat.namespace.create::<ResourceQuota>(quota).await?;
-    let is_counted = |seen: &ResourceQuota| seen.status.iter().any(|one| one.used.is_some());
+    let is_counted = |seen: &ResourceQuota| seen.status.iter().any(|status| status.used.is_some());
     until(
         &chat.namespace.api(),
         "memory",

@@ -46,7 +46,7 @@ async fn members_move_to_another_storage_class() -> anyhow::Result<()> {
             let claims = chat.namespace.api::<PersistentVolumeClaim>();
             let claims = claims.list(&ListParams::default()).await?.into_iter();
             let classes: Vec<_> = claims
-                .filter_map(|one| one.spec?.storage_class_name)
+                .filter_map(|claim| claim.spec?.storage_class_name)
                 .collect();
             ensure!(classes == ["zonal"; 3], "{classes:?}");
             Ok(())

@@ -100,7 +100,7 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
     ensure!(after.uid() == before.uid(), "the orphaned Pod was replaced");
     let owners = after.owner_references().iter();
     ensure!(
-        owners.map(|one| &one.uid).eq(&owner.metadata.uid),
+        owners.map(|owner| &owner.uid).eq(&owner.metadata.uid),
         "the Pod was not adopted"
     );
 

@@ -73,7 +73,11 @@ async fn route_and_ingress_are_created_and_removed() -> anyhow::Result<()> {
     until_gone(&config_maps, WEB, LIMIT).await?;
     until_gone(&ingresses, WEB, LIMIT).await?;
     for all in of_route {
-        if let Some(uid) = all.get_opt(WEB).await?.and_then(|one| one.metadata.uid) {
+        if let Some(uid) = all
+            .get_opt(WEB)
+            .await?
+            .and_then(|object| object.metadata.uid)
+        {
             let is_deleted = kube::runtime::conditions::is_deleted(&uid);
             let deleted = kube::runtime::wait::await_condition(all, WEB, is_deleted);
             tokio::time::timeout(LIMIT, deleted).await??;

@@ -30,8 +30,8 @@ fn zones(seen: &ImCluster) -> BTreeSet<String> {
 /// Returns a member that may leave, and that the operator would not choose: it prefers the last.
 fn first_in_shared_zone(seen: &ImCluster) -> Option<&str> {
     let members = &seen.status.as_ref()?.members;
-    let in_zone = |zone| members.iter().filter(|one| &one.zone == zone).count();
-    let first = members.iter().find(|one| in_zone(&one.zone) > 1)?;
+    let in_zone = |zone| members.iter().filter(|member| &member.zone == zone).count();
+    let first = members.iter().find(|member| in_zone(&member.zone) > 1)?;
     Some(&first.name)
 }
 
@@ -57,7 +57,8 @@ async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
                 trial.chat.change(json!({"nodes": 3})).await?;
                 let leaves = |seen: &ImCluster| {
                     let operation = seen.status.as_ref().and_then(|s| s.operation.as_ref());
-                    operation.is_some_and(|one| format!("{:?}", one.r#type) == "ScalingIn")
+                    operation
+                        .is_some_and(|operation| format!("{:?}", operation.r#type) == "ScalingIn")
                 };
                 let what = "to start to scale in";
                 trial.chat.until(what, MOVE_LIMIT, leaves).await?;
@@ -76,7 +77,7 @@ async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
                 trial.chat.change(restart).await?;
                 let restarts = |seen: &ImCluster| {
                     let mut members = seen.status.iter().flat_map(|status| &status.members);
-                    members.any(|one| one.state == MemberState::Draining)
+                    members.any(|member| member.state == MemberState::Draining)
                 };
                 trial
                     .chat

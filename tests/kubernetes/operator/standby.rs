@@ -117,7 +117,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             here.send_message(rpc::as_user(ANN, said("here"))).await?;
             reads(&standby, "here").await?;
             let is_recoverable =
-                |seen: &ImCluster| seen.status.iter().any(|one| one.backups.is_some());
+                |seen: &ImCluster| seen.status.iter().any(|status| status.backups.is_some());
             trial
                 .chat
                 .until("to report its log archive", FOLLOW_LIMIT, is_recoverable)

@@ -110,28 +110,30 @@ pub fn is_ready(seen: &ImCluster) -> bool {
 pub fn is(seen: &ImCluster, condition: &str, status: &str) -> bool {
     let found = seen.status.as_ref().and_then(|seen| {
         let mut all = seen.conditions.iter();
-        all.find(|one| one.type_ == condition)
+        all.find(|found| found.type_ == condition)
     });
-    found.is_some_and(|one| {
-        one.status == status && one.observed_generation == seen.metadata.generation
+    found.is_some_and(|condition| {
+        condition.status == status && condition.observed_generation == seen.metadata.generation
     })
 }
 
 /// Returns the reason of the `Ready` condition; an empty text while it describes an older spec.
 pub fn reason(seen: &ImCluster) -> &str {
     let all = seen.status.iter().flat_map(|status| &status.conditions);
-    let mut found = all.filter(|one| one.type_ == "Ready");
-    let found = found.find(|one| one.observed_generation == seen.metadata.generation);
-    found.map(|one| one.reason.as_str()).unwrap_or_default()
+    let mut found = all.filter(|condition| condition.type_ == "Ready");
+    let found = found.find(|condition| condition.observed_generation == seen.metadata.generation);
+    found
+        .map(|condition| condition.reason.as_str())
+        .unwrap_or_default()
 }
 
 /// Returns the message of a condition.
 pub fn message(seen: &ImCluster, condition: &str) -> String {
     let all = seen.status.iter().flat_map(|status| &status.conditions);
-    let mut found = all.filter(|one| one.type_ == condition);
+    let mut found = all.filter(|found| found.type_ == condition);
     found
         .next()
-        .map(|one| one.message.clone())
+        .map(|condition| condition.message.clone())
         .unwrap_or_default()
 }
 

@@ -55,7 +55,7 @@ struct OperationGuard(Arc<Operation>);
 
 impl Drop for OperationGuard {
     fn drop(&mut self) {
-        UNDER_WAY.send_modify(|all| all.retain(|one| !Arc::ptr_eq(one, &self.0)));
+        UNDER_WAY.send_modify(|all| all.retain(|other| !Arc::ptr_eq(other, &self.0)));
     }
 }
 

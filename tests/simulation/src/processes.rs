@@ -79,7 +79,7 @@ impl World {
     fn find_process(&self, pid: pid_t) -> Option<ProcessId> {
         let mut processes = self.processes.iter();
         processes
-            .position(|one| one.pid == Some(pid))
+            .position(|process| process.pid == Some(pid))
             .map(ProcessId)
     }
 

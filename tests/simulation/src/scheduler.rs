@@ -61,7 +61,11 @@ impl World {
             deadline_ns: 0,
             event: None,
         };
-        if let Some(free) = self.threads.iter().position(|one| one.process.is_none()) {
+        if let Some(free) = self
+            .threads
+            .iter()
+            .position(|thread| thread.process.is_none())
+        {
             self.threads[free] = thread;
             return ThreadId(free);
         }
@@ -80,7 +84,7 @@ impl World {
         let waiting = self
             .threads
             .iter_mut()
-            .filter(|one| one.event == Some(event));
+            .filter(|thread| thread.event == Some(event));
         let mut woken = 0;
         for thread in waiting.take(count) {
             (thread.event, thread.deadline_ns) = (None, 0);

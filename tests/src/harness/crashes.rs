@@ -57,7 +57,7 @@ impl Cluster {
             // Either the node removes an entry, or this does.
             let removed = points
                 .flatten()
-                .filter(|one| fs::remove_dir(one.path()).is_ok());
+                .filter(|point| fs::remove_dir(point.path()).is_ok());
             crashed.extend((removed.count() == 0).then_some(node.id));
             fs::remove_dir(directory)?;
         }

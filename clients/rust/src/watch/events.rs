@@ -39,7 +39,11 @@ pub(crate) struct WatchEvents {
 impl WatchEvents {
     /// Records the watched conversations, and drops the events of all others.
     pub(super) fn watch(&mut self, conversations: &[v1::Conversation]) {
-        let is_watched = |id: &str| conversations.iter().any(|one| one.conversation_id == id);
+        let is_watched = |id: &str| {
+            conversations
+                .iter()
+                .any(|conversation| conversation.conversation_id == id)
+        };
         self.rooms.retain(|id, _| is_watched(id));
         self.ready.retain(|(id, _)| is_watched(id));
         self.updates

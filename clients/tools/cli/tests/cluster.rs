@@ -434,7 +434,9 @@ fn import_and_export_work(place: &Place) {
     for _ in 0..2 {
         let imported = place.ask(&import);
         let conversations = imported["conversations"].as_array().expect("a list");
-        let all = conversations.iter().all(|one| one["imported"] == true);
+        let all = conversations
+            .iter()
+            .all(|conversation| conversation["imported"] == true);
         assert!(all, "{imported:#}");
     }
     let history = place.ask(&["history", "--as", "ina", "-c", "old-team", "-n", "1"]);
@@ -550,7 +552,7 @@ fn node_states_can_be_changed(place: &Place) {
     let events = events["events"].as_array().expect("a list");
     let texts: Vec<&str> = events
         .iter()
-        .filter_map(|one| one["message"].as_str())
+        .filter_map(|event| event["message"].as_str())
         .collect();
     assert!(
         texts.contains(&"node 2 is cordoned, was active"),

@@ -242,7 +242,9 @@ impl<'a> ExportSorter<'a> {
         map(&mut message.sender);
         content::visit_users(&mut message.content, &mut map);
         let reactions = message.reactions.iter_mut();
-        reactions.flat_map(|one| &mut one.user_ids).for_each(map);
+        reactions
+            .flat_map(|reaction| &mut reaction.user_ids)
+            .for_each(map);
         let collected = self.collected(conversation);
         collected.has_annotations |= message.is_pinned || !message.reactions.is_empty();
         let (number, position) = (collected.number, collected.senders.len());

@@ -168,7 +168,10 @@ impl Sources {
     /// The path in a variable of a purpose, unless the variable is unset or empty.
     fn path(&self, purpose: &str, name: &str) -> Option<&Path> {
         let wanted = format!("{purpose}{name}");
-        let (_, value) = self.environment.iter().find(|one| one.0 == wanted)?;
+        let (_, value) = self
+            .environment
+            .iter()
+            .find(|variable| variable.0 == wanted)?;
         (!value.is_empty()).then(|| Path::new(value))
     }
 }
@@ -194,7 +197,11 @@ fn read_files(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if name == CA_NAME || VARIABLE_PREFIXES.iter().any(|&one| name.starts_with(one)) {
+        if name == CA_NAME
+            || VARIABLE_PREFIXES
+                .iter()
+                .any(|&prefix| name.starts_with(prefix))
+        {
             let text = fs::read_to_string(entry.path());
             let text = text.with_context(|| format!("cannot read {name}"))?;
             files.insert(name, text.trim().to_owned());

@@ -123,8 +123,8 @@ impl Planner<'_> {
                 continue;
             };
             let running = self.state.moves.get(shard_id);
-            let changes_voters =
-                running.is_some_and(|one| matches!(one.step, MoveStep::ChangingVoters { .. }));
+            let changes_voters = running
+                .is_some_and(|running| matches!(running.step, MoveStep::ChangingVoters { .. }));
             if changes_voters || shard.preferred_leader == from {
                 continue;
             }

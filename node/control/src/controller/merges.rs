@@ -155,8 +155,9 @@ impl Planner<'_> {
             self.add_merge_blocker(merge, absorbed);
             return;
         };
-        let is_persisted =
-            |one: &Replica| self.observed.prepared_replicas.get(&one.replica_id) == Some(&merge_id);
+        let is_persisted = |replica: &Replica| {
+            self.observed.prepared_replicas.get(&replica.replica_id) == Some(&merge_id)
+        };
         if absorbed.replicas.iter().all(is_persisted) {
             let at = self.observed.now;
             self.propose_change(MetaCommand::CommitMerge(CommitMerge { merge_id, at }));

@@ -176,7 +176,9 @@ impl Planner<'_> {
             return;
         }
         let stays = |voter: &&Replica| voters.contains(voter);
-        let leader_leaves = !voters.iter().any(|one| one.node_id == observed.leader);
+        let leader_leaves = !voters
+            .iter()
+            .any(|replica| replica.node_id == observed.leader);
         if leader_leaves && observed.voters.iter().any(|voter| stays(&voter)) {
             let staying: Vec<Replica> = observed.voters.iter().filter(stays).copied().collect();
             match self.best_leader(observed, &staying, running.preferred_leader) {

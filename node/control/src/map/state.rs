@@ -183,7 +183,7 @@ impl MetaState {
         let moving = self.moves.get(&shard_id);
         let moving = moving
             .into_iter()
-            .flat_map(|one| one.add.iter().chain(&one.remove));
+            .flat_map(|moving| moving.add.iter().chain(&moving.remove));
         let split_off = self.split_into(shard_id);
         let split_off = split_off.into_iter().flat_map(|split| &split.replicas);
         placed
@@ -260,7 +260,7 @@ impl MetaState {
         let moving = self.moves.get(&shard.shard_id);
         let moving = moving
             .into_iter()
-            .flat_map(|one| one.add.iter().chain(&one.remove));
+            .flat_map(|moving| moving.add.iter().chain(&moving.remove));
         let recovery = self.recoveries.get(&shard.shard_id);
         let retained = recovery.into_iter().flat_map(|recovery| &recovery.others);
         let placed = shard.replicas.iter();
@@ -291,9 +291,10 @@ impl MetaState {
     /// lost. During a change of voters, this must hold for the old and the new ones.
     pub fn may_have_majority(&self, shard: &ShardDescriptor) -> bool {
         let running = self.moves.get(&shard.shard_id);
-        let changes_voters = |one: &&Move| matches!(one.step, MoveStep::ChangingVoters { .. });
+        let changes_voters =
+            |moving: &&Move| matches!(moving.step, MoveStep::ChangingVoters { .. });
         let after = running.filter(changes_voters);
-        let after = after.map(|one| one.replicas_after(shard));
+        let after = after.map(|moving| moving.replicas_after(shard));
         self.has_majority(&shard.replicas) && after.is_none_or(|voters| self.has_majority(&voters))
     }
 }

@@ -37,7 +37,13 @@ struct Move {
 
 impl Move {
     fn is_better_than(&self, other: &Move) -> bool {
-        let rank = |one: &Move| (one.gain, one.follows, u64::MAX - one.target.together);
+        let rank = |candidate: &Move| {
+            (
+                candidate.gain,
+                candidate.follows,
+                u64::MAX - candidate.target.together,
+            )
+        };
         rank(self) > rank(other)
     }
 }

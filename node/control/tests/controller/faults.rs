@@ -86,8 +86,8 @@ impl World {
             replica.node_id != node && self.survives(shard, replica)
         };
         let both = |shard: ShardId, committed: &Config, effective: &Config| {
-            committed.quorum(|one| remains(shard, one))
-                && effective.quorum(|one| remains(shard, one))
+            committed.quorum(|replica| remains(shard, replica))
+                && effective.quorum(|replica| remains(shard, replica))
         };
         let meta = both(META_SHARD, &self.meta.committed, self.meta.effective());
         // A running voter change may become the configuration at any time.
@@ -107,7 +107,7 @@ impl World {
                 ..self.groups[&running.shard_id].committed.clone()
             };
             !matches!(running.step, MoveStep::ChangingVoters { .. })
-                || after.quorum(|one| remains(running.shard_id, one))
+                || after.quorum(|replica| remains(running.shard_id, replica))
         });
         let mut groups = self.groups.iter();
         let steps = self.in_flight.iter().any(|(_, step)| {
@@ -174,7 +174,12 @@ impl World {
                 })
             }
             11 => {
-                let moves: Vec<_> = self.state.moves.values().map(|one| one.move_id).collect();
+                let moves: Vec<_> = self
+                    .state
+                    .moves
+                    .values()
+                    .map(|running| running.move_id)
+                    .collect();
                 let Some(move_id) = self.rng.pick(&moves) else {
                     return;
                 };
@@ -213,7 +218,12 @@ impl World {
                 at,
             }),
             17 => {
-                let merges: Vec<_> = self.state.merges.values().map(|one| one.merge_id).collect();
+                let merges: Vec<_> = self
+                    .state
+                    .merges
+                    .values()
+                    .map(|merge| merge.merge_id)
+                    .collect();
                 let Some(merge_id) = self.rng.pick(&merges) else {
                     return;
                 };

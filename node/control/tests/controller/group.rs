@@ -133,8 +133,9 @@ impl Group {
             return false;
         };
         let entry = self.entries + 1;
-        let gets = |one: &ReplicaKey| {
-            *one == leader || reachable(one) && self.has(one.replica_id) + ENTRIES_PER_TICK >= entry
+        let gets = |replica: &ReplicaKey| {
+            *replica == leader
+                || reachable(replica) && self.has(replica.replica_id) + ENTRIES_PER_TICK >= entry
         };
         if !self.effective().quorum(gets) {
             return false;
@@ -199,7 +200,7 @@ impl Group {
         levels.sort();
         let quorum_has = |level: &u64| {
             self.effective()
-                .quorum(|one| self.has(one.replica_id) >= *level)
+                .quorum(|replica| self.has(replica.replica_id) >= *level)
         };
         if let Some(level) = levels.into_iter().rev().find(quorum_has) {
             self.committed_entries = self.committed_entries.max(level);
@@ -220,7 +221,7 @@ impl Group {
         let members = self.effective().members().into_iter();
         let most = members
             .filter(reachable)
-            .map(|one| self.has(one.replica_id))
+            .map(|replica| self.has(replica.replica_id))
             .max();
         if self.written.is_some() && (most < Some(self.written_entry) || rng.chance(50)) {
             self.written = None;
@@ -229,9 +230,12 @@ impl Group {
             return;
         }
         let mut best: Vec<ReplicaKey> = self.effective().members().into_iter().collect();
-        best.retain(|one| self.effective().votes(one) && reachable(one));
-        let most = best.iter().map(|one| self.has(one.replica_id)).max();
-        best.retain(|one| Some(self.has(one.replica_id)) == most);
+        best.retain(|replica| self.effective().votes(replica) && reachable(replica));
+        let most = best
+            .iter()
+            .map(|replica| self.has(replica.replica_id))
+            .max();
+        best.retain(|replica| Some(self.has(replica.replica_id)) == most);
         self.leader = rng.pick(&best);
         self.term += 1;
         if let Some(leader) = self.leader {
@@ -250,8 +254,9 @@ impl Group {
     fn commit(&mut self, rng: &mut Rng, reachable: &impl Fn(&ReplicaKey) -> bool) {
         if let Some(written) = &self.written
             && rng.chance(60)
-            && written
-                .quorum(|one| reachable(one) && self.has(one.replica_id) >= self.written_entry)
+            && written.quorum(|replica| {
+                reachable(replica) && self.has(replica.replica_id) >= self.written_entry
+            })
         {
             self.committed = self.written.take().expect("a configuration is written");
         }

@@ -77,8 +77,10 @@ impl World {
         let mut groups = std::mem::take(&mut self.groups);
         let group = groups.get_mut(&shard_id);
         let done = group.is_some_and(|group| {
-            let leads = group.leader.is_some_and(|one| one.node_id == leader);
-            let done = leads && group.commit_now(|one| self.serves(shard_id, one));
+            let leads = group
+                .leader
+                .is_some_and(|replica| replica.node_id == leader);
+            let done = leads && group.commit_now(|replica| self.serves(shard_id, replica));
             if done {
                 what(group);
             }

@@ -199,7 +199,7 @@ impl World {
             for shard in &map.shards {
                 let here = shard.replica_on(node);
                 host.replicas
-                    .extend(here.map(|one| (shard.shard_id, one.replica_id)));
+                    .extend(here.map(|replica| (shard.shard_id, replica.replica_id)));
             }
         }
         let groups = map.shards.iter().map(|shard| {

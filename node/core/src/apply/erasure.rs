@@ -40,7 +40,9 @@ fn erase_in_group(
     let keys = ConversationKeys::new(group);
     let mut head = OpenGroup::find(view, group)?.head;
     let invitation = keys.invitations().get(view, outsider);
-    if let Some(mut invitation) = invitation.filter(|one| outsider == erased || one.names(erased)) {
+    if let Some(mut invitation) =
+        invitation.filter(|invitation| outsider == erased || invitation.names(erased))
+    {
         match &invitation.offer {
             // The invitation that the user sees is another member's, so it stays.
             Some(offer) if outsider != erased && offer.inviter != *erased => {

@@ -142,7 +142,9 @@ impl Driver {
         ids.sort();
         assert_eq!(ids, Vec::from_iter(expected), "the changed rows of {of}");
         for (row, is_listed) in changed {
-            let listed = list.iter().find(|one| one.conversation == row.conversation);
+            let listed = list
+                .iter()
+                .find(|listed| listed.conversation == row.conversation);
             assert_eq!(listed, is_listed.then_some(&row));
             if is_listed {
                 device.rows.insert(row.conversation.clone(), row)

@@ -70,7 +70,9 @@ impl Driver {
         });
         assert_eq!(effects.reply, Reply::Done);
         let timeline = self.chat.conversations.get_mut(&of);
-        let Some(timeline) = timeline.filter(|one| one.trimmed < seq && seq <= one.end()) else {
+        let Some(timeline) =
+            timeline.filter(|timeline| timeline.trimmed < seq && seq <= timeline.end())
+        else {
             assert_eq!(effects.side_effect, None);
             return;
         };

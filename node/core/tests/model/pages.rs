@@ -132,7 +132,11 @@ impl Driver {
             let covered: Vec<_> = covered.filter(|seq| (from..=to).contains(seq)).collect();
             seqs.sort();
             assert_eq!(seqs, covered, "{case:?} covers {from} to {to}");
-            found.extend(page.messages.into_iter().map(|one| self.shown(of, one)));
+            found.extend(
+                page.messages
+                    .into_iter()
+                    .map(|message| self.shown(of, message)),
+            );
         }
         let expected = first.into_iter().chain(further);
         let expected: Vec<_> = expected.map(|seq| timeline.shown(seq)).collect();

@@ -209,8 +209,10 @@ impl Chat {
         let rows = large_rows(&self.view, of, usize::MAX).into_iter();
         let summary =
             |group: &ConversationId, read| large_group_summary(&self.view, group, of, read);
-        rows.filter_map(|(group, row)| summary(&group, row.read_seq).map(|one| (group, one)))
-            .collect()
+        rows.filter_map(|(group, row)| {
+            summary(&group, row.read_seq).map(|summary| (group, summary))
+        })
+        .collect()
     }
 
     /// Returns a page of a user's conversation list.

@@ -49,7 +49,10 @@ impl Chat {
                 return all;
             };
             after = Some((last.at, last.id.clone()));
-            all.extend(page.iter().map(|one| (one.id.to_string(), one.status)));
+            all.extend(
+                page.iter()
+                    .map(|letter| (letter.id.to_string(), letter.status)),
+            );
         }
     }
 

@@ -20,7 +20,7 @@ impl Chat {
         };
         match self.apply(command).side_effect {
             Some(SideEffect::DevicesDisconnected { devices, .. }) => {
-                let ids = devices.iter().map(|one| one.as_str().to_owned());
+                let ids = devices.iter().map(|device| device.as_str().to_owned());
                 ids.collect()
             }
             Some(SideEffect::PresenceChanged { .. }) | None => Vec::new(),

@@ -185,7 +185,7 @@ fn pages_span_hot_and_cold_messages_in_both_directions() {
     assert_eq!(view.missing(), []);
     let view = TieredView::new(&chat.view, &nothing);
     page(&view, DIRECT, Direction::Backward, 0, KEPT as usize);
-    let lasts: Vec<u64> = view.missing().iter().map(|one| one.last.0).collect();
+    let lasts: Vec<u64> = view.missing().iter().map(|range| range.last.0).collect();
     let border = count - KEPT;
     assert_eq!(lasts, [border, border - MESSAGE_RANGE_MESSAGES_MAX as u64]);
 }

@@ -225,8 +225,9 @@ impl Manifest {
         let chunks = parts.iter().flat_map(|part| &part.chunks);
         // The parts of two former halves of one shard may share segments.
         let segments = parts.iter().flat_map(|part| &part.segments);
-        let segments: BTreeMap<&str, &Segment> =
-            segments.map(|one| (one.name.as_str(), one)).collect();
+        let segments: BTreeMap<&str, &Segment> = segments
+            .map(|segment| (segment.name.as_str(), segment))
+            .collect();
         self.keys = chunks.clone().map(|chunk| chunk.keys).sum();
         self.state_bytes = chunks.clone().map(|chunk| chunk.bytes).sum();
         self.segments = segments.len() as u64;
@@ -247,7 +248,11 @@ impl Manifest {
 
 /// Whether the shards, which must be in order, have every slot exactly once.
 pub fn cover_all_slots(shards: &[ShardCheckpoint]) -> bool {
-    cover_all(shards.iter().map(|one| (one.first_slot, one.last_slot)))
+    cover_all(
+        shards
+            .iter()
+            .map(|shard| (shard.first_slot, shard.last_slot)),
+    )
 }
 
 /// Like [`cover_all_slots`], for pairs of first and last slots.

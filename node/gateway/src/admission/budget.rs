@@ -340,7 +340,12 @@ mod tests {
         drop(first);
         second.try_resize(UNCHARGED_BYTES + 1_000).expect("fits");
         drop(second);
-        assert!(budgets.stripes.iter().all(|one| one.lock().is_empty()));
+        assert!(
+            budgets
+                .stripes
+                .iter()
+                .all(|stripe| stripe.lock().is_empty())
+        );
     }
 
     #[test]

@@ -122,7 +122,7 @@ impl Buckets {
             &self.work,
             &self.frames,
         ];
-        all.into_iter().flatten().all(|one| one.is_full(now))
+        all.into_iter().flatten().all(|bucket| bucket.is_full(now))
     }
 }
 

@@ -76,7 +76,7 @@ impl Call {
 
     /// Adds the missed message to a `MessageMissed` event. The message is in another shard.
     async fn with_message(&self, mut letter: v1::DeadLetter) -> Result<v1::DeadLetter, Failure> {
-        let event = letter.event.as_mut().and_then(|one| one.event.as_mut());
+        let event = letter.event.as_mut().and_then(|event| event.event.as_mut());
         if let Some(Event::MessageMissed(missed)) = event
             && let Some(message) = &mut missed.message
         {

@@ -160,7 +160,9 @@ impl Registry {
     pub fn has_device(&self, user: &UserId, device: &DeviceId) -> bool {
         let stripe = self.stripe(user.as_bytes()).lock();
         let mut listeners = stripe.get(user.as_bytes()).into_iter().flatten();
-        listeners.any(|one| matches!(one, Listener::Session { device: same, .. } if same == device))
+        listeners.any(
+            |listener| matches!(listener, Listener::Session { device: same, .. } if same == device),
+        )
     }
 
     /// Ends the stream of a device, if it has one on this node.

@@ -301,7 +301,7 @@ impl Timelines {
                 let may_see = |seq: Seq| {
                     subscribers
                         .and_then(|all| all.get(&user))
-                        .is_some_and(|one| one.visible_from <= seq)
+                        .is_some_and(|member| member.visible_from <= seq)
                 };
                 let frame = match &with_changed {
                     Some((seq, frame)) if may_see(*seq) => frame,

@@ -19,7 +19,7 @@ impl Call {
             .live
             .devices(user, std::slice::from_ref(user), self.deadline);
         let own = own.await?;
-        let devices = own.into_iter().flat_map(|one| one.devices);
+        let devices = own.into_iter().flat_map(|user| user.devices);
         Ok(v1::ListDevicesResponse {
             devices: devices.filter_map(|known| known.device).collect(),
         })

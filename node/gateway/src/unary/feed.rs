@@ -55,7 +55,10 @@ impl Call {
         let (messages, next) = page(before, groups, inbox, limit as usize);
         Ok(v1::ListFeedResponse {
             next_page_token: FEED.after(next.as_ref()),
-            messages: messages.into_iter().filter_map(|one| one.message).collect(),
+            messages: messages
+                .into_iter()
+                .filter_map(|entry| entry.message)
+                .collect(),
         })
     }
 
@@ -229,7 +232,7 @@ fn merge(parts: Vec<internal::FeedAnswer>, limit: usize, bytes_max: usize) -> Gr
     let shown = messages
         .iter()
         .enumerate()
-        .take_while(|one| fits(*one))
+        .take_while(|entry| fits(*entry))
         .count();
     let more = complete_from > 0 || shown < messages.len();
     messages.truncate(shown);
@@ -255,7 +258,7 @@ mod tests {
     }
 
     fn ids(messages: &[FeedMessage]) -> Vec<u64> {
-        messages.iter().map(|one| one.message_id).collect()
+        messages.iter().map(|entry| entry.message_id).collect()
     }
 
     #[test]

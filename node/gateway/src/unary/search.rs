@@ -151,7 +151,7 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
         }
     }
     let conversations = &mut merged.conversations;
-    conversations.sort_by_key(|one| std::cmp::Reverse(one.hits));
+    conversations.sort_by_key(|conversation| std::cmp::Reverse(conversation.hits));
     conversations.truncate(CONVERSATIONS_MAX);
     let mut hits: Vec<(SearchRank, v1::SearchHit)> = hits
         .into_iter()

@@ -90,7 +90,9 @@ fn position(one: &v1::ConversationMatch) -> MatchPosition {
     let name = name.or(conversation.map(|conversation| &conversation.name));
     MatchPosition {
         name: name.map_or_else(String::new, |name| name.to_lowercase()),
-        conversation_id: conversation.map_or_else(String::new, |one| one.conversation_id.clone()),
+        conversation_id: conversation.map_or_else(String::new, |conversation| {
+            conversation.conversation_id.clone()
+        }),
     }
 }
 
@@ -100,7 +102,7 @@ fn page(
     after: Option<&MatchPosition>,
     limit: usize,
 ) -> v1::SearchConversationsResponse {
-    let matches = matches.into_iter().map(|one| (position(&one), one));
+    let matches = matches.into_iter().map(|found| (position(&found), found));
     let mut matches: Vec<_> = matches
         .filter(|(position, _)| after.is_none_or(|after| position > after))
         .collect();
@@ -149,7 +151,7 @@ mod tests {
                 let page = page(matches(), after.as_ref(), limit);
                 assert!(page.conversations.len() <= limit);
                 let positions = page.conversations.iter().map(position);
-                seen.extend(positions.map(|one| one.name + &one.conversation_id));
+                seen.extend(positions.map(|position| position.name + &position.conversation_id));
                 token = page.next_page_token;
                 if token.is_empty() {
                     break;

@@ -181,7 +181,9 @@ impl Call {
             request.inbox_cursor
         };
         let (mut inbox, mut refs, mut resolved) = self.read_inbox(cursor, limit).await?;
-        let positions = refs.iter().map(|one| (&*one.conversation_id, one.seq));
+        let positions = refs
+            .iter()
+            .map(|reference| (&*reference.conversation_id, reference.seq));
         let positions = positions.collect();
         let as_of = (inbox.inbox_head, history_generation.as_str());
         if self.rewind_inbox(positions, as_of, &resolved).await? {

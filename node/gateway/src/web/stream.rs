@@ -113,7 +113,9 @@ pub(super) async fn connect(
     }
     let mut headers = request.headers().clone();
     headers.remove(header::SEC_WEBSOCKET_PROTOCOL);
-    let token = offered.iter().find_map(|one| one.strip_prefix(TOKEN));
+    let token = offered
+        .iter()
+        .find_map(|protocol| protocol.strip_prefix(TOKEN));
     if let Some(token) = token {
         // A token that is not text is invalid.
         let token = HeaderValue::from_str(&format!("Bearer {token}"));
@@ -166,7 +168,7 @@ fn offered(headers: &HeaderMap) -> Vec<String> {
     let all = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter();
     let all = all.filter_map(|some| some.to_str().ok());
     let all = all.flat_map(|some| some.split(','));
-    all.map(|one| one.trim().to_owned()).collect()
+    all.map(|protocol| protocol.trim().to_owned()).collect()
 }
 
 /// Forwards frames in both directions until one side ends.

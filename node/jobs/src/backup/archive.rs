@@ -116,7 +116,7 @@ impl Archive {
     fn set_archived(&self, archived: &[ShardLogIndex]) {
         let archived_through = archived
             .iter()
-            .map(|one| (ShardId(one.shard_id), one.index));
+            .map(|shard| (ShardId(shard.shard_id), shard.index));
         *self.archived_through.lock() = archived_through.collect();
     }
 
@@ -163,11 +163,11 @@ pub async fn archive_logs(
         at_ms: request.taken_at_ms,
     };
     // Keys are ordered by slot.
-    checkpoints.sort_by_key(|one| one.slots.first);
+    checkpoints.sort_by_key(|shard| shard.slots.first);
     let archived: HashMap<u32, u64> = request
         .archived
         .iter()
-        .map(|one| (one.shard_id, one.index))
+        .map(|shard| (shard.shard_id, shard.index))
         .collect();
     let logs = checkpoints.into_iter().map(|checkpoint| Log {
         after: match archived.get(&checkpoint.replica.shard().0) {

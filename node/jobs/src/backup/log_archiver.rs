@@ -148,9 +148,9 @@ impl LogArchiver {
         let mut parts = pause_all(&self.context).await?;
         // All shards are paused now. The clock of a previous leader may have been ahead.
         let at_ms = now().0.max(last.at_ms + 1);
-        let archived = last.shards.iter().map(|one| ShardLogIndex {
-            shard_id: one.shard,
-            index: one.index,
+        let archived = last.shards.iter().map(|shard| ShardLogIndex {
+            shard_id: shard.shard,
+            index: shard.index,
         });
         let command = Command::TakeCheckpoint(TakeCheckpoint {
             store: self.config.store.clone(),
@@ -249,17 +249,17 @@ impl LogArchiver {
 /// The reported shards, ordered by slot.
 fn in_order(reported: impl Iterator<Item = CheckpointShard>) -> Vec<ShardCheckpoint> {
     let mut shards: Vec<ShardCheckpoint> = reported
-        .map(|one| {
-            let slots = one.slots.unwrap_or_default();
+        .map(|shard| {
+            let slots = shard.slots.unwrap_or_default();
             ShardCheckpoint {
-                shard: one.shard_id,
+                shard: shard.shard_id,
                 first_slot: slots.first as u16,
                 last_slot: slots.last as u16,
-                index: one.index,
+                index: shard.index,
             }
         })
         .collect();
-    shards.sort_unstable_by_key(|one| one.first_slot);
+    shards.sort_unstable_by_key(|shard| shard.first_slot);
     shards
 }
 

@@ -158,13 +158,13 @@ async fn take_checkpoint(
     let checkpoints = checkpoints.await.context("a shard has no quorum")?;
     // Shards with a new leader are missing here. The log archiver detects that.
     let checkpoints: Vec<ReplicaCheckpoint> = checkpoints.into_iter().flatten().collect();
-    let shards = checkpoints.iter().map(|one| CheckpointShard {
-        shard_id: one.replica.shard().0,
+    let shards = checkpoints.iter().map(|shard| CheckpointShard {
+        shard_id: shard.replica.shard().0,
         slots: Some(BackupSlots {
-            first: one.slots.first.0.into(),
-            last: one.slots.last.0.into(),
+            first: shard.slots.first.0.into(),
+            last: shard.slots.last.0.into(),
         }),
-        index: one.index,
+        index: shard.index,
     });
     let shards = shards.collect();
     send_event(events, Event::CheckpointTaken(CheckpointTaken { shards })).await?;

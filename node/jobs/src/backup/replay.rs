@@ -164,7 +164,7 @@ impl Replay {
             );
         }
         let shards = self.shards.values();
-        let snapshots: Result<_, StoreError> = shards.map(|one| one.state.snapshot()).collect();
+        let snapshots: Result<_, StoreError> = shards.map(|shard| shard.state.snapshot()).collect();
         Ok(snapshots?)
     }
 }

@@ -152,8 +152,8 @@ impl QueryCase {
         match self {
             Self::Words(text) => has_phrase(message, text, false),
             Self::Prefix(text) => has_phrase(message, text, true),
-            Self::All(all) => all.iter().all(|one| one.is_in(message)),
-            Self::Any(any) => any.iter().any(|one| one.is_in(message)),
+            Self::All(all) => all.iter().all(|condition| condition.is_in(message)),
+            Self::Any(any) => any.iter().any(|condition| condition.is_in(message)),
             Self::Not(not) => !not.is_in(message),
             Self::From(user) => message.sender == *user,
             Self::In(conversation) => message.conversation == *conversation,

@@ -284,7 +284,9 @@ impl Node {
             .values()
             .flatten()
             .flat_map(|status| &status.replicas);
-        for (shard_id, status) in replicas.filter_map(|one| Some((one.shard_id, one.status?))) {
+        for (shard_id, status) in
+            replicas.filter_map(|replica| Some((replica.shard_id, replica.status?)))
+        {
             if let Some((_, observed)) = leader_reports.get_mut(&ShardId(shard_id)) {
                 observed.load_per_second = observed.load_per_second.max(status.commands_per_s);
             }

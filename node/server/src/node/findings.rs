@@ -137,7 +137,9 @@ impl Node {
         let damage = state.damage.lock().clone();
         let checksums = state.checksums.lock().clone();
         let checksums = checksums.into_iter().map(|(shard, all)| {
-            let all = all.into_iter().map(|one| (one.node_id, one.checksum));
+            let all = all
+                .into_iter()
+                .map(|replica| (replica.node_id, replica.checksum));
             (shard, Vec::from_iter(all))
         });
         Findings {

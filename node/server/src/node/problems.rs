@@ -99,7 +99,7 @@ impl Node {
                 .replicas()
                 .all()
                 .into_iter()
-                .filter(|one| one.is_leader());
+                .filter(|replica| replica.is_leader());
             let waiting = leaders.filter_map(|replica| {
                 let status = replica.group().status();
                 let applied = status.applied.map(|position| position.index);
@@ -302,16 +302,16 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
 }
 
 fn replicas_differ(shard: ShardId, all: &[ReplicaChecksum]) -> Problem {
-    let is_minority = |one: &&ReplicaChecksum| {
+    let is_minority = |replica: &&ReplicaChecksum| {
         2 * all
             .iter()
-            .filter(|other| other.checksum == one.checksum)
+            .filter(|other| other.checksum == replica.checksum)
             .count()
             <= all.len()
     };
     let each = all
         .iter()
-        .map(|one| format!("{:.8} on node {}", one.checksum, one.node_id));
+        .map(|replica| format!("{:.8} on node {}", replica.checksum, replica.node_id));
     let message = format!(
         "the replicas of shard {shard} differ: {}",
         Vec::from_iter(each).join(", ")
@@ -322,7 +322,7 @@ fn replicas_differ(shard: ShardId, all: &[ReplicaChecksum]) -> Problem {
         node_ids: all
             .iter()
             .filter(is_minority)
-            .map(|one| one.node_id)
+            .map(|replica| replica.node_id)
             .collect(),
         ..Problem::new(Kind::ReplicasDiffer, Critical, message, action)
     }

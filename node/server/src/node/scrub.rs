@@ -182,8 +182,10 @@ impl Node {
     /// Records whether the replicas of a shard differ. Returns the size of its state, in bytes.
     async fn compare(&self, admin: &AdminService, shard: ShardId) -> u64 {
         let checksums = async || Some(admin.checksum(shard).await.ok()?.replicas);
-        let differ =
-            |all: &Vec<ReplicaChecksum>| all.iter().any(|one| one.checksum != all[0].checksum);
+        let differ = |all: &Vec<ReplicaChecksum>| {
+            all.iter()
+                .any(|replica| replica.checksum != all[0].checksum)
+        };
         let mut found = checksums().await;
         // A replica that has just restarted may answer for another log index.
         if found.as_ref().is_some_and(differ) {
@@ -192,7 +194,7 @@ impl Node {
         let bytes = found
             .iter()
             .flatten()
-            .map(|one| one.bytes)
+            .map(|replica| replica.bytes)
             .max()
             .unwrap_or(0);
         let mut known = self.problems.checksums.lock();

@@ -224,7 +224,7 @@ impl Media {
     /// # Errors
     /// If a file is missing or invalid. Other files may have been moved by then.
     pub async fn retain(self: &Arc<Self>, named: Vec<ReferencedFile>) -> Result<(), MediaError> {
-        let retained = named.into_iter().map(|one| self.retain_one(one));
+        let retained = named.into_iter().map(|file| self.retain_one(file));
         let retained = stream::iter(retained).buffer_unordered(RETAIN_CONCURRENT_MAX);
         match timeout(RETAIN_TIMEOUT, retained.try_collect::<()>()).await {
             Ok(retained) => retained,

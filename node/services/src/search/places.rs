@@ -156,7 +156,11 @@ mod tests {
         let mut queue: Vec<_> = (0..WAITING_PER_USER_MAX)
             .map(|_| Box::pin(places.acquire("eve")))
             .collect();
-        assert!(queue.iter_mut().all(|one| one.now_or_never().is_none()));
+        assert!(
+            queue
+                .iter_mut()
+                .all(|waiter| waiter.now_or_never().is_none())
+        );
         assert!(places.acquire("eve").await.is_err());
         assert!(places.acquire("ann").now_or_never().is_some());
         // Cancelled searches keep no place.

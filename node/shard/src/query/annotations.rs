@@ -28,7 +28,7 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
         let counted = annotations.reactions.iter();
         if !counted
             .map(|(counted, _)| counted)
-            .any(|one| *one == reaction)
+            .any(|known| *known == reaction)
         {
             // The records of a deleted message may still exist.
             return Ok(v1::ListReactionsResponse::default());

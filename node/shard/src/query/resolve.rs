@@ -74,8 +74,9 @@ pub fn lacks_messages(query: &Query, answer: &Answer) -> bool {
     if query.previews {
         return query.refs.iter().any(|reference| {
             let mut found = answer.conversations.iter();
-            !found.any(|one| {
-                one.conversation_id == reference.conversation_id && one.last_seq >= reference.seq
+            !found.any(|conversation| {
+                conversation.conversation_id == reference.conversation_id
+                    && conversation.last_seq >= reference.seq
             })
         });
     }

@@ -261,7 +261,9 @@ fn answer_reports_records_that_are_not_on_its_page() {
         conversation: conversation_id("g1"),
         name: ConversationName::parse("Team").expect("a name"),
         creator: user("alice"),
-        members: (0..MEMBERS).map(|one| user(&format!("u{one}"))).collect(),
+        members: (0..MEMBERS)
+            .map(|number| user(&format!("u{number}")))
+            .collect(),
         request_id: RequestId::copied("r1").expect("an id"),
         kind: ConversationKind::Group,
         settings: Box::default(),

@@ -151,7 +151,7 @@ fn merge_clears_cached_values_of_right_shard() {
 #[test]
 fn merge_of_unprepared_shard_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    let commit_merge = |one: &mut ShardStore, merge: u64| {
+    let commit_merge = |shard: &mut ShardStore, merge: u64| {
         let merges = MergeState {
             absorbed: MergeId(merge),
             ..MergeState::default()
@@ -160,7 +160,8 @@ fn merge_of_unprepared_shard_is_rejected() {
             id: RIGHT,
             slots: right(),
         };
-        one.begin()
+        shard
+            .begin()
             .commit_merge(&1_u64.to_be_bytes(), clock(1), merges, &other)
     };
     {

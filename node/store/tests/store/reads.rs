@@ -86,7 +86,7 @@ fn caches_of_all_shards_stay_within_one_limit() {
         }
         drop(batch);
         shards.push(shard);
-        let bytes: usize = shards.iter().map(|one| one.cache_stats().bytes).sum();
+        let bytes: usize = shards.iter().map(|shard| shard.cache_stats().bytes).sum();
         assert!((CACHE_BYTES / 2..=CACHE_BYTES).contains(&bytes), "{bytes}");
     }
 }

@@ -255,7 +255,7 @@ impl World {
     /// Whether each shard keeps a majority without the node.
     fn may_lose(&self, id: NodeId) -> bool {
         self.cluster.shards.iter().all(|shard| {
-            let left = shard.iter().filter(|one| **one != id && self.up(**one));
+            let left = shard.iter().filter(|node| **node != id && self.up(**node));
             !shard.contains(&id) || left.count() * 2 > shard.len()
         })
     }

@@ -193,13 +193,19 @@ fn excluded_hosts(
     observed: &ObservedState,
 ) -> Vec<HostName> {
     let members = Members::of(desired, observed);
-    let others: Vec<_> = members.all.iter().filter(|one| one.has_data()).collect();
+    let others: Vec<_> = members
+        .all
+        .iter()
+        .filter(|other| other.has_data())
+        .collect();
     let is_taken = |name: &HostName, zone: &str| match members.repair() {
-        Some(MoveReason::SharedZone) => others.iter().any(|one| one.zone(observed) == Some(zone)),
-        Some(MoveReason::SharedHost) => others.iter().any(|one| one.host() == Some(name)),
+        Some(MoveReason::SharedZone) => others
+            .iter()
+            .any(|other| other.zone(observed) == Some(zone)),
+        Some(MoveReason::SharedHost) => others.iter().any(|other| other.host() == Some(name)),
         Some(MoveReason::Superseded) | None => false,
     };
-    let is_new = others.iter().all(|one| &one.name != name);
+    let is_new = others.iter().all(|other| &other.name != name);
     let hosts = world.hosts_seen().into_iter();
     let taken = hosts.filter(|(name, host)| is_new && is_taken(name, &host.zone));
     taken.map(|(name, _)| name).collect()

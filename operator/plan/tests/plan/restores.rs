@@ -170,7 +170,7 @@ impl World {
             let may_create = own == set && pod.started && pod.bootstraps && !pod.is_sealed;
             may_create && disk.is_some_and(|disk| disk.data.is_none())
         };
-        let creators = self.now.pods.iter().filter(|one| creates(*one)).count();
+        let creators = self.now.pods.iter().filter(|pod| creates(*pod)).count();
         let cluster = if creators == MEMBERS as usize {
             Some(self.name("cluster"))
         } else {

@@ -131,8 +131,9 @@ impl GrpcAdmin {
         store: &str,
     ) -> Result<BTreeMap<String, proto::Backup>, AdminError> {
         let all = self.list_backups(store).await?.backups.into_iter();
-        let complete = all.filter(|one| !one.unfinished);
-        let named = complete.map(|one| (format!("{}/{}", one.cluster_id, one.name), one));
+        let complete = all.filter(|backup| !backup.unfinished);
+        let named =
+            complete.map(|backup| (format!("{}/{}", backup.cluster_id, backup.name), backup));
         Ok(named.collect())
     }
 

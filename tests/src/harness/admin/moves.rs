@@ -89,7 +89,9 @@ impl Cluster {
     pub async fn wait_move_to(&self, node_id: u64, limit: Duration) -> Result<()> {
         eventually(limit, async || {
             let moves = self.moves().await?.moves;
-            let is_target = moves.iter().any(|one| one.target_node_id == node_id);
+            let is_target = moves
+                .iter()
+                .any(|running| running.target_node_id == node_id);
             ensure!(is_target, "no replica moves to node {node_id}");
             Ok(())
         })

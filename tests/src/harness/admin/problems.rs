@@ -36,8 +36,8 @@ impl Cluster {
         ensure!(answers.iter().any(Option::is_some), "no node answers");
         let problems = answers.into_iter().flatten().flatten();
         // Other programs may fill the disk of this machine.
-        let counts = |one: &Problem| {
-            one.severity() > Severity::Info && one.kind() != ProblemKind::DiskFillingUp
+        let counts = |problem: &Problem| {
+            problem.severity() > Severity::Info && problem.kind() != ProblemKind::DiskFillingUp
         };
         Ok(problems.filter(counts).collect())
     }

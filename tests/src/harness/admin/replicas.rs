@@ -48,7 +48,11 @@ impl Cluster {
             }
         }
         let needs_snapshot = |shard: &&ShardStatus| {
-            let is_purged = |last: &u64| others(shard).iter().all(|one| one.purged_index > *last);
+            let is_purged = |last: &u64| {
+                others(shard)
+                    .iter()
+                    .all(|replica| replica.purged_index > *last)
+            };
             last_before.get(&shard.shard_id).is_some_and(is_purged)
         };
         eventually(PURGE_LIMIT, async || {
@@ -89,9 +93,9 @@ impl Cluster {
             .collect();
         eventually(limit, async || {
             for shard in self.shards().await? {
-                let replica = shard.replicas.iter().find(|one| one.node_id == id);
+                let replica = shard.replicas.iter().find(|replica| replica.node_id == id);
                 let expected = expected.get(&shard.shard_id).copied().unwrap_or(0);
-                let is_lagging = replica.is_some_and(|one| one.applied_index < expected);
+                let is_lagging = replica.is_some_and(|replica| replica.applied_index < expected);
                 ensure!(!is_lagging, "node {id} lacks entries of {shard:?}");
             }
             Ok(())

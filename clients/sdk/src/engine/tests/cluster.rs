@@ -49,7 +49,7 @@ impl Cluster {
     pub(super) fn state(&self) -> v1::ConversationState {
         let unread = self
             .visible()
-            .filter(|one| one.sender_id == "bob" && one.seq > self.read_seq);
+            .filter(|message| message.sender_id == "bob" && message.seq > self.read_seq);
         v1::ConversationState {
             conversation_id: TEAM.to_owned(),
             read_seq: self.read_seq,
@@ -212,12 +212,13 @@ impl Cluster {
         let has_more;
         if let Some(Start::ChangedAfterRevision(revision)) = request.start {
             page.reset = revision < self.oldest_revision;
-            let is_changed =
-                |one: &&v1::Message| one.revision() > revision && one.seq >= request.min_seq;
+            let is_changed = |message: &&v1::Message| {
+                message.revision() > revision && message.seq >= request.min_seq
+            };
             page.messages = self.visible().filter(is_changed).cloned().collect();
             return page;
         } else if let Some(Start::AfterSeq(seq)) = request.start {
-            let mut later = self.visible().filter(|one| one.seq > seq);
+            let mut later = self.visible().filter(|message| message.seq > seq);
             page.messages = later.by_ref().take(size).cloned().collect();
             has_more = later.next().is_some();
         } else {
@@ -226,7 +227,7 @@ impl Cluster {
                 Some(Start::AroundSeq(seq)) => seq + size as u64 / 2,
                 _ => u64::MAX,
             };
-            let mut earlier = self.visible().rev().filter(|one| one.seq <= to);
+            let mut earlier = self.visible().rev().filter(|message| message.seq <= to);
             page.messages = earlier.by_ref().take(size).cloned().collect();
             has_more = earlier.next().is_some();
         }

@@ -200,9 +200,9 @@ impl Device {
         if let (Some(first), Some(last)) = (shown.first(), shown.last()) {
             let mut inside = cluster
                 .visible()
-                .filter(|one| (*first..*last).contains(&one.seq));
+                .filter(|message| (*first..*last).contains(&message.seq));
             assert!(
-                inside.all(|one| shown.contains(&one.seq)),
+                inside.all(|message| shown.contains(&message.seq)),
                 "a hole in {shown:?}"
             );
         }

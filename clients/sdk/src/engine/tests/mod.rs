@@ -77,8 +77,8 @@ impl Run {
         let of_bob = self
             .cluster
             .visible()
-            .filter(|one| one.sender_id == "bob")
-            .map(|one| one.seq);
+            .filter(|message| message.sender_id == "bob")
+            .map(|message| message.seq);
         let of_bob = of_bob.rev().take(10).choose(&mut self.random);
         let (random, cluster) = (&mut self.random, &mut self.cluster);
         let device = self.device.as_mut().expect("running");
@@ -181,8 +181,8 @@ impl Run {
             .cluster
             .entries
             .iter()
-            .filter(|one| one.sender_id == "alice");
-        let stored: Vec<_> = stored.map(|one| &one.client_message_id).collect();
+            .filter(|message| message.sender_id == "alice");
+        let stored: Vec<_> = stored.map(|message| &message.client_message_id).collect();
         assert_eq!(stored, ids(true), "each message is stored once, in order");
         let device = self.device.as_ref().expect("running");
         let unsent = device.items.iter().filter(|item| item.seq.is_none());
@@ -212,9 +212,9 @@ impl Run {
             }
             self.scroll(Scroll::Older);
         }
-        let expected = self.cluster.visible().map(|one| {
-            let text = one.content().expect("a content").text.clone();
-            (Some(one.seq), (text, one.reactions().len()))
+        let expected = self.cluster.visible().map(|message| {
+            let text = message.content().expect("a content").text.clone();
+            (Some(message.seq), (text, message.reactions().len()))
         });
         assert_eq!(
             shown,

@@ -57,7 +57,7 @@ pub async fn run(
         DeadLettersCommand::Delete(DeleteArguments { ids, all }) => {
             let ids = if all {
                 let events = dead_letters(&server).await?.into_iter();
-                events.filter_map(|one| Some(one.event?.id)).collect()
+                events.filter_map(|letter| Some(letter.event?.id)).collect()
             } else {
                 ids
             };

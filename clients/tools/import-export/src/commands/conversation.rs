@@ -302,7 +302,7 @@ impl ConversationImport<'_> {
         while let Some(part) = parts.pop() {
             let mut omitted = Vec::new();
             let messages = part.iter();
-            let messages = messages.map(|one| self.to_imported(one, part, &mut omitted));
+            let messages = messages.map(|message| self.to_imported(message, part, &mut omitted));
             let messages = messages.collect();
             let first_seq = self.progress.last_seq + 1;
             match (
@@ -310,7 +310,8 @@ impl ConversationImport<'_> {
                 part,
             ) {
                 (Ok(_), _) => {
-                    part.iter().for_each(|one| self.progress.record(one.index));
+                    part.iter()
+                        .for_each(|message| self.progress.record(message.index));
                     for (what, location) in omitted {
                         omissions.add(what, &location);
                     }

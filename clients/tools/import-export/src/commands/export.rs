@@ -182,7 +182,7 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
         let page = user.call(request).await;
         let page = page.context("cannot list the conversations")?;
         let listed = page.conversations.into_iter();
-        ids.extend(listed.map(|one| one.conversation_id));
+        ids.extend(listed.map(|row| row.conversation_id));
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(ids);

@@ -88,7 +88,7 @@ impl<'a> Files<'a> {
     pub async fn upload_all(&self, user: &Api, message: &mut Message) -> anyhow::Result<usize> {
         let location = message.location();
         let mut references = Vec::new();
-        visit_files(&mut message.content, &mut |one| references.push(one));
+        visit_files(&mut message.content, &mut |file| references.push(file));
         references.retain_mut(|reference| self.is_copied(reference));
         let count = references.len();
         for reference in references {

@@ -87,12 +87,14 @@ pub async fn import(
     let omissions = &arguments.report.omissions()?;
     let export = &sorted(&arguments, format, omissions)?;
     let conversations = export.conversations();
-    let owners = conversations.iter().map(|one| &one.conversation.members[0]);
+    let owners = conversations
+        .iter()
+        .map(|entry| &entry.conversation.members[0]);
     let any_user = owners.chain(export.users().map(|user| &user.id)).next();
     let Some(any_user) = any_user.filter(|_| !arguments.dry_run) else {
         return report(export, &Outcomes::new(), omissions, output);
     };
-    let total = conversations.iter().map(|one| one.messages).sum();
+    let total = conversations.iter().map(|entry| entry.messages).sum();
     let import = Import {
         export,
         format,

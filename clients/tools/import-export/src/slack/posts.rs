@@ -169,7 +169,7 @@ fn merge_blocks(marked: &mut String, post: &Value, entry: &mut Entry<'_>) {
 fn append_blocks(marked: &mut String, block: &Value) {
     let field = |name: &str| block[name].as_str().unwrap_or_default();
     match (block, field("type")) {
-        (Value::Array(blocks), _) => blocks.iter().for_each(|one| append_blocks(marked, one)),
+        (Value::Array(blocks), _) => blocks.iter().for_each(|block| append_blocks(marked, block)),
         (Value::String(words), _) => marked.push_str(words),
         (_, "user") => marked.push_str(&format!("<@{}>", field("user_id"))),
         (_, "channel") => marked.push_str(&format!("<#{}>", field("channel_id"))),

@@ -109,7 +109,7 @@ async fn messages(api: &Api, id: &str) -> Result<Vec<v1::Message>> {
         all.extend(
             page.messages
                 .into_iter()
-                .filter(|one| one.content().is_some()),
+                .filter(|message| message.content().is_some()),
         );
     }
     Ok(all)

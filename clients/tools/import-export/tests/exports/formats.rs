@@ -195,7 +195,7 @@ fn mattermost_teams_and_direct_channels_are_read() {
         .sorted
         .conversations()
         .iter()
-        .map(|one| &one.conversation);
+        .map(|entry| &entry.conversation);
     let named: Vec<_> = groups.map(|group| (group.kind, &*group.name)).collect();
     assert_eq!(
         named,

@@ -215,7 +215,7 @@ fn damage(bytes: &mut Vec<u8>, random: &mut StdRng) {
             _ => bytes[at..end]
                 .iter_mut()
                 .take(1)
-                .for_each(|one| *one = random.random()),
+                .for_each(|byte| *byte = random.random()),
         }
     }
 }

@@ -66,7 +66,7 @@ impl Parsed {
 
     pub fn ids(&self) -> Vec<&str> {
         let all = self.sorted.conversations().iter();
-        all.map(|one| one.conversation.id.as_str()).collect()
+        all.map(|entry| entry.conversation.id.as_str()).collect()
     }
 
     pub fn names(&self) -> Vec<(&str, &str)> {
@@ -76,7 +76,7 @@ impl Parsed {
 
     pub fn get(&self, id: &str) -> &ExportedConversation {
         let mut all = self.sorted.conversations().iter();
-        let found = all.find(|one| one.conversation.id == id);
+        let found = all.find(|entry| entry.conversation.id == id);
         found.unwrap_or_else(|| panic!("{id} is not in {:?}: {:?}", self.ids(), self.omitted))
     }
 

@@ -69,7 +69,9 @@ pub(super) fn recover(
     };
     let (from, others) = (
         *from,
-        living.iter().filter(|one| one.replica_id != survivor),
+        living
+            .iter()
+            .filter(|replica| replica.replica_id != survivor),
     );
     let recovery = Recovery {
         shard_id,

@@ -121,7 +121,7 @@ fn check_meta(world: &World) {
             .committed
             .voters
             .iter()
-            .any(|one| one.node_id == *node)
+            .any(|replica| replica.node_id == *node)
     };
     let active = world.state.node_states.iter();
     let active = active

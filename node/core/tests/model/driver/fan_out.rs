@@ -132,7 +132,13 @@ impl Driver {
         };
         let actual: Vec<_> = actual
             .into_iter()
-            .map(|one| (one.user, one.inbox_seq, (one.unread, one.mentions)))
+            .map(|delivery| {
+                (
+                    delivery.user,
+                    delivery.inbox_seq,
+                    (delivery.unread, delivery.mentions),
+                )
+            })
             .collect();
         assert_eq!(actual, expected);
     }

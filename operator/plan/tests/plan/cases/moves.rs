@@ -25,7 +25,7 @@ fn leaving(desired: &DesiredState, seen: &ObservedState) -> Vec<(u32, Option<Mov
     let members = Members::of(desired, seen);
     let leaving = members.leaving();
     leaving
-        .map(|one| (one.name.index(), one.move_reason))
+        .map(|member| (member.name.index(), member.move_reason))
         .collect()
 }
 

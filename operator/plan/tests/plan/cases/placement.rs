@@ -16,7 +16,10 @@ fn in_zones(zones: [&str; 5]) -> ObservedState {
 /// The numbers of the members that leave when five become three.
 fn leaving(seen: &ObservedState) -> Vec<u32> {
     let members = Members::of(&desired(3), seen);
-    members.leaving().map(|one| one.name.index()).collect()
+    members
+        .leaving()
+        .map(|member| member.name.index())
+        .collect()
 }
 
 fn power_off(seen: &mut ObservedState, index: u32) {
@@ -57,6 +60,9 @@ fn dead_kubernetes_node_is_named() {
     let mut seen = observed(3);
     power_off(&mut seen, 1);
     let blockers = plan(&desired(3), &seen).blockers;
-    let reasons: Vec<_> = blockers.iter().map(|one| one.reason.as_str()).collect();
+    let reasons: Vec<_> = blockers
+        .iter()
+        .map(|blocker| blocker.reason.as_str())
+        .collect();
     assert_eq!(reasons, ["its Kubernetes node host-1 is not ready"]);
 }

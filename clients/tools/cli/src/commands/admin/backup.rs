@@ -456,10 +456,10 @@ fn old(all: &[proto::Backup], keep_last: u32, keep_within: Duration, now_ms: i64
     let others = first_kept.map_or(0, |first| intact.get(first).copied().unwrap_or(all.len()));
     let old = all[..others]
         .iter()
-        .filter(|one| one.taken_at_ms <= before_ms);
-    let verified = all.iter().rfind(|one| one.verified_at_ms > 0);
-    let old = old.filter(|one| Some(*one) != verified);
-    old.map(|one| one.name.clone()).collect()
+        .filter(|backup| backup.taken_at_ms <= before_ms);
+    let verified = all.iter().rfind(|backup| backup.verified_at_ms > 0);
+    let old = old.filter(|backup| Some(*backup) != verified);
+    old.map(|backup| backup.name.clone()).collect()
 }
 
 async fn prune(

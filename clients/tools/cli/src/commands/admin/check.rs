@@ -29,12 +29,14 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode
     let shards = shards.context("cannot list the shards")?;
     let problems = problems
         .iter()
-        .filter(|one| one.severity() > proto::Severity::Info);
+        .filter(|problem| problem.severity() > proto::Severity::Info);
     let findings = [
         Finding {
             what: "the cluster reports no problem",
             problems: problems
-                .map(|one| format::printable(&format!("{}; {}", one.message, one.action)))
+                .map(|problem| {
+                    format::printable(&format!("{}; {}", problem.message, problem.action))
+                })
                 .collect(),
         },
         slots(&shards),

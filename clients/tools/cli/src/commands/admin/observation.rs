@@ -65,7 +65,7 @@ impl ClusterResponses {
     pub(super) fn why(&self) -> String {
         let problems = self.diagnosis.problems.iter();
         match problems
-            .filter(|one| one.severity() > proto::Severity::Info)
+            .filter(|problem| problem.severity() > proto::Severity::Info)
             .count()
         {
             0 => format!(
