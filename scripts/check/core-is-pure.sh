@@ -2,7 +2,7 @@
 # Fails if carillon-codec, carillon-core or carillon-control depends on a crate that is not listed here. So
 # they stay free of I/O, clocks and randomness, and the core does not depend on the control.
 set -euo pipefail
-libraries="bytes proc-macro2 quote syn thiserror thiserror-impl unicode-ident xxhash-rust"
+libraries="anyhow bytes either itertools proc-macro2 prost prost-derive quote syn thiserror thiserror-impl unicode-ident xxhash-rust"
 
 check() {
     local package=$1 allowed="$* $libraries" found crate

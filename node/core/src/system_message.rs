@@ -2,19 +2,24 @@
 //! (`carillon.v1`, chat.proto). The core writes them because only `apply` knows which members were
 //! really added or removed.
 //!
-//! A protobuf field is a tag (`number << 3 | 2`), a length and bytes, or a tag (`number << 3`) and
-//! a number. As in protobuf, empty strings and zeros are omitted, except where they set a value to
-//! empty.
+//! The generated types would bring gRPC into the core. So [`bodies`] has the few shapes that the
+//! kinds of system messages share.
 
-use bytes::{BufMut, Bytes, BytesMut};
+mod bodies;
+
+use bytes::{Bytes, BytesMut};
 use carillon_codec::{Reader, put_bytes, put_varint};
+use prost::Message;
 
+use self::bodies::{
+    Attribute, GroupLimits, GroupSettings, MemberChange, Members, MembersRemoved, NumberChange,
+    TextChange, Updated,
+};
 use crate::consent::InvitationChange;
 use crate::contacts::RequestMessage;
 use crate::ids::{ConversationName, Seq, TimestampMs, UserId};
 use crate::settings::{GroupSize, Role, SettingsChange};
 use crate::support::SupportState;
-use crate::text::Text;
 
 /// `SystemMessage.created` and the other kinds.
 const CREATED: u8 = 1;
@@ -37,30 +42,8 @@ const SUPPORT_CHANGED: u8 = 17;
 const MEMBERS_INVITED: u8 = 18;
 const INVITATIONS_ENDED: u8 = 19;
 
-/// The tag of a length-delimited field.
-const fn length_delimited(field: u8) -> u64 {
-    (field as u64) << 3 | 2
-}
-
-fn put_field(out: &mut BytesMut, field: u8, bytes: &[u8]) {
-    put_varint(out, length_delimited(field));
-    put_bytes(out, bytes);
-}
-
-/// Writes a text field, or nothing when the text is empty.
-fn put_string(out: &mut BytesMut, field: u8, text: &[u8]) {
-    if !text.is_empty() {
-        put_field(out, field, text);
-    }
-}
-
-/// Writes a number field, or nothing when the number is 0.
-fn put_number(out: &mut BytesMut, field: u8, number: u64) {
-    if number != 0 {
-        out.put_u8(field << 3);
-        put_varint(out, number);
-    }
-}
+/// The wire type of a field that is a message.
+const LENGTH_DELIMITED: u64 = 2;
 
 /// The parts of a system message that the core has written.
 struct Parts<'a> {
@@ -156,43 +139,27 @@ pub fn affected_users(content: &[u8]) -> AffectedUsers {
 
 /// The users in field 2: the members that the change affects.
 fn named(body: &[u8]) -> Vec<UserId> {
-    let mut reader = Reader::borrowed("system message", body);
-    let mut users = Vec::new();
-    while let Ok(tag) = reader.u8() {
-        if tag & 7 == 0 {
-            let _ = reader.varint();
-            continue;
-        }
-        let Ok(text) = reader.bytes() else {
-            break;
-        };
-        if tag >> 3 == 2 {
-            users.extend(UserId::from_stored(text));
-        }
-    }
-    users
+    let ids = Members::decode(body).unwrap_or_default().user_ids;
+    let users = ids
+        .into_iter()
+        .flat_map(|id| UserId::from_stored(id.into()));
+    users.collect()
 }
 
 /// `SystemMessage { <change>: <body> }`.
-fn content(change: u8, body: &[u8]) -> Bytes {
-    sized_content(change, body, None)
-}
-
-/// The same system message, with the group's new size class.
-pub fn with_size(content: &Bytes, size: Option<GroupSize>) -> Bytes {
-    match (size, Parts::of(content)) {
-        (Some(_), Some(system_message)) => {
-            sized_content(system_message.change, system_message.body, size)
-        }
-        _ => content.clone(),
-    }
-}
-
-fn sized_content(change: u8, body: &[u8], size: Option<GroupSize>) -> Bytes {
+fn content(change: u8, body: impl Message) -> Bytes {
     let mut out = BytesMut::new();
-    put_field(&mut out, change, body);
-    put_number(&mut out, SIZE, size.map_or(0, |size| size as u64));
+    put_varint(&mut out, u64::from(change) << 3 | LENGTH_DELIMITED);
+    put_bytes(&mut out, &body.encode_to_vec());
     out.freeze()
+}
+
+/// The same system message, which has no size class yet, with the group's new one.
+pub fn with_size(content: &Bytes, size: Option<GroupSize>) -> Bytes {
+    match size {
+        Some(size) => [&content[..], &[SIZE << 3, size as u8]].concat().into(),
+        None => content.clone(),
+    }
 }
 
 /// `ConversationCreated { actor_id, name, member_ids }`.
@@ -201,193 +168,121 @@ pub fn created<'a>(
     name: &ConversationName,
     members: impl Iterator<Item = &'a UserId>,
 ) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_string(&mut body, 2, name.as_str().as_bytes());
-    for member in members {
-        put_field(&mut body, 3, member.as_bytes());
-    }
-    content(CREATED, &body)
+    let mut body = TextChange::new(actor, name.as_str());
+    body.member_ids = members.map(UserId::to_string).collect();
+    content(CREATED, body)
 }
 
 /// `MembersAdded { actor_id, member_ids }`.
 pub fn members_added(actor: &UserId, members: &[UserId]) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    for member in members {
-        put_field(&mut body, 2, member.as_bytes());
-    }
-    content(MEMBERS_ADDED, &body)
+    content(MEMBERS_ADDED, Members::new(actor, members))
 }
 
 /// `MembersInvited { actor_id, user_ids }` or `InvitationsEnded { actor_id, user_ids }`.
 pub fn invitations_changed(actor: &UserId, change: InvitationChange, users: &[UserId]) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    for user in users {
-        put_field(&mut body, 2, user.as_bytes());
-    }
     match change {
-        InvitationChange::Begin => content(MEMBERS_INVITED, &body),
-        InvitationChange::End => content(INVITATIONS_ENDED, &body),
+        InvitationChange::Begin => content(MEMBERS_INVITED, Members::new(actor, users)),
+        InvitationChange::End => content(INVITATIONS_ENDED, Members::new(actor, users)),
     }
 }
 
 /// `MembersRemoved { actor_id, member_ids, new_owner_id }`.
 pub fn members_removed(actor: &UserId, members: &[UserId], new_owner: Option<&UserId>) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    for member in members {
-        put_field(&mut body, 2, member.as_bytes());
-    }
-    if let Some(owner) = new_owner {
-        put_string(&mut body, 3, owner.as_bytes());
-    }
-    content(MEMBERS_REMOVED, &body)
+    let body = MembersRemoved {
+        actor_id: actor.to_string(),
+        member_ids: members.iter().map(UserId::to_string).collect(),
+        new_owner_id: new_owner.map(UserId::to_string),
+    };
+    content(MEMBERS_REMOVED, body)
 }
 
 /// `ConversationUpdated { actor_id, update: ConversationUpdate { … } }`.
 pub fn updated(actor: &UserId, change: &SettingsChange) -> Bytes {
-    let mut update = BytesMut::new();
-    let texts = [
-        (1, change.name.as_ref().map(ConversationName::as_str)),
-        (2, change.avatar_url.as_ref().map(Text::as_str)),
-        (3, change.announcement.as_ref().map(Text::as_str)),
-    ];
-    for (field, text) in texts {
-        if let Some(text) = text {
-            put_field(&mut update, field, text.as_bytes());
-        }
-    }
-    for (name, value) in &change.attributes {
-        let mut attribute = BytesMut::new();
-        put_string(&mut attribute, 1, name.as_str().as_bytes());
-        put_string(&mut attribute, 2, value.as_str().as_bytes());
-        put_field(&mut update, 4, &attribute);
-    }
-    put_number(
-        &mut update,
-        5,
-        change.send_permission.map_or(0, |new| new as u64),
-    );
-    put_number(
-        &mut update,
-        6,
-        change.add_members_permission.map_or(0, |new| new as u64),
-    );
-    put_number(
-        &mut update,
-        7,
-        change.history_visibility.map_or(0, |new| new as u64),
-    );
-    put_number(&mut update, 9, change.join_rule.map_or(0, |new| new as u64));
-    let numbers = [
-        (8, change.large_group_threshold),
-        (10, change.retention_days),
-        (11, change.retention_entries),
-    ];
-    for (field, number) in numbers {
-        if let Some(number) = number {
-            // `optional` fields: 0 is a value, too.
-            update.put_u8(field << 3);
-            put_varint(&mut update, u64::from(number));
-        }
-    }
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_field(&mut body, 2, &update);
-    content(UPDATED, &body)
+    let attributes = change.attributes.iter().map(|(name, value)| Attribute {
+        name: name.as_str().into(),
+        value: value.as_str().into(),
+    });
+    let settings = GroupSettings {
+        name: change.name.as_ref().map(|name| name.as_str().into()),
+        avatar_url: change.avatar_url.as_ref().map(|url| url.as_str().into()),
+        announcement: change.announcement.as_ref().map(|new| new.as_str().into()),
+        attributes: attributes.collect(),
+        send_permission: change.send_permission.map_or(0, |new| new as u32),
+        add_members_permission: change.add_members_permission.map_or(0, |new| new as u32),
+        history_visibility: change.history_visibility.map_or(0, |new| new as u32),
+        join_rule: change.join_rule.map_or(0, |new| new as u32),
+    };
+    let limits = GroupLimits {
+        large_group_threshold: change.large_group_threshold.map(u64::from),
+        retention_days: change.retention_days.map(u64::from),
+        retention_entries: change.retention_entries.map(u64::from),
+    };
+    let body = Updated {
+        actor_id: actor.to_string(),
+        update: [settings.encode_to_vec(), limits.encode_to_vec()].concat(),
+    };
+    content(UPDATED, body)
 }
 
 /// `MemberRoleChanged { actor_id, member_id, role }`.
 pub fn role_changed(actor: &UserId, member: &UserId, role: Role) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_string(&mut body, 2, member.as_bytes());
-    put_number(&mut body, 3, role as u64);
-    content(ROLE_CHANGED, &body)
+    content(ROLE_CHANGED, MemberChange::new(actor, member, role as u64))
 }
 
 /// `MemberMuted { actor_id, member_id, until_ms }`.
 pub fn muted(actor: &UserId, member: &UserId, until: Option<TimestampMs>) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_string(&mut body, 2, member.as_bytes());
-    put_number(
-        &mut body,
-        3,
-        until.map_or(0, |until| until.0.unsigned_abs()),
-    );
-    content(MUTED, &body)
+    let until_ms = until.map_or(0, |until| until.0.unsigned_abs());
+    content(MUTED, MemberChange::new(actor, member, until_ms))
 }
 
 /// `ConversationDeleted { actor_id }`.
 pub fn deleted(actor: &UserId) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    content(DELETED, &body)
+    content(DELETED, TextChange::new(actor, ""))
 }
 
 /// `ContactRequested { actor_id, message }`.
-pub fn contact_requested(actor: &UserId, request_message: &RequestMessage) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_string(&mut body, 2, request_message.as_str().as_bytes());
-    content(CONTACT_REQUESTED, &body)
+pub fn contact_requested(actor: &UserId, message: &RequestMessage) -> Bytes {
+    content(CONTACT_REQUESTED, TextChange::new(actor, message.as_str()))
 }
 
 /// `ContactAccepted { actor_id }`.
 pub fn contact_accepted(actor: &UserId) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    content(CONTACT_ACCEPTED, &body)
+    content(CONTACT_ACCEPTED, TextChange::new(actor, ""))
 }
 
 /// `MessageDeleted { actor_id, seq }`; without an actor, the message expired.
 pub fn message_deleted(actor: Option<&UserId>, seq: Seq) -> Bytes {
-    content(MESSAGE_DELETED, &message(actor, seq))
+    content(MESSAGE_DELETED, NumberChange::new(actor, seq.0))
 }
 
 /// `MessagesTrimmed { through_seq }`.
 pub fn trimmed(through: Seq) -> Bytes {
-    let mut body = BytesMut::new();
-    put_number(&mut body, 1, through.0);
-    content(TRIMMED, &body)
+    // prost encodes a number as field 1 of a message.
+    content(TRIMMED, through.0)
 }
 
 /// `SupportChanged { actor_id, state, agent_id }`.
 pub fn support_changed(actor: &UserId, state: SupportState, agent: Option<&UserId>) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_number(&mut body, 2, state as u64);
-    put_string(&mut body, 3, agent.map_or(b"", |agent| agent.as_bytes()));
-    content(SUPPORT_CHANGED, &body)
+    let mut body = NumberChange::new(Some(actor), state as u64);
+    body.agent_id = agent.map(UserId::to_string);
+    content(SUPPORT_CHANGED, body)
 }
 
 /// `JoinRequested { actor_id, message }`.
-pub fn join_requested(actor: &UserId, request_message: &RequestMessage) -> Bytes {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.as_bytes());
-    put_string(&mut body, 2, request_message.as_str().as_bytes());
-    content(JOIN_REQUESTED, &body)
+pub fn join_requested(actor: &UserId, message: &RequestMessage) -> Bytes {
+    content(JOIN_REQUESTED, TextChange::new(actor, message.as_str()))
 }
 
 /// `MessageEdited { actor_id, seq }`.
 pub fn edited(actor: &UserId, seq: Seq) -> Bytes {
-    content(EDITED, &message(Some(actor), seq))
-}
-
-fn message(actor: Option<&UserId>, seq: Seq) -> BytesMut {
-    let mut body = BytesMut::new();
-    put_string(&mut body, 1, actor.map_or(b"", |actor| actor.as_bytes()));
-    put_number(&mut body, 2, seq.0);
-    body
+    content(EDITED, NumberChange::new(Some(actor), seq.0))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::settings::{GroupPermission, HistoryVisibility, JoinRule};
+    use crate::text::Text;
 
     fn user(id: &str) -> UserId {
         UserId::copied(id).expect("a valid user id")

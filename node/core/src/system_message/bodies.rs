@@ -1,0 +1,139 @@
+//! The protobuf shapes of system messages. chat.proto has their names and describes their fields.
+
+use prost::Message;
+
+use crate::ids::UserId;
+
+#[derive(Message)]
+pub struct Members {
+    #[prost(string, tag = 1)]
+    pub actor_id: String,
+    #[prost(string, repeated)]
+    pub user_ids: Vec<String>,
+}
+
+impl Members {
+    pub fn new(actor: &UserId, users: &[UserId]) -> Self {
+        Self {
+            actor_id: actor.to_string(),
+            user_ids: users.iter().map(UserId::to_string).collect(),
+        }
+    }
+}
+
+#[derive(Message)]
+pub struct MembersRemoved {
+    #[prost(string, tag = 1)]
+    pub actor_id: String,
+    #[prost(string, repeated)]
+    pub member_ids: Vec<String>,
+    #[prost(string, optional)]
+    pub new_owner_id: Option<String>,
+}
+
+#[derive(Message)]
+pub struct TextChange {
+    #[prost(string, tag = 1)]
+    pub actor_id: String,
+    #[prost(string)]
+    pub text: String,
+    #[prost(string, repeated)]
+    pub member_ids: Vec<String>,
+}
+
+impl TextChange {
+    pub fn new(actor: &UserId, text: &str) -> Self {
+        Self {
+            actor_id: actor.to_string(),
+            text: text.to_owned(),
+            member_ids: Vec::new(),
+        }
+    }
+}
+
+#[derive(Message)]
+pub struct NumberChange {
+    #[prost(string, optional, tag = 1)]
+    pub actor_id: Option<String>,
+    #[prost(uint64)]
+    pub number: u64,
+    #[prost(string, optional)]
+    pub agent_id: Option<String>,
+}
+
+impl NumberChange {
+    pub fn new(actor: Option<&UserId>, number: u64) -> Self {
+        Self {
+            actor_id: actor.map(UserId::to_string),
+            number,
+            agent_id: None,
+        }
+    }
+}
+
+#[derive(Message)]
+pub struct MemberChange {
+    #[prost(string, tag = 1)]
+    pub actor_id: String,
+    #[prost(string)]
+    pub member_id: String,
+    #[prost(uint64)]
+    pub value: u64,
+}
+
+impl MemberChange {
+    pub fn new(actor: &UserId, member: &UserId, value: u64) -> Self {
+        Self {
+            actor_id: actor.to_string(),
+            member_id: member.to_string(),
+            value,
+        }
+    }
+}
+
+#[derive(Message)]
+pub struct Updated {
+    #[prost(string, tag = 1)]
+    pub actor_id: String,
+    /// [`GroupSettings`], and then [`GroupLimits`]. The stored bytes have field 9 before field 8.
+    #[prost(bytes, required)]
+    pub update: Vec<u8>,
+}
+
+#[derive(Message)]
+pub struct GroupSettings {
+    #[prost(string, optional, tag = 1)]
+    pub name: Option<String>,
+    #[prost(string, optional)]
+    pub avatar_url: Option<String>,
+    #[prost(string, optional)]
+    pub announcement: Option<String>,
+    #[prost(message, repeated)]
+    pub attributes: Vec<Attribute>,
+    #[prost(uint32)]
+    pub send_permission: u32,
+    #[prost(uint32)]
+    pub add_members_permission: u32,
+    #[prost(uint32)]
+    pub history_visibility: u32,
+    #[prost(uint32, tag = 9)]
+    pub join_rule: u32,
+}
+
+#[derive(Message)]
+pub struct GroupLimits {
+    #[prost(uint64, optional, tag = 8)]
+    pub large_group_threshold: Option<u64>,
+    #[prost(uint64, optional, tag = 10)]
+    pub retention_days: Option<u64>,
+    #[prost(uint64, optional)]
+    pub retention_entries: Option<u64>,
+}
+
+#[derive(Message)]
+pub struct Attribute {
+    #[prost(string, tag = 1)]
+    pub name: String,
+    #[prost(string)]
+    pub value: String,
+}
