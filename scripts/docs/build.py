@@ -12,6 +12,7 @@ import textwrap
 from pathlib import Path
 
 import yaml
+from tabs import with_tabs
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -101,7 +102,7 @@ def main():
         source, copy = DOCS / name, WORK / "docs" / name
         copy.parent.mkdir(parents=True, exist_ok=True)
         if source in pages:
-            text = from_github_markdown(with_source_links(source, repository))
+            text = with_tabs(from_github_markdown(with_source_links(source, repository)))
             copy.write_text(text.replace(DECISIONS_MARK, decisions()))
         elif source.is_file():
             shutil.copy(source, copy)

@@ -172,6 +172,7 @@ theme:
     logo: lucide/bell
   features:
     - content.code.copy
+    - content.tabs.link
     - navigation.footer
     - navigation.tabs
     - search.highlight
@@ -183,7 +184,7 @@ theme:
       scheme: slate
       toggle: {icon: lucide/moon, name: Switch to light mode}
 
-# Only what GitHub renders, too.
+# Only what GitHub renders, too, and the tabs that tabs.py adds.
 markdown_extensions:
   - toc:
       permalink: true
@@ -192,3 +193,5 @@ markdown_extensions:
   - pymdownx.magiclink
   - pymdownx.superfences:
       custom_fences: [{name: mermaid, class: mermaid}]
+  - pymdownx.tabbed:
+      alternate_style: true
