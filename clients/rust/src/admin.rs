@@ -15,7 +15,6 @@ use crate::stubs;
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
-/// Time limit for one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Additional time for a leadership transfer, which waits for the new leader.
 const TRANSFER_EXTRA: Duration = Duration::from_secs(10);

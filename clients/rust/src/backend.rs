@@ -15,7 +15,6 @@ use crate::stubs::BackendRequest;
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The API for application backends: manages users, imports and searches messages, and lists

@@ -30,7 +30,6 @@ use crate::pending::{OutgoingMessage, SentMessage};
 use crate::session::{Command, Parts, Session, ends_session};
 use crate::watch::Change;
 
-/// The name and version of this library.
 const LIBRARY: &str = concat!("carillon-rust/", env!("CARGO_PKG_VERSION"));
 /// Maximum size of the event queue.
 pub const EVENT_QUEUE_MAX: usize = 65_536;

@@ -45,7 +45,6 @@ pub(crate) struct Identity {
     pub(crate) client: String,
 }
 
-/// An open stream.
 pub(crate) struct Connection {
     /// The index of the endpoint in `Endpoints`.
     pub(crate) index: usize,
@@ -277,7 +276,6 @@ impl Connection {
         }
     }
 
-    /// Returns the error for a broken connection.
     pub(crate) fn lost_error(&self, message: &str) -> ClientError {
         ClientError::ConnectionLost {
             endpoint: self.endpoint.clone(),

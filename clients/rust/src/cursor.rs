@@ -204,7 +204,6 @@ impl Cursor {
         (position.generation == generation).then_some(position.processed)
     }
 
-    /// Returns the history generation of the cursor.
     pub(crate) fn generation(&self) -> String {
         self.position.lock().generation.clone()
     }

@@ -77,7 +77,6 @@ impl Endpoints {
         })
     }
 
-    /// Returns the client's credentials.
     pub(crate) fn credentials(&self) -> &Credentials {
         &self.credentials
     }
@@ -97,7 +96,6 @@ impl Endpoints {
         self.preferred.load(Ordering::Relaxed)
     }
 
-    /// Makes this endpoint the preferred one.
     pub(crate) fn prefer(&self, index: usize) {
         self.preferred
             .store(index % self.entries.len(), Ordering::Relaxed);

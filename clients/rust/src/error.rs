@@ -246,7 +246,6 @@ pub(crate) fn retry_delay(status: &Status) -> Option<Duration> {
     Some(delay.unwrap_or_default().min(BACKOFF_MAX))
 }
 
-/// Returns the content of a status.
 fn api_error_of(status: &Status) -> ApiError {
     let info = status
         .get_details_error_info()

@@ -67,7 +67,6 @@ impl Groups {
         self.ready.push_back(Event::TimelineHead(head));
     }
 
-    /// Processes a timeline message.
     pub(crate) fn add(&mut self, message: v1::Message) {
         let id = ConversationId::from(&message.conversation_id);
         if id.is_broadcast() {
@@ -92,12 +91,10 @@ impl Groups {
         }
     }
 
-    /// Whether an event is ready.
     pub(crate) fn has_next(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    /// Returns the next event.
     pub(crate) fn next(&mut self) -> Option<Event> {
         self.ready.pop_front()
     }

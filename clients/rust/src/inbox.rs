@@ -58,7 +58,6 @@ impl Inbox {
         self.target = self.target.max(seq);
     }
 
-    /// Processes an entry from the stream.
     pub(crate) fn delivered(&mut self, entry: InboxEntry) {
         self.exists(entry.inbox_seq);
         if entry.inbox_seq > self.position && self.buffered.len() < BUFFERED_ENTRIES_MAX {
@@ -94,12 +93,10 @@ impl Inbox {
         self.expired.take()
     }
 
-    /// Whether the next entry is available.
     pub(crate) fn has_next(&self) -> bool {
         self.buffered.contains_key(&(self.position + 1))
     }
 
-    /// Removes the next entry and returns it.
     pub(crate) fn next(&mut self) -> Option<InboxEntry> {
         let entry = self.buffered.remove(&(self.position + 1))?;
         self.position += 1;

@@ -178,7 +178,6 @@ fn unusable(error: impl Display) -> ClientError {
     ClientError::Protocol(format!("the node returned an invalid upload: {error}"))
 }
 
-/// The body of an upload.
 struct Upload<R> {
     data: R,
     /// The number of remaining bytes.

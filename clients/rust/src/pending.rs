@@ -41,7 +41,6 @@ pub struct SentMessage {
 /// The channel for the result of a send.
 pub(crate) type Reply = oneshot::Sender<Result<SentMessage, ClientError>>;
 
-/// A message to send.
 pub(crate) struct OutgoingMessage {
     pub(crate) conversation: ConversationId,
     pub(crate) client_message_id: ClientMessageId,

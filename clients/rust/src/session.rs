@@ -50,7 +50,6 @@ pub(crate) enum Command {
     Close(oneshot::Sender<()>),
 }
 
-/// The components of a session.
 pub(crate) struct Parts {
     pub(crate) identity: Arc<Identity>,
     pub(crate) endpoints: Arc<Endpoints>,
@@ -67,7 +66,6 @@ pub(crate) struct Parts {
 /// The result of reading timeline entries of a large group.
 type GroupPage = (Gap, Result<v1::ListMessagesResponse, ClientError>);
 
-/// The state of the session's task.
 pub(crate) struct Session {
     parts: Parts,
     link: Link,
@@ -99,7 +97,6 @@ pub(crate) struct Session {
     ack_due: Option<Instant>,
 }
 
-/// Why the session ended.
 enum End {
     Closed(Option<oneshot::Sender<()>>),
     Failed(ClientError),

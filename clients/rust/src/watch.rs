@@ -60,7 +60,6 @@ struct Request {
     reply: Option<WatchReply>,
 }
 
-/// What a session watches.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     lists: Lists,
@@ -136,7 +135,6 @@ impl Watch {
         Some(request)
     }
 
-    /// Processes a `WatchAck`.
     pub(crate) fn acknowledged(&mut self, ack: v1::WatchAck) {
         let Some(Request { change, reply }) = self.answered(ack.request_id) else {
             return;

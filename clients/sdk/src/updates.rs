@@ -8,7 +8,6 @@ use tokio::sync::watch;
 use crate::diff::{self, Diff, Keyed};
 use crate::model::Status;
 
-/// The content of a view.
 #[derive(Debug)]
 pub(crate) struct Snapshot<T, S> {
     pub(crate) values: Vec<Arc<T>>,

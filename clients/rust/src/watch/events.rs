@@ -25,7 +25,6 @@ struct Room {
     has_left: bool,
 }
 
-/// The events of watched conversations and users.
 #[derive(Debug, Default)]
 pub(crate) struct WatchEvents {
     rooms: BTreeMap<String, Room>,
@@ -88,7 +87,6 @@ impl WatchEvents {
         self.updates.clear();
     }
 
-    /// Whether the stream is in this room.
     pub(crate) fn is_room(&self, id: &str) -> bool {
         self.rooms.contains_key(id)
     }
@@ -131,7 +129,6 @@ impl WatchEvents {
         self.others.push_back(Event::Presence(presence));
     }
 
-    /// Whether an event is ready.
     pub(crate) fn has_next(&self) -> bool {
         !(self.others.is_empty() && self.ready.is_empty() && self.updates.is_empty())
     }

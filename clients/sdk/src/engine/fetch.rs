@@ -21,7 +21,6 @@ enum Fetch {
     Changes { revision: u64, min_seq: u64 },
 }
 
-/// A call to `ListMessages`.
 #[derive(Debug)]
 pub(super) struct PageCall {
     fetch: Fetch,

@@ -18,7 +18,6 @@ pub(crate) enum Effect {
         inbox_cursor: u64,
         history_generation: String,
     },
-    /// Ends the session.
     Disconnect,
     /// Asks the callback for a token before the next use.
     RenewToken,

@@ -81,7 +81,6 @@ impl Engine {
         });
     }
 
-    /// Ends the session and all requests.
     pub(super) fn stop_session(&mut self, link: Link) {
         self.cancel(|_| true);
         self.effects.push(Effect::Disconnect);

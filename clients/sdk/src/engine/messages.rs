@@ -28,7 +28,6 @@ pub(super) struct Pruning {
 pub(super) enum Source {
     /// A page of messages, which has only those that the user can see.
     Page,
-    /// A new entry of the timeline.
     Entry,
     /// A report of a change, which may be about a hidden message.
     Change,

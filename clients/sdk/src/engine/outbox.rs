@@ -259,7 +259,6 @@ impl Engine {
         self.entry_changed(&entry)
     }
 
-    /// Removes an entry, and cancels its attempt.
     pub(super) fn remove_entry(&mut self, position: u64) -> Result<()> {
         let Some(pending) = self.outbox.remove(&position) else {
             return Ok(());

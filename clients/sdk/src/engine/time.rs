@@ -15,7 +15,6 @@ const UPLOAD_RETRY_MAX_MS: u64 = 3_600_000;
 /// Maximum wait for a time of day. The uptime stands still while the device sleeps.
 const TIME_OF_DAY_WAIT_MAX_MS: u64 = 5_000;
 
-/// The time of a turn.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Now {
     /// Milliseconds since the chat was opened, for timers.

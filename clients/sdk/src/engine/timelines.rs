@@ -138,7 +138,6 @@ impl Engine {
         }
     }
 
-    /// Returns a timeline and the id of its conversation.
     pub(super) fn timeline(&mut self, view: ViewId) -> Result<(String, &mut TimelineView)> {
         let mut all = self.conversations.iter_mut();
         let found = all.find_map(|(id, open)| Some((open.views.get_mut(&view)?, id)));

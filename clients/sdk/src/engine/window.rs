@@ -7,7 +7,6 @@ use super::PAGE_SIZE;
 use crate::error::Result;
 use crate::store::{Order, Span, Store};
 
-/// A move of a window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scroll {
     Older,

@@ -26,7 +26,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without progress after which a transfer fails.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A file that counts the bytes that are read from it.
 struct CountedFile {
     file: File,
     read_bytes: Arc<AtomicU64>,

@@ -122,7 +122,6 @@ impl Store {
         self.execute("INSERT INTO span VALUES (?, ?, ?)", params![id, from, to])
     }
 
-    /// Deletes the messages and spans through `seq`.
     pub(crate) fn delete_through(&self, id: &str, seq: u64) -> Result<()> {
         let rest = self.span_at(id, seq + 1)?;
         let delete = "DELETE FROM message WHERE conversation = ? AND seq <= ?";

@@ -14,7 +14,6 @@ pub(crate) use self::messages::{Order, Span, Stored};
 pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
 use crate::error::{Error, Result};
 
-/// The version of `schema.sql`.
 const SCHEMA_VERSION: u32 = 2;
 /// Upgrades a database of version 1.
 const UPGRADE_TO_2: &str = "BEGIN;

@@ -19,7 +19,6 @@ pub(crate) enum Action {
     Draft { text: String },
 }
 
-/// An unsent message.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Outgoing {
     /// Its `first_attempt_ms` is 0 before the first attempt.

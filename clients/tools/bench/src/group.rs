@@ -14,12 +14,9 @@ use super::population::{Population, channel, request_as};
 
 /// The reactions that members use.
 pub const REACTIONS: [&str; 8] = ["👍", "👎", "😂", "😮", "😢", "🎉", "🔥", "👀"];
-/// Timeout of one call with its retries.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
-/// The wait before a retry.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
 
-/// A group of a benchmark.
 pub struct Group {
     pub id: String,
     pub members: Vec<String>,

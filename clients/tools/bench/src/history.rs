@@ -29,7 +29,6 @@ const ROOMS: usize = 48;
 const READER: &str = "bench-reader";
 /// Number of concurrent sends while conversations are filled.
 const FILLING_MAX: usize = 64;
-/// Timeout of one call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]

@@ -19,12 +19,10 @@ use crate::load::pacer::{Arrival, Schedule, Ticker};
 
 /// The senders. Each has its own stream, and they write to each other.
 const WRITERS: [&str; 2] = ["bench-hot0", "bench-hot1"];
-/// Payload of each message in bytes.
 const PAYLOAD_BYTES: usize = 128;
 /// Maximum number of sends before other tasks run.
 const SENDS_AT_ONCE_MAX: usize = 64;
 
-/// State of the senders.
 struct Writers {
     meter: Arc<Meter>,
     /// Time until which each sender must pause, in nanoseconds.
@@ -49,7 +47,6 @@ impl Listener for Writers {
     }
 }
 
-/// The load on a hot conversation.
 pub struct HotConversationLoad {
     meter: Arc<Meter>,
     writing: JoinHandle<()>,

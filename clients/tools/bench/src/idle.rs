@@ -51,7 +51,6 @@ struct IdleNode {
     cores: f64,
 }
 
-/// Counts closed streams.
 #[derive(Debug, Default)]
 struct ClosedStreamCounter(AtomicU64);
 

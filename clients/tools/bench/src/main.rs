@@ -279,7 +279,6 @@ impl Sink<'_> {
     }
 }
 
-/// Writes a report as JSON.
 fn write_json(report: &impl Serialize, dir: &Path, name: &str) -> anyhow::Result<()> {
     let path = dir.join(name);
     let write = || {

@@ -33,7 +33,6 @@ pub struct MergeArguments {
 #[derive(Debug, Serialize)]
 pub struct MergeReport {
     merges: u32,
-    /// Number of merges that were cancelled.
     cancelled: u32,
     /// Time from the start of the first merge to the end of the last one.
     took_s: f64,
@@ -41,7 +40,6 @@ pub struct MergeReport {
     seen: SteadyReport,
 }
 
-/// Merges shards and measures.
 pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Result<MergeReport> {
     let admin = AdminClient::new(&targets.endpoints)?;
     let shards = admin.list_shards(None).await;

@@ -24,13 +24,11 @@ use carillon_cli::output;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of consecutive queries without moves after which a node counts as done.
 const QUIET_POLLS: u32 = 20;
-/// Size of a filler message in bytes.
 const FILLER_BYTES: usize = 50_000;
 /// Characters of filler messages.
 const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 /// Number of filled conversations, so that all shards get data.
 const FILLED: usize = 256;
-/// Number of filler messages in flight.
 const FILLERS_IN_FLIGHT: usize = 32;
 
 #[derive(Debug, Args)]

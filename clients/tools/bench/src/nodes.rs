@@ -10,17 +10,14 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-/// Name of a node's process.
 const PROCESS_NAME: &str = "carillon-node";
 /// State of a listening socket in `/proc/net/tcp`.
 const LISTENING: &str = "0A";
 /// A node is idle if it keeps at most this number of cores busy during [`IDLE_WINDOW`].
 const IDLE_CORES: f64 = 0.08;
 const IDLE_WINDOW: Duration = Duration::from_millis(500);
-/// Timeout until the nodes are idle.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// A node and its process.
 #[derive(Debug, Clone, Serialize)]
 pub struct NodeProcess {
     /// The node's client address, `host:port`.

@@ -10,7 +10,6 @@ use super::report::{StandardReport, Step};
 const SIZE: (u32, u32) = (900, 560);
 const FONT: &str = "sans-serif";
 
-/// One line of the plot.
 struct Series {
     name: &'static str,
     colour: RGBColor,

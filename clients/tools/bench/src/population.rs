@@ -212,7 +212,6 @@ pub fn channel(endpoint: &str) -> anyhow::Result<Channel> {
     Ok(endpoint.tcp_nodelay(true).connect_lazy())
 }
 
-/// Creates a request on behalf of a user.
 pub fn request_as<T>(user: &str, message: T) -> anyhow::Result<Request<T>> {
     let mut request = Request::new(message);
     let user = MetadataValue::try_from(user).context("the user ID is not ASCII")?;

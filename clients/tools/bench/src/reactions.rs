@@ -25,7 +25,6 @@ use super::{Targets, say};
 use crate::load::fleet::Clock;
 use crate::load::meter::{Latencies, Quantiles};
 
-/// The text of the message.
 const TEXT: &str = "react";
 
 #[derive(Debug, Args)]

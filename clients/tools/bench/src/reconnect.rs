@@ -28,7 +28,6 @@ use carillon_cli::output;
 const RETURNER: &str = "bench-returner";
 /// Number of concurrent sends while messages are stored.
 const FILLING_MAX: usize = 64;
-/// Timeout of one call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Number of times that all missed messages are read.
 const CATCH_UPS: u32 = 10;

@@ -146,7 +146,6 @@ impl Step {
     }
 }
 
-/// Results of the standard workload.
 #[derive(Debug, Serialize)]
 pub struct StandardReport {
     pub shape: Shape,
@@ -154,7 +153,6 @@ pub struct StandardReport {
 }
 
 impl StandardReport {
-    /// Writes the tables.
     pub fn show(&self) -> io::Result<()> {
         output::line(&self.shape_line())?;
         let mut table = output::table(&[
@@ -270,7 +268,6 @@ pub fn latency_row<const N: usize>(
     row
 }
 
-/// Formats bytes in MiB.
 pub fn mib(bytes: u64) -> String {
     format!("{:.0}", bytes as f64 / MIB)
 }

@@ -38,7 +38,6 @@ struct RestartedNode {
     took_s: f64,
 }
 
-/// Restarts all nodes and measures.
 pub async fn run(
     arguments: &RollingRestartArguments,
     targets: &Targets,

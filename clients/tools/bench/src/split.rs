@@ -39,7 +39,6 @@ pub struct SplitReport {
     seen: SteadyReport,
 }
 
-/// Splits shards and measures.
 pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Result<SplitReport> {
     let admin = AdminClient::new(&targets.endpoints)?;
     let shards = admin.list_shards(None).await;

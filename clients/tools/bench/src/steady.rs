@@ -44,7 +44,6 @@ pub struct SteadyArguments {
     baseline: Duration,
 }
 
-/// Results of the clients.
 #[derive(Debug, Serialize)]
 pub struct SteadyReport {
     rate: u32,
@@ -89,7 +88,6 @@ impl Measurements {
     }
 }
 
-/// A running load.
 pub struct SteadyLoad {
     rate: u32,
     clients: u32,
@@ -152,7 +150,6 @@ impl SteadyLoad {
     }
 }
 
-/// Converts nanoseconds to seconds.
 pub fn seconds(nanos: Nanos) -> f64 {
     nanos as f64 / 1e9
 }

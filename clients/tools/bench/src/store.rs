@@ -78,7 +78,6 @@ struct Pump {
     fleet: OnceLock<Weak<Fleet>>,
 }
 
-/// Runs the benchmark.
 pub async fn run(arguments: &StoreArguments, targets: &Targets) -> anyhow::Result<StoreReport> {
     let streams = arguments.streams as usize;
     if arguments.in_flight.div_ceil(arguments.streams) > SENDS_IN_FLIGHT_MAX {

@@ -122,7 +122,6 @@ impl Cluster {
         self.ca.is_some() || self.certificate.is_some() || self.token_file.is_some()
     }
 
-    /// Returns the credentials from the options.
     pub fn credentials(&self) -> anyhow::Result<Credentials> {
         self.trusting(None)
     }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-/// Maximum duration.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Parses a whole number with a unit: ms, s, m or h.

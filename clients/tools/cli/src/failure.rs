@@ -19,7 +19,6 @@ struct ErrorWithAdvice {
     advice: String,
 }
 
-/// Creates an error with advice.
 pub fn advised(message: impl Into<String>, advice: impl Into<String>) -> anyhow::Error {
     anyhow::Error::new(ErrorWithAdvice {
         message: message.into(),
@@ -77,7 +76,6 @@ pub fn explain(error: &anyhow::Error, output: Output) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
 
-/// Formats one cause of an error.
 fn describe(cause: &(dyn std::error::Error + 'static)) -> String {
     match cause.downcast_ref::<ClientError>() {
         Some(ClientError::Unavailable {

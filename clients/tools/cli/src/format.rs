@@ -26,7 +26,6 @@ pub fn printable(text: &str) -> String {
         .collect()
 }
 
-/// Describes who has a permission.
 pub fn group_permission(group_permission: v1::GroupPermission) -> &'static str {
     match group_permission {
         v1::GroupPermission::Admins => "owner and admins",
@@ -204,7 +203,6 @@ pub fn state(state: &v1::ConversationState, now_ms: i64) -> String {
     words.join(", ")
 }
 
-/// Returns the kind of a conversation as a word.
 pub fn kind(kind: v1::ConversationKind) -> &'static str {
     match kind {
         v1::ConversationKind::Direct => "direct",

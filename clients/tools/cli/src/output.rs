@@ -8,7 +8,6 @@ use std::io::{self, IsTerminal, Write};
 use comfy_table::{ContentArrangement, Table};
 use serde_json::Value;
 
-/// Writes a line to stdout.
 pub fn line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;
@@ -42,7 +41,6 @@ pub fn table(columns: &[&str]) -> Table {
     table
 }
 
-/// Writes a table.
 pub fn show(table: &Table) -> io::Result<()> {
     line(&table_text(table))
 }
@@ -73,7 +71,6 @@ impl Paint {
         }
     }
 
-    /// No colours.
     pub fn off() -> Self {
         Self { on: false }
     }

@@ -169,14 +169,12 @@ fn media_of(kind: &mut Kind) -> Option<&mut v1::Media> {
 
 /// A place in a content that may refer to a file.
 pub enum FileReference<'a> {
-    /// A file with its description.
     Media(&'a mut v1::Media),
     /// A text that may be the address of an upload: an attribute, or the picture of a sticker.
     Address(&'a mut String),
 }
 
 impl FileReference<'_> {
-    /// Returns the address.
     pub fn url(&mut self) -> &mut String {
         match self {
             Self::Media(media) => &mut media.url,

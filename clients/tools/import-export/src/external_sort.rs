@@ -42,7 +42,6 @@ impl Spool {
     }
 }
 
-/// Writes [`Records`].
 pub(crate) struct RecordWriter<const WORDS: usize>(Spool);
 
 impl<const WORDS: usize> RecordWriter<WORDS> {
@@ -157,7 +156,6 @@ impl<const WORDS: usize> Sorter<WORDS> {
         Ok(())
     }
 
-    /// Returns the sorted records.
     pub fn finish(self) -> io::Result<Records<WORDS>> {
         let mut sorted = RecordWriter::new()?;
         self.merge(|record| sorted.push(record))?;

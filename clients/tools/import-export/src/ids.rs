@@ -22,18 +22,15 @@ pub(crate) fn direct_pair(conversation: &str) -> Option<(&str, &str)> {
     conversation.strip_prefix("direct:")?.split_once(',')
 }
 
-/// Returns a valid user id.
 pub(crate) fn user_id(text: &str) -> String {
     valid_or_similar(text, UserId::copied(text).is_ok())
 }
 
-/// Returns a valid group id.
 pub(crate) fn group_id(text: &str) -> String {
     let is_valid = ConversationId::copied(text).is_ok_and(|id| id.is_group());
     valid_or_similar(text, is_valid)
 }
 
-/// Returns a valid client message id.
 pub(crate) fn message_id(text: &str) -> String {
     valid_or_similar(text, ClientMessageId::copied(text).is_ok())
 }

@@ -51,10 +51,8 @@ pub enum Format {
     Mattermost,
 }
 
-/// A user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct User {
-    /// The user's id.
     pub id: String,
     /// The user's name. May be empty.
     pub name: String,
@@ -69,7 +67,6 @@ impl User {
     }
 }
 
-/// A kind of conversation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
@@ -95,7 +92,6 @@ pub enum Kind {
 pub struct Conversation {
     /// The id in Carillon.
     pub id: String,
-    /// The kind of conversation.
     pub kind: Kind,
     /// The name. Empty for a direct conversation.
     pub name: String,
@@ -114,13 +110,11 @@ pub struct Conversation {
 /// A message. Its protobuf encoding is used only in temporary files.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Message {
-    /// The id of its conversation.
     #[prost(string, tag = "1")]
     pub conversation: String,
     /// The message's id in its conversation. It is the same each time the file is read.
     #[prost(string, tag = "2")]
     pub id: String,
-    /// The id of the sender.
     #[prost(string, tag = "3")]
     pub sender: String,
     /// The time at which the message was sent, in milliseconds since 1970.
@@ -135,7 +129,6 @@ pub struct Message {
     /// The content, without the reference to that message.
     #[prost(message, required, tag = "7")]
     pub content: v1::Content,
-    /// Whether it is pinned.
     #[prost(bool, tag = "8")]
     pub is_pinned: bool,
     /// The reactions, in the order of their first use.
@@ -150,14 +143,12 @@ impl Message {
     }
 }
 
-/// A reaction to a message.
 #[derive(Clone, PartialEq, Eq, prost::Message, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Reaction {
     /// An emoji, or a name that the application defines.
     #[prost(string, tag = "1")]
     pub reaction: String,
-    /// The users with this reaction.
     #[prost(string, repeated, tag = "2")]
     pub user_ids: Vec<String>,
 }
@@ -175,29 +166,21 @@ pub struct FilePiece {
     pub is_last: bool,
 }
 
-/// An item of a file.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Item {
-    /// A user.
     User(User),
-    /// A conversation.
     Conversation(Conversation),
     /// A member of a conversation, in addition to those that it lists.
     Member {
-        /// The id of the conversation.
         conversation: String,
-        /// The id of the user.
         user: String,
         /// Whether the user is an admin there.
         is_admin: bool,
     },
-    /// A message.
     Message(Box<Message>),
-    /// A piece of an uploaded file.
     File(FilePiece),
 }
 
-/// Receives the items of a file.
 pub trait ItemSink {
     /// Receives the next item. Messages may precede their conversation and may have any order.
     ///

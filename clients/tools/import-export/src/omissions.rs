@@ -74,7 +74,6 @@ omissions! {
     UnusedRow = "rows of the user map that name no user of the file",
 }
 
-/// The omissions of one kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Their number.
@@ -105,7 +104,6 @@ impl Omissions {
         }))
     }
 
-    /// Counts an omission.
     pub fn add(&self, what: Omission, location: &str) {
         let state = &mut *self.0.lock();
         let tally = state.tallies.entry(what).or_default();
@@ -126,7 +124,6 @@ impl Omissions {
         }
     }
 
-    /// Returns the omissions so far.
     pub fn tallies(&self) -> BTreeMap<Omission, Tally> {
         self.0.lock().tallies.clone()
     }

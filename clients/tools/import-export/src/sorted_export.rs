@@ -16,12 +16,10 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::external_sort::Records;
 use crate::{Conversation, Message, User};
 
-/// A conversation in an export file.
 #[derive(Debug)]
 pub struct ExportedConversation {
     /// The description. It lists all members, each of them once, and at least one.
     pub conversation: Conversation,
-    /// The number of messages.
     pub messages: u64,
     /// Whether a message has reactions or a pin.
     pub has_annotations: bool,
@@ -34,9 +32,7 @@ pub struct ExportedConversation {
 /// A part of an open file.
 #[derive(Clone, Debug)]
 pub struct FileRange {
-    /// The file.
     pub file: Arc<File>,
-    /// The positions of the bytes.
     pub bytes: Range<u64>,
 }
 
@@ -57,13 +53,11 @@ pub struct SortedExport {
     pub(crate) files: Records<4>,
 }
 
-/// Returns the key of a text in an index.
 pub(crate) fn key(text: &str) -> [u64; 2] {
     let hash = xxh3_128(text.as_bytes());
     [(hash >> u64::BITS) as u64, hash as u64]
 }
 
-/// Reads a message from the spool.
 pub(crate) fn stored_message(spool: &File, bytes: Range<u64>) -> io::Result<Message> {
     let mut encoded = vec![0; (bytes.end - bytes.start) as usize];
     spool.read_exact_at(&mut encoded, bytes.start)?;

@@ -70,11 +70,9 @@ pub trait Listener: std::marker::Send + Sync + 'static {
 pub enum SendError {
     /// The stream has the maximum number of unanswered sends.
     InFlight,
-    /// The stream has ended.
     Ended,
 }
 
-/// The streams of all users.
 pub struct Fleet {
     clock: Clock,
     slots: Vec<StreamSlot>,
@@ -96,7 +94,6 @@ impl StreamSlot {
         self.ask(0, frame)
     }
 
-    /// Sends a frame with this request id.
     fn ask(&self, request_id: u64, frame: ClientFrameKind) -> Result<(), SendError> {
         let mut out = self.out.lock().unwrap_or_else(PoisonError::into_inner);
         let stream = out.as_mut().ok_or(SendError::Ended)?;
@@ -174,12 +171,10 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Returns the number of TCP connections.
     pub fn connections(&self) -> usize {
         self.traffic.len()
     }
 
-    /// Returns the number of streams.
     pub fn streams(&self) -> usize {
         self.slots.len()
     }
@@ -405,7 +400,6 @@ async fn open(user: usize, id: &str, connection: &Connection) -> Result<Welcomed
     })
 }
 
-/// Numbers of failures by reason.
 #[derive(Debug, Default, Clone)]
 pub struct Reasons(BTreeMap<String, u64>);
 
@@ -413,7 +407,6 @@ pub struct Reasons(BTreeMap<String, u64>);
 const REASONS_MAX: usize = 32;
 
 impl Reasons {
-    /// Adds `count` failures with this reason.
     pub fn add(&mut self, reason: &str, count: u64) {
         if let Some(known) = self.0.get_mut(reason) {
             *known += count;
@@ -427,7 +420,6 @@ impl Reasons {
         }
     }
 
-    /// Returns the total number of failures.
     pub fn total(&self) -> u64 {
         self.0.values().sum()
     }

@@ -85,7 +85,6 @@ pub struct Content {
 }
 
 impl Content {
-    /// Creates a content with one custom attachment.
     pub fn custom(custom: Custom) -> Self {
         Self {
             attachment: Some(Attachment {
@@ -95,7 +94,6 @@ impl Content {
         }
     }
 
-    /// Returns the custom attachment.
     pub fn into_custom(self) -> Option<Custom> {
         self.attachment?.custom
     }

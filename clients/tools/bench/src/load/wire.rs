@@ -133,7 +133,6 @@ impl Connection {
         ready.send_request(request, false)
     }
 
-    /// Returns the error for a failed HTTP/2 connection.
     pub fn broken(&self, source: h2::Error) -> WireError {
         WireError::Http2 {
             address: self.address.clone(),
@@ -151,7 +150,6 @@ impl Connection {
         self.unexpected(&format!("gRPC status {status}, {message}"))
     }
 
-    /// Returns the error for an unexpected response.
     pub fn unexpected(&self, what: &str) -> WireError {
         WireError::Rejected {
             address: self.address.clone(),
@@ -159,7 +157,6 @@ impl Connection {
         }
     }
 
-    /// Returns the error for a missing response.
     pub fn timed_out(&self) -> WireError {
         WireError::Timeout {
             address: self.address.clone(),
@@ -167,7 +164,6 @@ impl Connection {
     }
 }
 
-/// A socket that counts its bytes.
 struct CountingSocket {
     socket: TcpStream,
     traffic: Arc<Traffic>,

@@ -53,7 +53,6 @@ pub struct AdminActor {
 }
 
 impl AdminActor {
-    /// Connects to a cluster's admin API.
     pub fn client(&self, cluster: &Cluster) -> anyhow::Result<AdminClient> {
         let name = actor::name(self.actor.as_deref());
         let credentials = cluster.credentials()?;
@@ -182,7 +181,6 @@ pub struct FlushArguments {
     node: Option<u64>,
 }
 
-/// Runs `carillon admin …`.
 pub async fn run(
     arguments: AdminArguments,
     cluster: &Cluster,

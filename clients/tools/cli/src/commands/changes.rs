@@ -75,7 +75,6 @@ pub async fn edit(
     show(output, &text, &to_value(&edited))
 }
 
-/// Deletes a message for everyone.
 pub async fn delete(
     arguments: MessageArguments,
     cluster: &Cluster,
@@ -134,7 +133,6 @@ pub async fn react(
     show(output, &text, &to_value(&added))
 }
 
-/// Shows the result of a change.
 fn show(output: Output, text: &str, response: &Value) -> anyhow::Result<()> {
     let shown = match output {
         Output::Table => output::line(text),

@@ -39,7 +39,6 @@ pub struct ReadArguments {
     private: bool,
 }
 
-/// Runs `carillon conversation …`.
 pub async fn run(
     command: ConversationCommand,
     cluster: &Cluster,
@@ -130,7 +129,6 @@ impl ListFilter {
     }
 }
 
-/// Shows a user's conversations.
 async fn list(arguments: ListArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let user = &arguments.actor.user;
     let request = v1::ListConversationsRequest {

@@ -133,7 +133,6 @@ pub struct JoinArguments {
     group: GroupId,
 }
 
-/// Runs `carillon group …`.
 pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(arguments) => create(arguments, cluster, output).await,
@@ -360,7 +359,6 @@ async fn members(
     Ok(())
 }
 
-/// Returns all members of a conversation.
 pub async fn all_members(
     api: &carillon_client::Api,
     conversation: &str,
@@ -383,7 +381,6 @@ pub async fn all_members(
     Ok(list)
 }
 
-/// Returns a member's role as a word.
 pub fn role(role: v1::MemberRole) -> &'static str {
     match role {
         v1::MemberRole::Owner => "owner",

@@ -57,7 +57,6 @@ pub struct GetArguments {
     save: Option<PathBuf>,
 }
 
-/// Runs `carillon media …`.
 pub async fn run(command: MediaCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let MediaCommand::Get(GetArguments { actor, url, save }) = command;
     let api = api(cluster, &actor.user)?;

@@ -53,7 +53,6 @@ pub struct SendArguments {
     text: Vec<String>,
 }
 
-/// Schedules a message.
 async fn schedule(
     api: &Api,
     conversation: &ConversationId,
@@ -92,7 +91,6 @@ async fn schedule(
     Ok(())
 }
 
-/// Sends one message.
 pub async fn send(
     arguments: SendArguments,
     cluster: &Cluster,

@@ -91,7 +91,6 @@ pub enum Command {
     Bench(ForwardedArguments),
 }
 
-/// Runs the command.
 pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
     let Arguments {
         output,

@@ -42,7 +42,6 @@ enum Sort {
     Relevance,
 }
 
-/// Searches messages.
 pub async fn run(
     arguments: SearchArguments,
     cluster: &Cluster,

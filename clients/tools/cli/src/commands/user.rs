@@ -116,7 +116,6 @@ pub struct BanArguments {
     reason: String,
 }
 
-/// Runs `carillon user …`.
 pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
     match command {

@@ -44,7 +44,6 @@ pub struct DeleteArguments {
     all: bool,
 }
 
-/// Runs `carillon webhooks …`.
 pub async fn run(
     command: WebhooksCommand,
     cluster: &Cluster,

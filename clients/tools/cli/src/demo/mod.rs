@@ -22,9 +22,7 @@ pub const USERS: [(&str, &str); 4] = [
 pub const GROUP: &str = "weekend-trip";
 /// The picture that Carol sends, of 640 × 300 pixels.
 pub const PICTURE: &[u8] = include_bytes!("ridge.png");
-/// The file name of [`PICTURE`].
 pub const PICTURE_NAME: &str = "ridge.png";
-/// The media type of [`PICTURE`].
 pub const PICTURE_TYPE: &str = "image/png";
 
 /// An attribute that Dave's profile gets last. Later runs must not undo what users have changed.

@@ -52,7 +52,6 @@ fn deleted(deletion: &v1::Deletion) -> String {
     }
 }
 
-/// Whether the message is pinned.
 pub fn is_pinned(message: &v1::Message) -> bool {
     message.annotations.as_ref().is_some_and(|all| all.pinned)
 }

@@ -42,7 +42,6 @@ const INVALID_MESSAGE: [Reason; 4] = [
 /// The reasons for which the cluster rejects the calls of a user who is not in an existing group.
 const OUTSIDER: [Reason; 2] = [Reason::ConversationExists, Reason::ConversationNotFound];
 
-/// The import of one conversation.
 struct ConversationImport<'a> {
     import: &'a Import<'a>,
     exported: &'a ExportedConversation,

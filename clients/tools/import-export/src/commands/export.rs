@@ -60,7 +60,6 @@ enum ExportFormat {
     Parquet,
 }
 
-/// The output of an export.
 enum ExportWriter {
     Lines(Box<dyn Write + Send>),
     Table(Box<Table<Box<dyn Write + Send>>>),
@@ -83,7 +82,6 @@ impl ExportWriter {
     }
 }
 
-/// A running export.
 struct Export<'a> {
     user: Api,
     out: ExportWriter,
@@ -352,7 +350,6 @@ impl Export<'_> {
     }
 }
 
-/// Converts a conversation and its members.
 fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Conversation {
     let kind = match conversation.kind() {
         v1::ConversationKind::Direct => Kind::Direct,

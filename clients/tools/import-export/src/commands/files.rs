@@ -50,7 +50,6 @@ const INVALID_FILE: [Reason; 3] = [
     Reason::TooLarge,
 ];
 
-/// The files of an import.
 pub(super) struct Files<'a> {
     export: &'a SortedExport,
     format: Format,

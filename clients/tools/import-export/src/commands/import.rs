@@ -72,7 +72,6 @@ pub struct ImportArguments {
 /// The results of the conversations, by id.
 type Outcomes<'a> = BTreeMap<&'a str, anyhow::Result<()>>;
 
-/// Imports a file.
 pub async fn import(
     arguments: ImportArguments,
     cluster: &Cluster,

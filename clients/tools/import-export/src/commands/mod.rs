@@ -20,7 +20,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 /// Time limit of a call with its retries. An election must not end a command that runs for hours.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
-/// Time limit of one attempt of a call.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Returns the API for a user. Fails quickly if the cluster is unreachable.
@@ -59,7 +58,6 @@ async fn members(user: &Api, id: &str) -> Result<Vec<v1::Member>, ClientError> {
     }
 }
 
-/// Creates a progress bar that counts `unit`.
 fn progress_bar(total: u64, unit: &str, is_shown: bool) -> ProgressBar {
     let bar = if is_shown {
         ProgressBar::new(total)

@@ -38,7 +38,6 @@ pub fn finish(omissions: &Omissions) -> anyhow::Result<()> {
     flushed.context("cannot write the file of --left-out")
 }
 
-/// Returns the lines of the report.
 pub fn lines(omissions: &Omissions) -> Vec<String> {
     let mut lines = Vec::new();
     for (what, tally) in omissions.tallies() {

@@ -119,7 +119,6 @@ fn location(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {
     })
 }
 
-/// A text with its styles and mentions.
 #[derive(Default)]
 struct StyledText {
     content: v1::Content,

@@ -106,7 +106,6 @@ struct PruneArguments {
     dry_run: bool,
 }
 
-/// Runs `carillon admin backup …`.
 pub async fn run(
     admin: &AdminClient,
     arguments: BackupArguments,

@@ -21,7 +21,6 @@ struct Finding {
     problems: Vec<String>,
 }
 
-/// Runs all checks.
 pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode> {
     let diagnosis = admin.list_problems().await;
     let problems = diagnosis.context("cannot list the problems")?.problems;
@@ -51,7 +50,6 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode
     })
 }
 
-/// Checks that the shards cover all slots.
 fn slots(shards: &[proto::ShardStatus]) -> Finding {
     let mut next = 0;
     let mut gaps = Vec::new();

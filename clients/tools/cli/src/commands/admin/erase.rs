@@ -26,7 +26,6 @@ pub struct EraseArguments {
     confirm: Option<String>,
 }
 
-/// Erases a user.
 pub async fn run(
     admin: &AdminClient,
     arguments: EraseArguments,

@@ -167,7 +167,6 @@ pub async fn drain(
     })
 }
 
-/// Shows the progress of a drain.
 async fn show_drain(
     admin: &AdminClient,
     selector: &NodeSelector,
@@ -286,7 +285,6 @@ fn print_state(
     Ok(())
 }
 
-/// Removes a node from the cluster.
 pub async fn remove_node(admin: &AdminClient, node: u64, output: Output) -> anyhow::Result<()> {
     let changed = admin.remove_node(node).await;
     let changed = changed.with_context(|| format!("cannot remove node {node}"))?;
@@ -298,7 +296,6 @@ pub async fn remove_node(admin: &AdminClient, node: u64, output: Output) -> anyh
     Ok(())
 }
 
-/// Shows the join token for new nodes.
 pub async fn join_token(
     admin: &AdminClient,
     arguments: &JoinTokenArguments,
@@ -382,7 +379,6 @@ pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the progress of a merge.
 pub fn merge_line(merge: &proto::Merge) -> String {
     format!(
         "merging shard {} with shard {}: {}",
@@ -414,7 +410,6 @@ pub fn sent(running: &proto::Move) -> String {
     )
 }
 
-/// Shows the cluster events.
 pub async fn events(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     let events = admin.list_events().await;
     let events = events.context("cannot list the events")?;

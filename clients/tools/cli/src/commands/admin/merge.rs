@@ -36,7 +36,6 @@ pub struct MergeArguments {
     timeout: Duration,
 }
 
-/// The outcome of a merge.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Merged,

@@ -4,7 +4,6 @@ use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 
-/// The responses of the cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClusterResponses {
     pub(super) cluster: proto::GetClusterResponse,

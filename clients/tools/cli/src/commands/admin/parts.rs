@@ -22,7 +22,6 @@ pub enum Part {
 }
 
 impl Part {
-    /// All parts.
     pub const ALL: [Self; 6] = [
         Self::Status,
         Self::Nodes,
@@ -32,7 +31,6 @@ impl Part {
         Self::Settings,
     ];
 
-    /// Returns the name of the command.
     pub fn name(self) -> &'static str {
         match self {
             Self::Status => "status",

@@ -19,7 +19,6 @@ use crate::failure::advised;
 use crate::format;
 use crate::output::{self, Paint};
 
-/// Time limit for the recovery of a cluster.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 /// Interval at which the command checks which shards have a quorum.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

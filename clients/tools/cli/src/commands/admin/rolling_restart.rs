@@ -34,7 +34,6 @@ pub struct RollingRestartArguments {
     timeout: Duration,
 }
 
-/// Restarts the nodes.
 pub async fn run(
     admin: &AdminClient,
     arguments: &RollingRestartArguments,
@@ -93,7 +92,6 @@ pub async fn all(admin: &AdminClient) -> anyhow::Result<Vec<u64>> {
     Ok(ids)
 }
 
-/// The restart of one node.
 pub struct NodeRestart<'a> {
     pub admin: &'a AdminClient,
     /// Shows what the restart waits for.

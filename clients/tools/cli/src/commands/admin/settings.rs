@@ -70,7 +70,6 @@ pub struct SettingsArguments {
     finalize_upgrade_after_s: Option<u32>,
 }
 
-/// Shows or changes the settings.
 pub async fn run(
     admin: &AdminClient,
     arguments: &SettingsArguments,

@@ -43,7 +43,6 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<(
     Ok(())
 }
 
-/// Returns the whole status as JSON.
 pub(super) async fn value(admin: &AdminClient) -> anyhow::Result<Value> {
     Ok(to_json(&ClusterResponses::ask(admin).await?))
 }

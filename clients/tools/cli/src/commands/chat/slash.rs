@@ -1,11 +1,8 @@
 //! Chat commands: lines that begin with a slash.
 
-/// A parsed line.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
-    /// An empty line.
     Blank,
-    /// A message to send.
     Say(String),
     List,
     /// Load this many older messages.
@@ -25,9 +22,7 @@ pub enum Line {
 /// A command that calls the cluster, and is the same in both modes.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Search messages.
     Search(String),
-    /// Create a group.
     New {
         name: String,
         members: Vec<String>,
@@ -64,12 +59,10 @@ pub const COMMANDS: [(&str, &str); 15] = [
     ("//TEXT", "send TEXT with one / before it"),
 ];
 
-/// Default number of messages for `/history`.
 const HISTORY_DEFAULT: u32 = 20;
 /// Maximum number of messages for `/history`.
 pub const HISTORY_MAX: u32 = 500;
 
-/// Parses a line.
 pub fn parse(line: &str) -> Line {
     let line = line.trim();
     if line.is_empty() {

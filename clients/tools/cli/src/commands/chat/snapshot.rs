@@ -7,7 +7,6 @@ use carillon_sdk::{TimelineItem, TimelineState, proto as v1};
 
 use crate::format;
 
-/// The connection to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Connection {
     Connected {
@@ -23,7 +22,6 @@ pub enum Connection {
     },
 }
 
-/// The content of all views.
 #[derive(Debug, Clone)]
 pub struct Snapshot {
     pub user: String,
@@ -33,7 +31,6 @@ pub struct Snapshot {
     pub open: Option<OpenConversation>,
 }
 
-/// The content of the open conversation.
 #[derive(Debug, Clone, Default)]
 pub struct OpenConversation {
     pub id: String,
@@ -101,7 +98,6 @@ impl Snapshot {
     }
 }
 
-/// Returns the number of unread messages of a conversation.
 pub fn unread(summary: &v1::ConversationSummary) -> u32 {
     summary.state.as_ref().map_or(0, |state| state.unread)
 }

@@ -99,7 +99,6 @@ impl Views {
         }
     }
 
-    /// Returns the present content of all views.
     pub async fn snapshot(&mut self) -> Snapshot {
         let rows = self.list.rows();
         let mut snapshot = Snapshot {

@@ -33,7 +33,6 @@ pub struct Layout {
     pub port_base: u16,
 }
 
-/// Addresses and directory of a node.
 #[derive(Debug, Clone)]
 pub struct NodePlan {
     pub node_id: u64,
@@ -343,7 +342,6 @@ fn keep_shape(layout: &Layout, dir: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Returns the nodes that create the cluster.
 pub fn plan(layout: &Layout, dir: &Path) -> Vec<NodePlan> {
     let ids = 1..=u64::from(layout.nodes);
     ids.map(|id| node(layout, dir, id)).collect()
@@ -411,7 +409,6 @@ pub fn remove_node(plan: &NodePlan) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the configuration of a node that joins.
 pub fn write_joining(plan: &NodePlan, peers: &[String], token: &str) -> anyhow::Result<()> {
     let config = JoiningConfig {
         cluster_name: CLUSTER_NAME,

@@ -215,7 +215,6 @@ async fn started_nodes<'a>(
     Ok(plans.iter().map(started).collect())
 }
 
-/// The nodes as JSON.
 fn ready(nodes: &[StartedNode]) -> serde_json::Value {
     let node = |node: &StartedNode| {
         json!({

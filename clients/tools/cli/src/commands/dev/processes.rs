@@ -28,7 +28,6 @@ const ERROR_PREFIXES: [&str; 2] = ["Error: ", "carillon-node: "];
 /// Maximum number of bytes to search for such a line, from the end of the log.
 const LOG_END_BYTES: u64 = 64 * 1024;
 
-/// An exited node process.
 #[derive(Debug)]
 pub struct ExitedNode {
     pub node_id: u64,
@@ -51,7 +50,6 @@ impl ExitedNode {
     }
 }
 
-/// The running nodes.
 #[derive(Debug)]
 pub struct Processes {
     children: BTreeMap<u64, RunningNode>,
@@ -119,7 +117,6 @@ impl Processes {
         }
     }
 
-    /// Returns the number of running nodes.
     pub fn running(&self) -> usize {
         self.children.len()
     }
@@ -174,7 +171,6 @@ impl Processes {
         }
     }
 
-    /// Kills all nodes.
     pub fn kill(&mut self) {
         for (node_id, running) in &mut self.children {
             if let Err(error) = running.child.start_kill() {

@@ -9,13 +9,11 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 /// Interval in which spinners move.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Several rows of progress.
 pub struct Progress {
     /// `None` if stderr is not a terminal.
     bars: Option<MultiProgress>,
 }
 
-/// One row.
 pub struct Row {
     name: String,
     bar: Option<ProgressBar>,

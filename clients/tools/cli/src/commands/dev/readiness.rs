@@ -19,7 +19,6 @@ const READY_LIMIT: Duration = Duration::from_secs(60);
 const RESTORE_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Timeout of one response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes to read of a response.
 const ANSWER_BYTES_MAX: u64 = 16 * 1024;

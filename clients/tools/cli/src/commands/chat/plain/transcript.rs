@@ -28,7 +28,6 @@ struct Unsent {
 /// What the chat has printed.
 pub struct Transcript {
     pub view: View,
-    /// The last snapshot.
     pub snapshot: Snapshot,
     /// The printed text of messages, by conversation and position.
     printed: HashMap<String, BTreeMap<u64, String>>,

@@ -26,7 +26,6 @@ impl View {
         }
     }
 
-    /// Returns the heading of a conversation.
     pub fn heading(&mut self, title: &str, id: &str) -> String {
         self.last_day = None;
         let id = if title == id {
@@ -113,7 +112,6 @@ impl View {
         format!("{} {}", self.paint.warn(&notice), self.paint.dim(&hint))
     }
 
-    /// Returns the members on one line.
     pub fn members(&self, members: &[v1::Member]) -> String {
         let names = members.iter().map(|member| {
             let name = self.paint.name(&format::printable(&member.user_id));

@@ -11,7 +11,6 @@ use crate::commands::chat::slash;
 use crate::commands::group::role;
 use crate::format;
 
-/// Maximum width of an overlay.
 const WIDTH_MAX: u16 = 86;
 /// Total width of border and padding.
 pub const FRAME_WIDTH: u16 = 4;
@@ -38,7 +37,6 @@ const KEYS: [(&str, &str); 10] = [
     ),
 ];
 
-/// An overlay in front of the messages.
 #[derive(Debug)]
 pub enum Overlay {
     Text {
@@ -51,7 +49,6 @@ pub enum Overlay {
     Conversations { selected: String },
 }
 
-/// The help overlay with keys and commands.
 pub fn help() -> Overlay {
     let row = |(what, meaning): &(&str, &str)| {
         let pad = " ".repeat(HELP_COLUMN.saturating_sub(text::width(what)));
@@ -70,7 +67,6 @@ pub fn help() -> Overlay {
     }
 }
 
-/// The overlay with the members of a conversation.
 pub fn members(members: &[v1::Member], user: &str) -> Overlay {
     let line = |member: &v1::Member| {
         let name = safe(&member.user_id);
@@ -128,7 +124,6 @@ fn result_line(hit: &v1::SearchHit) -> Line<'static> {
     Line::from(spans)
 }
 
-/// Maximum width of the text in an overlay.
 pub fn inner_width(size: Size) -> u16 {
     size.width.min(WIDTH_MAX).saturating_sub(FRAME_WIDTH).max(1)
 }

@@ -17,7 +17,6 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 #[derive(Debug, Clone, Copy)]
 pub struct Context<'a> {
     pub user: &'a str,
-    /// The previous message.
     pub previous: Option<&'a TimelineItem>,
     /// The message that this one replies to, if it is loaded.
     pub answered: Option<&'a TimelineItem>,
@@ -30,7 +29,6 @@ pub struct Context<'a> {
     pub now_ms: i64,
 }
 
-/// The rows of one message.
 #[derive(Debug)]
 pub struct MessageRows {
     /// The day and the divider before unread messages, if needed.
@@ -69,7 +67,6 @@ pub fn name_style(name: &str, user: &str) -> Style {
     Style::new().fg(COLOURS[sum % COLOURS.len()]).bold()
 }
 
-/// Formats a message.
 pub fn message_rows(message: &TimelineItem, context: &Context<'_>) -> MessageRows {
     let width = context.width;
     let mut above = Vec::new();

@@ -15,7 +15,6 @@ use crate::commands::chat::screen::text::{safe, shorten, width, wrap};
 use crate::commands::chat::snapshot::{Connection, unread};
 use crate::format;
 
-/// Draws the whole screen.
 pub fn draw(model: &Model, frame: &mut Frame<'_>) {
     let areas = model.areas();
     draw_conversations(model, &areas, frame);

@@ -18,7 +18,6 @@ use crate::format;
 const NUMBER_CELLS: usize = 5;
 const TITLE_CELLS: usize = 30;
 
-/// Draws an overlay in the middle of the screen.
 pub fn draw(model: &Model, overlay: &Overlay, frame: &mut Frame<'_>) {
     let size = model.size;
     let (title, rows, top) = match overlay {

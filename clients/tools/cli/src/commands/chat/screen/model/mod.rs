@@ -22,12 +22,10 @@ use crate::commands::chat::snapshot::{Connection, OpenConversation, Snapshot, un
 use input::Input;
 use pane::{Pane, Viewport};
 
-/// An event.
 #[derive(Debug)]
 pub enum Event {
     /// A key, a paste, a mouse action, or a new size.
     Terminal(TerminalEvent),
-    /// A view has changed.
     Changed(Box<Snapshot>),
     /// The result of `Effect::LoadDetails`; `None` if it has failed.
     Details {
@@ -102,7 +100,6 @@ impl Model {
         model
     }
 
-    /// Processes an event.
     pub fn update(&mut self, now_ms: i64, event: Event) -> Vec<Effect> {
         self.now_ms = now_ms;
         match event {
@@ -140,7 +137,6 @@ impl Model {
         self.open().map(|open| open.id.as_str())
     }
 
-    /// Returns the title of the open conversation.
     pub fn title(&self) -> Option<String> {
         let title = self.snapshot.title(self.open_id()?, &self.details.name);
         Some(safe(&title))
@@ -190,7 +186,6 @@ impl Model {
         }
     }
 
-    /// Returns the note for a session that has ended.
     fn end_note(&self) -> Option<String> {
         let Connection::Ended { reason } = &self.snapshot.connection else {
             return None;

@@ -72,7 +72,6 @@ impl Pane {
         &self.open
     }
 
-    /// Replaces the content.
     pub fn show(&mut self, open: OpenConversation) {
         let start = |open: &OpenConversation| {
             let first = open.items.first().map(|item| item.id.clone());
