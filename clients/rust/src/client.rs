@@ -1,7 +1,7 @@
 //! The client handle for applications, and its builder.
 
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use carillon_proto::limits::WATCHED_USERS_MAX;
 use carillon_proto::{USER_METADATA_KEY, v1};
@@ -17,9 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::api::Api;
 use crate::backoff::Backoff;
 use crate::caller::Caller;
-use crate::connection::{
-    Connection, Identity, SENDS_IN_FLIGHT_MAX, millis_since_epoch, now_ms, open,
-};
+use crate::connection::{Connection, Identity, SENDS_IN_FLIGHT_MAX, now_ms, open};
 use crate::credentials::Credentials;
 use crate::cursor::{Cursor, CursorStore, MemoryCursor};
 use crate::endpoints::Endpoints;
@@ -46,7 +44,6 @@ pub struct ClientBuilder {
     cursor: Box<dyn CursorStore>,
     prefer_first: bool,
     connect_timeout: Duration,
-    open_timeout: Duration,
     call_timeout: Duration,
     attempt_timeout: Duration,
     send_timeout: Duration,
@@ -55,26 +52,6 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    fn new(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self {
-            endpoints: endpoints.into_iter().map(Into::into).collect(),
-            credentials: Credentials::default(),
-            user: String::new(),
-            device: None,
-            platform: "rust".to_owned(),
-            app: String::new(),
-            cursor: Box::new(MemoryCursor::default()),
-            prefer_first: false,
-            connect_timeout: Duration::from_secs(10),
-            open_timeout: Duration::from_secs(3),
-            call_timeout: Duration::from_secs(10),
-            attempt_timeout: Duration::from_secs(3),
-            send_timeout: Duration::from_secs(30),
-            in_flight_max: SENDS_IN_FLIGHT_MAX,
-            event_queue: 1024,
-        }
-    }
-
     /// Sets the user.
     #[must_use]
     pub fn user(mut self, user: impl Into<String>) -> Self {
@@ -149,7 +126,6 @@ impl ClientBuilder {
     #[must_use]
     pub fn attempt_timeout(mut self, limit: Duration) -> Self {
         self.attempt_timeout = limit;
-        self.open_timeout = limit;
         self
     }
 
@@ -192,7 +168,7 @@ impl ClientBuilder {
             identity: &start.identity,
             stored: start.stored,
             generation: start.cursor.generation(),
-            open_timeout: self.open_timeout,
+            open_timeout: self.attempt_timeout,
             limit: self.connect_timeout,
         };
         let connection = first.run().await?;
@@ -254,7 +230,7 @@ impl ClientBuilder {
             commands: command_queue,
             events,
             ended: ended.clone(),
-            open_timeout: self.open_timeout,
+            open_timeout: self.attempt_timeout,
             send_timeout: self.send_timeout,
         };
         tokio::spawn(Session::new(parts, connection, position).run());
@@ -403,7 +379,22 @@ impl Client {
     /// Creates a builder with the client ports of some nodes, as `host:port`. They are tried in
     /// turn.
     pub fn builder(endpoints: impl IntoIterator<Item = impl Into<String>>) -> ClientBuilder {
-        ClientBuilder::new(endpoints)
+        ClientBuilder {
+            endpoints: endpoints.into_iter().map(Into::into).collect(),
+            credentials: Credentials::default(),
+            user: String::new(),
+            device: None,
+            platform: "rust".to_owned(),
+            app: String::new(),
+            cursor: Box::new(MemoryCursor::default()),
+            prefer_first: false,
+            connect_timeout: Duration::from_secs(10),
+            call_timeout: Duration::from_secs(10),
+            attempt_timeout: Duration::from_secs(3),
+            send_timeout: Duration::from_secs(30),
+            in_flight_max: SENDS_IN_FLIGHT_MAX,
+            event_queue: 1024,
+        }
     }
 
     /// Returns the user's id.
@@ -450,28 +441,12 @@ impl Client {
         self.start_send(conversation, id, content).await?.await
     }
 
-    /// Like [`Client::send_with_id`], for a message that the application has stored since it first
-    /// sent it, for example while the device was offline for days.
+    /// Like [`Client::send_with_id`], with all fields of the request. `first_attempt_ms` is when the
+    /// application first sent the message, by this device's clock; 0 means now.
     ///
     /// # Errors
     /// The reason `RETRY_TOO_OLD` if the server may no longer recognise the message. So it is never
     /// stored twice.
-    pub async fn send_again(
-        &self,
-        conversation: impl Into<ConversationId>,
-        id: impl Into<ClientMessageId>,
-        content: v1::Content,
-        first_attempt: SystemTime,
-    ) -> Result<SentMessage, ClientError> {
-        let first_attempt_ms = millis_since_epoch(first_attempt);
-        let (conversation, id) = (conversation.into(), id.into());
-        self.queue(conversation, id, content, None, first_attempt_ms)
-            .await?
-            .await
-    }
-
-    /// Like [`Client::send_again`], with all fields of the request. `first_attempt_ms` is by this
-    /// device's clock; 0 means now.
     pub async fn send_request(
         &self,
         request: v1::SendMessageRequest,

@@ -305,12 +305,9 @@ pub(crate) fn is_other_generation(one: &str, other: &str) -> bool {
 
 /// Returns this device's clock, in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> i64 {
-    millis_since_epoch(SystemTime::now())
-}
-
-/// Converts a time to milliseconds since the Unix epoch.
-pub(crate) fn millis_since_epoch(time: SystemTime) -> i64 {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 

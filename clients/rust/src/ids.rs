@@ -33,12 +33,6 @@ impl ConversationId {
         }
     }
 
-    /// Returns the id of a customer's conversation with a support team. The conversation is created
-    /// by the customer's first message.
-    pub fn support(team: &str, customer: &str) -> Self {
-        Self(format!("support:{team},{customer}"))
-    }
-
     /// Returns the id as a string.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -177,20 +171,6 @@ pub fn attaching(
         kind: Some(kind),
     });
     content
-}
-
-/// Creates a message of an application-defined kind, for example `acme.poll`. Applications that do
-/// not know the kind show `fallback`, which must not be empty.
-pub fn custom(
-    kind: impl Into<String>,
-    data: impl Into<bytes::Bytes>,
-    fallback: impl Into<String>,
-) -> v1::Content {
-    let custom = v1::attachment::Kind::Custom(v1::Custom {
-        r#type: kind.into(),
-        data: data.into(),
-    });
-    attaching(v1::Content::default(), custom, fallback)
 }
 
 #[cfg(test)]

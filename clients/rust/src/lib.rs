@@ -90,7 +90,7 @@ pub use cursor::{CursorStore, FileCursor, MemoryCursor};
 pub use endpoints::ENDPOINTS_MAX;
 pub use error::{ApiError, ClientError};
 pub use events::{Event, Events};
-pub use ids::{ClientMessageId, ConversationId, attaching, custom, mentioning, reply, text};
+pub use ids::{ClientMessageId, ConversationId, attaching, mentioning, reply, text};
 pub use media::send_file;
 pub use pending::SentMessage;
 pub use range::Range;

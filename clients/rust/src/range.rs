@@ -36,11 +36,6 @@ impl Range {
         Self::default().limit(limit)
     }
 
-    /// The messages before `seq`, newest first.
-    pub fn before(seq: u64) -> Self {
-        Self::starting(Start::BeforeSeq(seq))
-    }
-
     /// The messages after `seq`, oldest first.
     pub fn after(seq: u64) -> Self {
         Self::starting(Start::AfterSeq(seq))
