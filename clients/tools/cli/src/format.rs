@@ -75,23 +75,12 @@ pub fn summary_title(summary: &v1::ConversationSummary, user: &str) -> String {
 
 /// Local time of day: `14:03`.
 pub fn clock(at_ms: i64) -> String {
-    match local(at_ms) {
-        Some(time) => format!("{:02}:{:02}", time.tm_hour, time.tm_min),
-        None => "--:--".to_owned(),
-    }
+    local(at_ms, "%H:%M").unwrap_or_else(|| "--:--".to_owned())
 }
 
 /// Local date: `2026-11-22`.
 pub fn day(at_ms: i64) -> String {
-    match local(at_ms) {
-        Some(time) => format!(
-            "{:04}-{:02}-{:02}",
-            time.tm_year + 1900,
-            time.tm_mon + 1,
-            time.tm_mday
-        ),
-        None => "?".to_owned(),
-    }
+    local(at_ms, "%Y-%m-%d").unwrap_or_else(|| "?".to_owned())
 }
 
 /// Current time of this machine in milliseconds since 1970.
@@ -102,10 +91,7 @@ pub fn now_ms() -> i64 {
 
 /// Local date and time: `2026-11-22 14:03:05`.
 pub fn format_time(at_ms: i64) -> String {
-    match local(at_ms) {
-        Some(time) => format!("{} {}:{:02}", day(at_ms), clock(at_ms), time.tm_sec),
-        None => "?".to_owned(),
-    }
+    local(at_ms, "%Y-%m-%d %H:%M:%S").unwrap_or_else(|| "?".to_owned())
 }
 
 /// Name of the local time zone in the IANA database. Empty, which means UTC, if it has none.
@@ -114,15 +100,10 @@ pub fn time_zone() -> String {
     time_zone.iana_name().unwrap_or_default().to_owned()
 }
 
-fn local(at_ms: i64) -> Option<libc::tm> {
-    let seconds: libc::time_t = at_ms.div_euclid(1000);
-    let mut time = std::mem::MaybeUninit::<libc::tm>::uninit();
-    #[expect(unsafe_code, reason = "std has no function for the local time zone")]
-    // SAFETY: both pointers are valid for the call. `time` is read only if the call has succeeded.
-    unsafe {
-        let filled = libc::localtime_r(&raw const seconds, time.as_mut_ptr());
-        (!filled.is_null()).then(|| time.assume_init())
-    }
+fn local(at_ms: i64, pattern: &str) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(at_ms).ok()?;
+    let time = time.to_zoned(jiff::tz::TimeZone::system());
+    Some(time.strftime(pattern).to_string())
 }
 
 /// Formats a number of bytes with a suitable unit.

@@ -6,7 +6,10 @@
 use std::io::{self, IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
+
+use crate::arguments::Output;
 
 pub fn line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
@@ -28,6 +31,25 @@ pub fn json(value: &Value) -> io::Result<()> {
 /// Writes one JSON value on one line, for commands that keep running.
 pub fn json_line(value: &Value) -> io::Result<()> {
     line(&value.to_string())
+}
+
+/// Writes the result of a command: `text` for users, or `value` for programs.
+pub fn result(output: Output, text: &str, value: &Value) -> anyhow::Result<()> {
+    match output {
+        Output::Table => line(text)?,
+        Output::Json => json(value)?,
+    }
+    Ok(())
+}
+
+/// Creates a progress bar, which is hidden if the output is JSON.
+pub fn progress_bar(output: Output, length: u64, template: &str) -> ProgressBar {
+    let bar = match output {
+        Output::Table => ProgressBar::new(length),
+        Output::Json => ProgressBar::hidden(),
+    };
+    let style = ProgressStyle::with_template(template);
+    bar.with_style(style.expect("valid template"))
 }
 
 /// Creates a table with these columns that fits the terminal.

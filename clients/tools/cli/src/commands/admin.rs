@@ -453,21 +453,13 @@ pub async fn transfer_leader(
     let answer = answer.with_context(|| {
         format!("cannot transfer the leadership of shard {shard} to {selector}")
     })?;
-    match output {
-        Output::Table if answer.leader_node_id == selector.node => {
-            output::line(&format!(
-                "the leader of shard {} is {selector}",
-                shard_name(shard)
-            ))?;
-        }
-        Output::Table => output::line(&format!(
-            "the leader of shard {} is node {}",
-            shard_name(shard),
-            answer.leader_node_id
-        ))?,
-        Output::Json => output::json(&to_value(&answer))?,
-    }
-    Ok(())
+    let leader = if answer.leader_node_id == selector.node {
+        selector.to_string()
+    } else {
+        format!("node {}", answer.leader_node_id)
+    };
+    let text = format!("the leader of shard {} is {leader}", shard_name(shard));
+    output::result(output, &text, &to_value(&answer))
 }
 
 async fn checksum(
@@ -539,13 +531,10 @@ async fn flush(
         .flush_shard(shard, arguments.node)
         .await
         .with_context(|| format!("cannot flush shard {shard}"))?;
-    match output {
-        Output::Table => output::line(&format!(
-            "flushed shard {} through log index {}",
-            shard_name(shard),
-            answer.flushed_index
-        ))?,
-        Output::Json => output::json(&to_value(&answer))?,
-    }
-    Ok(())
+    let text = format!(
+        "flushed shard {} through log index {}",
+        shard_name(shard),
+        answer.flushed_index
+    );
+    output::result(output, &text, &to_value(&answer))
 }

@@ -5,7 +5,6 @@ use carillon_client::proto as v1;
 use carillon_client::{Api, ClientError, Range};
 use carillon_proto::json::to_value;
 use clap::Args;
-use serde_json::Value;
 
 use crate::arguments::{Actor, Cluster, Output, Target};
 use crate::commands::api;
@@ -72,7 +71,7 @@ pub async fn edit(
         .await
         .with_context(|| format!("cannot edit message {seq} of {conversation}"))?;
     let text = format!("message {seq} of {conversation} has the new text");
-    show(output, &text, &to_value(&edited))
+    output::result(output, &text, &to_value(&edited))
 }
 
 pub async fn delete(
@@ -87,7 +86,7 @@ pub async fn delete(
         .await
         .with_context(|| format!("cannot delete message {seq} of {conversation}"))?;
     let text = format!("message {seq} of {conversation} is deleted");
-    show(output, &text, &to_value(&deleted))
+    output::result(output, &text, &to_value(&deleted))
 }
 
 #[derive(Debug, Args)]
@@ -124,19 +123,11 @@ pub async fn react(
         })?;
         let text = format!("message {seq} of {conversation} no longer has your reaction {shown}");
         let response = to_value(&deleted);
-        return show(output, &text, &response);
+        return output::result(output, &text, &response);
     }
     let added = api.add_reaction(&conversation, seq, reaction).await;
     let added =
         added.with_context(|| format!("cannot react to message {seq} of {conversation}"))?;
     let text = format!("message {seq} of {conversation} has your reaction {shown}");
-    show(output, &text, &to_value(&added))
-}
-
-fn show(output: Output, text: &str, response: &Value) -> anyhow::Result<()> {
-    let shown = match output {
-        Output::Table => output::line(text),
-        Output::Json => output::json(response),
-    };
-    Ok(shown?)
+    output::result(output, &text, &to_value(&added))
 }

@@ -69,14 +69,11 @@ async fn read(arguments: ReadArguments, cluster: &Cluster, output: Output) -> an
         private: arguments.private,
     };
     let read = api.call(request).await.with_context(doing)?;
-    let shown = match output {
-        Output::Table => output::line(&format!(
-            "{conversation}: read through {}, {} unread",
-            read.read_seq, read.unread
-        )),
-        Output::Json => output::json(&to_value(&read)),
-    };
-    Ok(shown?)
+    let text = format!(
+        "{conversation}: read through {}, {} unread",
+        read.read_seq, read.unread
+    );
+    output::result(output, &text, &to_value(&read))
 }
 
 #[derive(Debug, Args)]

@@ -10,7 +10,6 @@ use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::arguments::{Actor, Cluster, Output};
@@ -42,9 +41,9 @@ pub enum GroupCommand {
     /// This also accepts an invitation.
     Join(JoinArguments),
     /// List members
-    Members(MembersArguments),
+    Members(GroupArguments),
     /// Show a group's settings
-    Show(settings::GroupArguments),
+    Show(GroupArguments),
     /// Change a group's settings
     ///
     /// Only the owner and admins may do it.
@@ -112,7 +111,7 @@ pub struct ChangeArguments {
 }
 
 #[derive(Debug, Args)]
-pub struct MembersArguments {
+pub struct GroupArguments {
     #[command(flatten)]
     actor: Actor,
     #[command(flatten)]
@@ -173,16 +172,13 @@ async fn create(
     } else {
         ""
     };
-    match output {
-        Output::Table => output::line(&format!(
-            "{} {} with {} members{invited}",
-            format::kind(group.kind()),
-            format::printable(&group.conversation_id),
-            group.member_count
-        ))?,
-        Output::Json => output::json(&to_value(&group))?,
-    }
-    Ok(())
+    let text = format!(
+        "{} {} with {} members{invited}",
+        format::kind(group.kind()),
+        format::printable(&group.conversation_id),
+        group.member_count
+    );
+    output::result(output, &text, &to_value(&group))
 }
 
 async fn add(arguments: AddArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
@@ -240,12 +236,7 @@ async fn add_many(
     output: Output,
 ) -> anyhow::Result<()> {
     let api = api(cluster, &actor.user)?;
-    let bar = match output {
-        Output::Table => ProgressBar::new(members.len() as u64),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} members");
-    bar.set_style(style.context("invalid progress bar template")?);
+    let bar = output::progress_bar(output, members.len() as u64, "{bar:30} {pos}/{len} members");
     let (asked_for, mut added) = (members.len(), 0);
     let adding = api.add_many_members(group, members, |now| {
         added += now;
@@ -257,18 +248,19 @@ async fn add_many(
         format!("cannot add all members to {group}; run the same command again to continue")
     })?;
     let now = api.get_conversation(group).await?;
-    match output {
-        Output::Table => output::line(&format!(
-            "added {added} of {asked_for} users, the others are members already or invited; the \
+    let text = format!(
+        "added {added} of {asked_for} users, the others are members already or invited; the \
              group has {} members",
-            now.member_count
-        ))?,
-        Output::Json => output::json(&json!({
+        now.member_count
+    );
+    output::result(
+        output,
+        &text,
+        &json!({
             "added": added,
             "conversation": to_value(&now),
-        }))?,
-    }
-    Ok(())
+        }),
+    )
 }
 
 async fn remove(
@@ -286,15 +278,8 @@ async fn remove(
         .remove_members(&group, &members)
         .await
         .with_context(|| format!("cannot remove members from {group}"))?;
-    match output {
-        Output::Table => output::line(&changed(
-            "removed",
-            &answer.removed_ids,
-            answer.conversation.as_ref(),
-        ))?,
-        Output::Json => output::json(&to_value(&answer))?,
-    }
-    Ok(())
+    let text = changed("removed", &answer.removed_ids, answer.conversation.as_ref());
+    output::result(output, &text, &to_value(&answer))
 }
 
 async fn join(arguments: JoinArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
@@ -330,7 +315,7 @@ fn changed(verb: &str, ids: &[String], group: Option<&v1::Conversation>) -> Stri
 }
 
 async fn members(
-    arguments: MembersArguments,
+    arguments: GroupArguments,
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<()> {

@@ -69,11 +69,12 @@ pub async fn run(command: MediaCommand, cluster: &Cluster, output: Output) -> an
     let doing = || format!("cannot write {url} to {}", path.display());
     let target = std::fs::File::create(&path).with_context(doing)?;
     let size_bytes = write(file, target).await.with_context(doing)?;
-    match output {
-        Output::Table => output::line(&format!("saved {size_bytes} bytes to {}", path.display()))?,
-        Output::Json => output::json(&json!({ "path": path, "size_bytes": size_bytes }))?,
-    }
-    Ok(())
+    let text = format!("saved {size_bytes} bytes to {}", path.display());
+    output::result(
+        output,
+        &text,
+        &json!({ "path": path, "size_bytes": size_bytes }),
+    )
 }
 
 async fn write(

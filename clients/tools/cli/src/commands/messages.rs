@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use carillon_client::proto as v1;
-use carillon_client::{Api, ClientMessageId, ConversationId, Range, mentioning, reply, text};
+use carillon_client::{Api, ClientMessageId, ConversationId, Range, text};
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::Args;
@@ -81,14 +81,11 @@ async fn schedule(
     api.call(request)
         .await
         .with_context(|| format!("cannot schedule a message to {conversation}"))?;
-    match output {
-        Output::Table => output::line(&format!(
-            "scheduled message {id} to {conversation} for {}",
-            format::format_time(at_ms)
-        ))?,
-        Output::Json => output::json(&to_value(&scheduled))?,
-    }
-    Ok(())
+    let text = format!(
+        "scheduled message {id} to {conversation} for {}",
+        format::format_time(at_ms)
+    );
+    output::result(output, &text, &to_value(&scheduled))
 }
 
 pub async fn send(
@@ -108,13 +105,8 @@ pub async fn send(
             .attachments
             .push(media::attachment(&api, path).await?);
     }
-    if let Some(seq) = arguments.reply_to {
-        content = reply(content, seq);
-    }
-    if !arguments.mentions.is_empty() {
-        let users: Vec<&str> = arguments.mentions.iter().map(String::as_str).collect();
-        content = mentioning(content, &users);
-    }
+    content.reply_to_seq = arguments.reply_to.unwrap_or(0);
+    content.mentioned_user_ids = arguments.mentions;
     if let Some(delay) = arguments.delay {
         return schedule(&api, &conversation, id, content, delay, output).await;
     }
@@ -131,28 +123,18 @@ pub async fn send(
     };
     let sent = api.call(request).await;
     let sent = sent.with_context(|| format!("cannot send to {conversation}"))?;
-    match output {
-        Output::Table => {
-            let before = if sent.duplicate {
-                "; it was already stored"
-            } else {
-                ""
-            };
-            output::line(&format!(
-                "stored in {conversation} as message {} at {}{before}",
-                sent.seq,
-                format::clock(sent.sent_at_ms)
-            ))?;
-        }
-        Output::Json => {
-            let mut value = to_value(&sent);
-            // The command may have chosen these IDs.
-            value["conversation_id"] = conversation.as_str().into();
-            value["client_message_id"] = id.as_str().into();
-            output::json(&value)?;
-        }
-    }
-    Ok(())
+    let before = if sent.duplicate {
+        "; it was already stored"
+    } else {
+        ""
+    };
+    let (seq, clock) = (sent.seq, format::clock(sent.sent_at_ms));
+    let line = format!("stored in {conversation} as message {seq} at {clock}{before}");
+    let mut value = to_value(&sent);
+    // The command may have chosen these IDs.
+    value["conversation_id"] = conversation.as_str().into();
+    value["client_message_id"] = id.as_str().into();
+    output::result(output, &line, &value)
 }
 
 #[derive(Debug, Args)]

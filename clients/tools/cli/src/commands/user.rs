@@ -184,11 +184,8 @@ fn changed(
     changed: Result<v1::User, ClientError>,
 ) -> anyhow::Result<()> {
     let changed = changed.with_context(|| format!("cannot {what} {user}"))?;
-    let shown = match output {
-        Output::Table => output::line(&format!("{}: {}", printable(user), account_state(&changed))),
-        Output::Json => output::json(&to_value(&changed)),
-    };
-    Ok(shown?)
+    let text = format!("{}: {}", printable(user), account_state(&changed));
+    output::result(output, &text, &to_value(&changed))
 }
 
 /// Describes the state of a user's account.

@@ -14,7 +14,9 @@ const UNKNOWN: &str = "[unsupported message; update carillon]";
 pub fn content(message: &v1::Message) -> String {
     let mut text = match &message.body {
         Some(Body::Content(content)) => content_text(Some(content)),
-        Some(Body::System(system_message)) => return format!("* {}", change(system_message)),
+        Some(Body::System(system_message)) => {
+            return format!("* {}", printable(&change(system_message)));
+        }
         Some(Body::Deletion(deletion)) => return deleted(deletion),
         None => return UNKNOWN.to_owned(),
     };
@@ -117,6 +119,7 @@ fn media(kind: &str, media: Option<&v1::Media>) -> String {
     format!("[{kind} {url}]")
 }
 
+/// Describes a system message. The result is not yet [`printable`].
 fn change(system_message: &v1::SystemMessage) -> String {
     match &system_message.change {
         Some(Change::Created(created)) => {
@@ -126,48 +129,39 @@ fn change(system_message: &v1::SystemMessage) -> String {
             } else {
                 format!(" with {others}")
             };
-            format!(
-                "{} created “{}”{with}",
-                printable(&created.actor_id),
-                printable(&created.name)
-            )
+            format!("{} created “{}”{with}", created.actor_id, created.name)
         }
         Some(Change::MembersAdded(added)) if added.member_ids == [added.actor_id.clone()] => {
-            format!("{} joined", printable(&added.actor_id))
+            format!("{} joined", added.actor_id)
         }
-        Some(Change::MembersAdded(added)) => format!(
-            "{} added {}",
-            printable(&added.actor_id),
-            others(&added.member_ids, "")
-        ),
+        Some(Change::MembersAdded(added)) => {
+            format!("{} added {}", added.actor_id, others(&added.member_ids, ""))
+        }
         Some(Change::MembersRemoved(removed)) => {
             let left = removed.member_ids == [removed.actor_id.clone()];
             let mut text = if left {
-                format!("{} left", printable(&removed.actor_id))
+                format!("{} left", removed.actor_id)
             } else {
                 format!(
                     "{} removed {}",
-                    printable(&removed.actor_id),
+                    removed.actor_id,
                     others(&removed.member_ids, "")
                 )
             };
             if !removed.new_owner_id.is_empty() {
-                text.push_str(&format!(
-                    ", {} is now the owner",
-                    printable(&removed.new_owner_id)
-                ));
+                text.push_str(&format!(", {} is now the owner", removed.new_owner_id));
             }
             text
         }
         Some(Change::Updated(changed)) => {
-            let actor = printable(&changed.actor_id);
+            let actor = &changed.actor_id;
             let update = changed.update.clone().unwrap_or_default();
             format!("{actor} {}", updated(&update))
         }
         Some(Change::RoleChanged(changed)) => format!(
             "{} made {} {}",
-            printable(&changed.actor_id),
-            printable(&changed.member_id),
+            changed.actor_id,
+            changed.member_id,
             match changed.role() {
                 v1::MemberRole::Owner => "the owner",
                 v1::MemberRole::Admin => "an admin",
@@ -175,35 +169,35 @@ fn change(system_message: &v1::SystemMessage) -> String {
             }
         ),
         Some(Change::Muted(muted)) => {
-            let (actor, member) = (printable(&muted.actor_id), printable(&muted.member_id));
+            let (actor, member) = (&muted.actor_id, &muted.member_id);
             match muted.until_ms {
                 0 => format!("{actor} unmuted {member}"),
                 until_ms => format!("{actor} muted {member} until {}", format_time(until_ms)),
             }
         }
         Some(Change::Deleted(ended)) => {
-            format!("{} deleted the group", printable(&ended.actor_id))
+            format!("{} deleted the group", ended.actor_id)
         }
         Some(Change::MessageDeleted(change)) => match change.actor_id.as_str() {
             "" => format!("message {} has expired or was erased", change.seq),
-            actor => format!("{} deleted message {}", printable(actor), change.seq),
+            actor => format!("{actor} deleted message {}", change.seq),
         },
         Some(Change::JoinRequested(asked)) => {
-            let actor = printable(&asked.actor_id);
+            let actor = &asked.actor_id;
             match asked.message.as_str() {
                 "" => format!("{actor} requests to join"),
-                message => format!("{actor} requests to join: {}", printable(message)),
+                message => format!("{actor} requests to join: {message}"),
             }
         }
         Some(Change::MembersInvited(invited)) => {
             format!(
                 "{} invited {}",
-                printable(&invited.actor_id),
+                invited.actor_id,
                 others(&invited.user_ids, "")
             )
         }
         Some(Change::InvitationsEnded(ended)) => {
-            let actor = printable(&ended.actor_id);
+            let actor = &ended.actor_id;
             match others(&ended.user_ids, &ended.actor_id).as_str() {
                 "" => format!("{actor} declined the invitation"),
                 users => format!("{actor} withdrew the invitation of {users}"),
@@ -216,7 +210,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
             )
         }
         Some(Change::SupportChanged(change)) => {
-            let (actor, agent) = (printable(&change.actor_id), printable(&change.agent_id));
+            let (actor, agent) = (&change.actor_id, &change.agent_id);
             match change.state() {
                 v1::SupportState::Open => format!("assigned to {agent}"),
                 v1::SupportState::Closed => format!("{actor} closed the conversation"),
@@ -224,24 +218,21 @@ fn change(system_message: &v1::SystemMessage) -> String {
             }
         }
         Some(Change::MessageEdited(change)) => {
-            let (actor, seq) = (printable(&change.actor_id), change.seq);
+            let (actor, seq) = (&change.actor_id, change.seq);
             match change.message.as_deref().and_then(v1::Message::content) {
                 Some(content) => format!("{actor} edited message {seq}: {}", words(content)),
                 None => format!("{actor} edited message {seq}"),
             }
         }
         Some(Change::ContactRequested(asked)) => {
-            let actor = printable(&asked.actor_id);
+            let actor = &asked.actor_id;
             match asked.message.as_str() {
                 "" => format!("{actor} sent a contact request"),
-                message => format!("{actor} sent a contact request: {}", printable(message)),
+                message => format!("{actor} sent a contact request: {message}"),
             }
         }
         Some(Change::ContactAccepted(accepted)) => {
-            format!(
-                "{} accepted the contact request",
-                printable(&accepted.actor_id)
-            )
+            format!("{} accepted the contact request", accepted.actor_id)
         }
         None => "the conversation changed".to_owned(),
     }
@@ -251,12 +242,12 @@ fn change(system_message: &v1::SystemMessage) -> String {
 fn updated(update: &v1::ConversationUpdate) -> String {
     let mut parts = Vec::new();
     if let Some(name) = &update.name {
-        parts.push(format!("named the group “{}”", printable(name)));
+        parts.push(format!("named the group “{name}”"));
     }
     match update.announcement.as_deref() {
         None => {}
         Some("") => parts.push("removed the announcement".to_owned()),
-        Some(words) => parts.push(format!("announced: {}", printable(words))),
+        Some(words) => parts.push(format!("announced: {words}")),
     }
     if update.avatar_url.is_some() {
         parts.push("changed the picture".to_owned());
@@ -267,11 +258,9 @@ fn updated(update: &v1::ConversationUpdate) -> String {
     match update.send_permission() {
         v1::GroupPermission::Unspecified => {}
         v1::GroupPermission::Everyone => parts.push("allowed everyone to send messages".to_owned()),
-        v1::GroupPermission::Admins => parts.push(
-            "allowed only admins to send \
-                                                   messages"
-                .to_owned(),
-        ),
+        v1::GroupPermission::Admins => {
+            parts.push("allowed only admins to send messages".to_owned())
+        }
     }
     match update.add_members_permission() {
         v1::GroupPermission::Unspecified => {}
@@ -280,16 +269,12 @@ fn updated(update: &v1::ConversationUpdate) -> String {
     }
     match update.history_visibility() {
         v1::HistoryVisibility::Unspecified => {}
-        v1::HistoryVisibility::FromJoin => parts.push(
-            "hid earlier messages from new \
-                                                       members"
-                .to_owned(),
-        ),
-        v1::HistoryVisibility::FromStart => parts.push(
-            "made all messages visible to new \
-                                                        members"
-                .to_owned(),
-        ),
+        v1::HistoryVisibility::FromJoin => {
+            parts.push("hid earlier messages from new members".to_owned())
+        }
+        v1::HistoryVisibility::FromStart => {
+            parts.push("made all messages visible to new members".to_owned())
+        }
     }
     match update.join_rule() {
         v1::JoinRule::Unspecified => {}
@@ -304,10 +289,10 @@ fn updated(update: &v1::ConversationUpdate) -> String {
 }
 
 fn others(members: &[String], except: &str) -> String {
-    let names: Vec<String> = members
+    let names: Vec<&str> = members
         .iter()
         .filter(|member| *member != except)
-        .map(|member| printable(member))
+        .map(String::as_str)
         .collect();
     names.join(", ")
 }

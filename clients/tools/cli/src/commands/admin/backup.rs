@@ -10,7 +10,7 @@ use carillon_core::slots::SLOTS;
 use carillon_proto::errors::Reason;
 use carillon_proto::json::to_value;
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -136,15 +136,6 @@ pub async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-fn bar(output: Output, length: u64, template: &str) -> ProgressBar {
-    let bar = match output {
-        Output::Table => ProgressBar::new(length),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template(template);
-    bar.with_style(style.expect("valid template"))
-}
-
 async fn create(
     admin: &AdminClient,
     store: String,
@@ -152,7 +143,7 @@ async fn create(
     output: Output,
 ) -> anyhow::Result<()> {
     let template = "{bar:32} {percent}%  {msg}";
-    let bar = bar(output, SLOTS.into(), template);
+    let bar = output::progress_bar(output, SLOTS.into(), template);
     let mut request = proto::CreateBackupRequest {
         store: store.clone(),
         name: arguments.name.unwrap_or_default(),
@@ -319,7 +310,7 @@ async fn verify(
     };
     let doing = || format!("cannot read backup {name}");
     let mut progress = admin.verify_backup(request).await.with_context(doing)?;
-    let bar = bar(output, 0, "{bar:32} {pos}/{len} files  {eta}");
+    let bar = output::progress_bar(output, 0, "{bar:32} {pos}/{len} files  {eta}");
     // Each response has the numbers so far, but only new problems.
     let mut all = proto::VerifyBackupResponse::default();
     while let Some(now) = progress.next().await.with_context(doing)? {
@@ -363,7 +354,7 @@ async fn verify(
 async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Result<ExitCode> {
     let doing = "cannot check the whole cold tier; run the command again";
     let mut progress = admin.repair_segments(store).await.context(doing)?;
-    let bar = bar(output, 0, "{bar:32} {pos}/{len} segments  {eta}");
+    let bar = output::progress_bar(output, 0, "{bar:32} {pos}/{len} segments  {eta}");
     // Each response has the numbers so far, but only new names.
     let mut all = proto::RepairSegmentsResponse::default();
     while let Some(now) = progress.next().await.context(doing)? {

@@ -7,7 +7,6 @@ use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_core::slots::SLOTS;
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::arguments::Output;
@@ -83,12 +82,11 @@ async fn compare(
     shards: &[proto::ShardStatus],
     output: Output,
 ) -> anyhow::Result<Finding> {
-    let bar = match output {
-        Output::Table => ProgressBar::new(shards.len().saturating_sub(1) as u64),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:32} {pos}/{len} shards compared  {msg}");
-    bar.set_style(style.context("invalid progress bar template")?);
+    let bar = output::progress_bar(
+        output,
+        shards.len().saturating_sub(1) as u64,
+        "{bar:32} {pos}/{len} shards compared  {msg}",
+    );
     let mut problems = Vec::new();
     // The meta group (0) has no state in the store to compare.
     for shard in shards.iter().filter(|shard| shard.shard_id != 0) {

@@ -7,7 +7,6 @@ use carillon_client::admin_proto as proto;
 use carillon_core::slots::SLOTS;
 use carillon_proto::json::to_value;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::arguments::Output;
 use crate::failure::advised;
@@ -61,12 +60,7 @@ pub async fn run(
         )
     };
     let mut progress = admin.erase_user(request).await.with_context(doing)?;
-    let bar = match output {
-        Output::Table => ProgressBar::new(SLOTS.into()),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:32} {percent}%  {msg}");
-    bar.set_style(style.expect("valid template"));
+    let bar = output::progress_bar(output, SLOTS.into(), "{bar:32} {percent}%  {msg}");
     let mut last = proto::EraseUserResponse::default();
     while let Some(now) = progress.next().await.with_context(doing)? {
         last = now;

@@ -11,7 +11,6 @@ use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 use proto::NodeState;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -200,12 +199,7 @@ async fn wait_drained(
     output: Output,
 ) -> anyhow::Result<proto::GetDrainResponse> {
     let deadline = Instant::now() + limit;
-    let bar = match output {
-        Output::Table => ProgressBar::new(100),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:32} {pos:>3} %  {msg}");
-    bar.set_style(style.context("invalid progress bar template")?);
+    let bar = output::progress_bar(output, 100, "{bar:32} {pos:>3} %  {msg}");
     loop {
         let drain = admin.get_drain(selector.node, NodeState::Unspecified).await;
         let drain = drain.with_context(|| format!("cannot read the progress of {selector}"))?;
@@ -273,16 +267,13 @@ fn print_state(
     selector: &NodeSelector,
     output: Output,
 ) -> anyhow::Result<()> {
-    match output {
-        Output::Table => output::line(&format!(
-            "{selector} is {}: {} replicas, {} leaders",
-            status.state(),
-            status.replicas_placed,
-            status.leaders
-        ))?,
-        Output::Json => output::json(&selector.add_to(to_value(status)))?,
-    }
-    Ok(())
+    let text = format!(
+        "{selector} is {}: {} replicas, {} leaders",
+        status.state(),
+        status.replicas_placed,
+        status.leaders
+    );
+    output::result(output, &text, &selector.add_to(to_value(status)))
 }
 
 pub async fn remove_node(admin: &AdminClient, node: u64, output: Output) -> anyhow::Result<()> {
@@ -307,13 +298,11 @@ pub async fn join_token(
         admin.get_join_token().await
     };
     let token = token.context("cannot get the join token")?;
-    match output {
-        Output::Table => output::line(&token)?,
-        Output::Json => output::json(&to_value(&proto::GetJoinTokenResponse {
-            join_token: token,
-        }))?,
-    }
-    Ok(())
+    output::result(
+        output,
+        &token,
+        &to_value(&proto::GetJoinTokenResponse { join_token: token }),
+    )
 }
 
 /// Shows the replicas that are being moved.

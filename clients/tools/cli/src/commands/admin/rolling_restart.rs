@@ -10,7 +10,7 @@ use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use proto::NodeState;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -44,12 +44,11 @@ pub async fn run(
     } else {
         arguments.nodes.clone()
     };
-    let bar = match output {
-        Output::Table => ProgressBar::new(nodes.len() as u64),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:32} {pos}/{len} nodes  {msg}");
-    bar.set_style(style.context("invalid progress bar template")?);
+    let bar = output::progress_bar(
+        output,
+        nodes.len() as u64,
+        "{bar:32} {pos}/{len} nodes  {msg}",
+    );
     let mut restarted = Vec::new();
     for node in &nodes {
         let began = Instant::now();
@@ -68,11 +67,8 @@ pub async fn run(
         restarted.push(json!({ "node_id": node, "seconds": seconds }));
     }
     bar.finish_and_clear();
-    match output {
-        Output::Table => output::line(&format!("restarted all {} nodes", nodes.len()))?,
-        Output::Json => output::json(&json!({ "restarted": restarted }))?,
-    }
-    Ok(())
+    let text = format!("restarted all {} nodes", nodes.len());
+    output::result(output, &text, &json!({ "restarted": restarted }))
 }
 
 /// Returns the nodes to restart. The leader of the meta group is last, because each of its restarts

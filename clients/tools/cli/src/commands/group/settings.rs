@@ -5,19 +5,11 @@ use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
 use clap::{Args, ValueEnum};
 
-use super::GroupId;
-use crate::arguments::{Actor, Cluster, Output, attribute};
+use super::{GroupArguments, GroupId};
+use crate::arguments::{Cluster, Output, attribute};
 use crate::commands::api;
 use crate::format;
 use crate::output;
-
-#[derive(Debug, Args)]
-pub struct GroupArguments {
-    #[command(flatten)]
-    actor: Actor,
-    #[command(flatten)]
-    group: GroupId,
-}
 
 #[derive(Debug, Args)]
 pub struct SetArguments {
