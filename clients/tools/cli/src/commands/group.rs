@@ -17,9 +17,6 @@ use crate::commands::api;
 use crate::format;
 use crate::output;
 
-/// Maximum number of pages for all members: a group has at most 100,000.
-const MEMBER_PAGES_MAX: usize = 201;
-
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
     /// Create a group
@@ -250,17 +247,11 @@ async fn add_many(
     let now = api.get_conversation(group).await?;
     let text = format!(
         "added {added} of {asked_for} users, the others are members already or invited; the \
-             group has {} members",
+         group has {} members",
         now.member_count
     );
-    output::result(
-        output,
-        &text,
-        &json!({
-            "added": added,
-            "conversation": to_value(&now),
-        }),
-    )
+    let value = json!({ "added": added, "conversation": to_value(&now) });
+    output::result(output, &text, &value)
 }
 
 async fn remove(
@@ -344,13 +335,14 @@ async fn members(
     Ok(())
 }
 
+/// Returns all members of a conversation, sorted by ID.
 pub async fn all_members(
     api: &carillon_client::Api,
     conversation: &str,
 ) -> Result<Vec<v1::Member>, carillon_client::ClientError> {
     let mut list = Vec::new();
     let mut token = String::new();
-    for _ in 0..MEMBER_PAGES_MAX {
+    loop {
         let request = v1::ListMembersRequest {
             conversation_id: conversation.to_owned(),
             page_size: PAGE_ENTRIES_MAX,
@@ -360,10 +352,9 @@ pub async fn all_members(
         list.extend(page.members);
         token = page.next_page_token;
         if token.is_empty() {
-            break;
+            return Ok(list);
         }
     }
-    Ok(list)
 }
 
 pub fn role(role: v1::MemberRole) -> &'static str {

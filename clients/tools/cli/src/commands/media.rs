@@ -70,11 +70,8 @@ pub async fn run(command: MediaCommand, cluster: &Cluster, output: Output) -> an
     let target = std::fs::File::create(&path).with_context(doing)?;
     let size_bytes = write(file, target).await.with_context(doing)?;
     let text = format!("saved {size_bytes} bytes to {}", path.display());
-    output::result(
-        output,
-        &text,
-        &json!({ "path": path, "size_bytes": size_bytes }),
-    )
+    let value = json!({ "path": path, "size_bytes": size_bytes });
+    output::result(output, &text, &value)
 }
 
 async fn write(

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
+use carillon_cli::commands::group::all_members;
 use carillon_client::proto as v1;
 use carillon_client::proto::update_member_request::Change;
 use carillon_client::{Api, ClientError};
@@ -18,8 +19,8 @@ use futures_util::stream::{self, TryStreamExt as _};
 use prost::Message as _;
 
 use super::context::Import;
+use super::has_reason;
 use super::progress::Progress;
-use super::{has_reason, members};
 
 /// Maximum total size of the messages in one call, in bytes, so that calls stay short.
 const IMPORTED_BYTES_MAX: usize = 512 << 10;
@@ -83,7 +84,7 @@ pub(super) async fn import<'a>(
 /// Asks the first members in the file who owns their group in the cluster.
 async fn present_owner(chat: &Api, group: &Conversation) -> Result<Option<String>, ClientError> {
     for user in group.members.iter().skip(1).take(FIRST_MEMBERS_MAX) {
-        let present = match members(&chat.as_user(user)?, &group.id).await {
+        let present = match all_members(&chat.as_user(user)?, &group.id).await {
             Err(error) if has_reason(&error, &OUTSIDER) => continue,
             present => present?,
         };
@@ -183,7 +184,7 @@ impl ConversationImport<'_> {
 
     /// Returns the members of the file whom the group lacks.
     async fn missing_members(&self) -> Result<Vec<&String>, ClientError> {
-        let present = members(&self.owner, self.id).await?.into_iter();
+        let present = all_members(&self.owner, self.id).await?.into_iter();
         let present: HashSet<String> = present.map(|member| member.user_id).collect();
         let listed = self.conversation.members.iter();
         Ok(listed.filter(|user| !present.contains(*user)).collect())

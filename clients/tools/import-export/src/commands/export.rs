@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use carillon_cli::arguments::{Actor, Cluster, Output};
+use carillon_cli::commands::group::all_members;
 use carillon_cli::output;
 use carillon_client::proto::message::Body;
 use carillon_client::proto::{self as v1, list_conversations_request::Which};
@@ -18,11 +19,12 @@ use carillon_import_export::{
 use carillon_proto::limits::{PAGE_ENTRIES_MAX, USERS_MAX};
 use clap::{Args, ValueEnum};
 use futures_util::TryStreamExt as _;
+use indicatif::ProgressBar;
 use serde_json::json;
 
 use super::files::NO_SUCH_FILE;
 use super::report::{self, ReportArguments};
-use super::{connect, has_reason, members, progress_bar};
+use super::{connect, has_reason};
 
 /// Size from which the bytes of a file are written as a line.
 const PIECE_BYTES: usize = 192 << 10;
@@ -130,8 +132,12 @@ pub async fn export(
         messages: 0,
         files: 0,
     };
-    let has_bar = output == Output::Table && arguments.to.is_some();
-    let bar = progress_bar(ids.len() as u64, "conversations", has_bar);
+    let bar = if arguments.to.is_some() {
+        let template = "{bar:32} {pos}/{len} conversations  {eta}";
+        output::progress_bar(output, ids.len() as u64, template)
+    } else {
+        ProgressBar::hidden()
+    };
     for id in ids {
         let written = match export.user.get_conversation(id.as_str()).await {
             Ok(conversation) => export.conversation(conversation).await,
@@ -194,7 +200,7 @@ impl Export<'_> {
         self.file(&conversation.avatar_url, &id).await?;
         let members = match conversation.kind() {
             v1::ConversationKind::Broadcast => Vec::new(),
-            _ => members(&self.user, &id).await?,
+            _ => all_members(&self.user, &id).await?,
         };
         let described = described(conversation, members);
         self.users.extend(described.members.iter().cloned());

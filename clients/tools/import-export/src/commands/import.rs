@@ -28,7 +28,7 @@ use serde_json::json;
 use super::context::Import;
 use super::files::Files;
 use super::report::{self, ReportArguments};
-use super::{connect, conversation, has_reason, progress_bar};
+use super::{connect, conversation, has_reason};
 
 /// Number of conversations that are imported concurrently.
 const CONVERSATIONS_MAX: usize = 8;
@@ -101,7 +101,7 @@ pub async fn import(
         files: Files::new(export, format, &arguments.file, omissions),
         backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,
         chat: connect(cluster, any_user).await?,
-        bar: progress_bar(total, "messages", output == Output::Table),
+        bar: output::progress_bar(output, total, "{bar:32} {pos}/{len} messages  {eta}"),
     };
     import.profiles().await?;
     let outcomes = import.conversations().await;

@@ -15,8 +15,6 @@ use carillon_cli::arguments::Cluster;
 use carillon_client::proto as v1;
 use carillon_client::{Api, Client, ClientError};
 use carillon_proto::errors::Reason;
-use carillon_proto::limits::PAGE_ENTRIES_MAX;
-use indicatif::{ProgressBar, ProgressStyle};
 
 /// Time limit of a call with its retries. An election must not end a command that runs for hours.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
@@ -38,33 +36,4 @@ async fn connect(cluster: &Cluster, user: &str) -> anyhow::Result<Api> {
 fn has_reason(error: &ClientError, reasons: &[Reason]) -> bool {
     let is_it = |reason: &Reason| error.reason() == Some(reason.name());
     reasons.iter().any(is_it)
-}
-
-/// Returns all members of a conversation, sorted by id.
-async fn members(user: &Api, id: &str) -> Result<Vec<v1::Member>, ClientError> {
-    let (mut members, mut page_token) = (Vec::new(), String::new());
-    loop {
-        let request = v1::ListMembersRequest {
-            conversation_id: id.to_owned(),
-            page_size: PAGE_ENTRIES_MAX,
-            page_token,
-        };
-        let page = user.call(request).await?;
-        members.extend(page.members);
-        page_token = page.next_page_token;
-        if page_token.is_empty() {
-            return Ok(members);
-        }
-    }
-}
-
-fn progress_bar(total: u64, unit: &str, is_shown: bool) -> ProgressBar {
-    let bar = if is_shown {
-        ProgressBar::new(total)
-    } else {
-        ProgressBar::hidden()
-    };
-    let style =
-        ProgressStyle::with_template(&format!("{{bar:32}} {{pos}}/{{len}} {unit}  {{eta}}"));
-    bar.with_style(style.expect("a valid template"))
 }

@@ -298,11 +298,8 @@ pub async fn join_token(
         admin.get_join_token().await
     };
     let token = token.context("cannot get the join token")?;
-    output::result(
-        output,
-        &token,
-        &to_value(&proto::GetJoinTokenResponse { join_token: token }),
-    )
+    let response = proto::GetJoinTokenResponse { join_token: token };
+    output::result(output, &response.join_token, &to_value(&response))
 }
 
 /// Shows the replicas that are being moved.

@@ -81,19 +81,14 @@ pub async fn run(
         .recover_shard(shard, recovery.survivor_replica_id, &typed)
         .await
         .with_context(|| format!("cannot recover shard {shard}"))?;
-    match output {
-        Output::Table => output::line(&format!(
-            "recovered shard {shard} from replica {} on node {}, which is now replica {}; \
-             `carillon admin moves` shows how the other replicas are rebuilt",
-            recovery.survivor_replica_id, answer.node_id, answer.replica_id
-        ))?,
-        Output::Json => {
-            let mut value = to_value(&answer);
-            value["survivor_replica_id"] = recovery.survivor_replica_id.into();
-            output::json(&value)?;
-        }
-    }
-    Ok(())
+    let text = format!(
+        "recovered shard {shard} from replica {} on node {}, which is now replica {}; \
+         `carillon admin moves` shows how the other replicas are rebuilt",
+        recovery.survivor_replica_id, answer.node_id, answer.replica_id
+    );
+    let mut value = to_value(&answer);
+    value["survivor_replica_id"] = recovery.survivor_replica_id.into();
+    output::result(output, &text, &value)
 }
 
 /// Shows what remains of a cluster, or recovers it. Can be repeated after an interruption.
@@ -134,12 +129,9 @@ pub async fn cluster(
          A recovery loses the messages that only the lost nodes had, and all devices read their \
          history again."
     );
-    let done = |text: &str| match output {
-        Output::Json => output::json(&summary),
-        Output::Table => output::line(text),
-    };
+    let done = |text: &str| output::result(output, text, &summary);
     if ids.is_empty() {
-        return Ok(done("all shards have a quorum: no recovery is necessary")?);
+        return done("all shards have a quorum: no recovery is necessary");
     }
     if !gone.is_empty() {
         return Err(advised(
@@ -149,7 +141,7 @@ pub async fn cluster(
     }
     if !arguments.unsafely {
         let advice = "Nothing was changed. If the nodes still have their disks, start them. Else run: carillon admin recover-cluster --unsafe";
-        return Ok(done(&format!("{plan}\n{advice}"))?);
+        return done(&format!("{plan}\n{advice}"));
     }
     let outcome = "the cluster was not recovered";
     let question = || {
@@ -172,9 +164,9 @@ pub async fn cluster(
         }
         sleep(CHECK_INTERVAL).await;
     }
-    Ok(done(
+    done(
         "recovered the cluster; add nodes until `carillon admin status` shows no problem, and make a backup",
-    )?)
+    )
 }
 
 /// The shards without a quorum, the meta group first.
