@@ -6,9 +6,11 @@
 use std::io::{self, IsTerminal, Write};
 
 use comfy_table::{ContentArrangement, Table};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 
-/// Writes a line to stdout.
+use crate::arguments::Output;
+
 pub fn line(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;
@@ -31,6 +33,25 @@ pub fn json_line(value: &Value) -> io::Result<()> {
     line(&value.to_string())
 }
 
+/// Writes the result of a command: `text` for users, or `value` for programs.
+pub fn result(output: Output, text: &str, value: &Value) -> anyhow::Result<()> {
+    match output {
+        Output::Table => line(text)?,
+        Output::Json => json(value)?,
+    }
+    Ok(())
+}
+
+/// Creates a progress bar, which is hidden if the output is JSON.
+pub fn progress_bar(output: Output, length: u64, template: &str) -> ProgressBar {
+    let bar = match output {
+        Output::Table => ProgressBar::new(length),
+        Output::Json => ProgressBar::hidden(),
+    };
+    let style = ProgressStyle::with_template(template);
+    bar.with_style(style.expect("valid template"))
+}
+
 /// Creates a table with these columns that fits the terminal.
 pub fn table(columns: &[&str]) -> Table {
     let mut table = Table::new();
@@ -42,7 +63,6 @@ pub fn table(columns: &[&str]) -> Table {
     table
 }
 
-/// Writes a table.
 pub fn show(table: &Table) -> io::Result<()> {
     line(&table_text(table))
 }
@@ -73,7 +93,6 @@ impl Paint {
         }
     }
 
-    /// No colours.
     pub fn off() -> Self {
         Self { on: false }
     }

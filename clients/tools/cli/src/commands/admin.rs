@@ -53,7 +53,6 @@ pub struct AdminActor {
 }
 
 impl AdminActor {
-    /// Connects to a cluster's admin API.
     pub fn client(&self, cluster: &Cluster) -> anyhow::Result<AdminClient> {
         let name = actor::name(self.actor.as_deref());
         let credentials = cluster.credentials()?;
@@ -182,7 +181,6 @@ pub struct FlushArguments {
     node: Option<u64>,
 }
 
-/// Runs `carillon admin …`.
 pub async fn run(
     arguments: AdminArguments,
     cluster: &Cluster,
@@ -455,21 +453,13 @@ pub async fn transfer_leader(
     let answer = answer.with_context(|| {
         format!("cannot transfer the leadership of shard {shard} to {selector}")
     })?;
-    match output {
-        Output::Table if answer.leader_node_id == selector.node => {
-            output::line(&format!(
-                "the leader of shard {} is {selector}",
-                shard_name(shard)
-            ))?;
-        }
-        Output::Table => output::line(&format!(
-            "the leader of shard {} is node {}",
-            shard_name(shard),
-            answer.leader_node_id
-        ))?,
-        Output::Json => output::json(&to_value(&answer))?,
-    }
-    Ok(())
+    let leader = if answer.leader_node_id == selector.node {
+        selector.to_string()
+    } else {
+        format!("node {}", answer.leader_node_id)
+    };
+    let text = format!("the leader of shard {} is {leader}", shard_name(shard));
+    output::result(output, &text, &to_value(&answer))
 }
 
 async fn checksum(
@@ -541,13 +531,10 @@ async fn flush(
         .flush_shard(shard, arguments.node)
         .await
         .with_context(|| format!("cannot flush shard {shard}"))?;
-    match output {
-        Output::Table => output::line(&format!(
-            "flushed shard {} through log index {}",
-            shard_name(shard),
-            answer.flushed_index
-        ))?,
-        Output::Json => output::json(&to_value(&answer))?,
-    }
-    Ok(())
+    let text = format!(
+        "flushed shard {} through log index {}",
+        shard_name(shard),
+        answer.flushed_index
+    );
+    output::result(output, &text, &to_value(&answer))
 }

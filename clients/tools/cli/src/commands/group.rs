@@ -10,16 +10,12 @@ use carillon_client::proto as v1;
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::api;
 use crate::format;
 use crate::output;
-
-/// Maximum number of pages for all members: a group has at most 100,000.
-const MEMBER_PAGES_MAX: usize = 201;
 
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
@@ -42,9 +38,9 @@ pub enum GroupCommand {
     /// This also accepts an invitation.
     Join(JoinArguments),
     /// List members
-    Members(MembersArguments),
+    Members(GroupArguments),
     /// Show a group's settings
-    Show(settings::GroupArguments),
+    Show(GroupArguments),
     /// Change a group's settings
     ///
     /// Only the owner and admins may do it.
@@ -112,7 +108,7 @@ pub struct ChangeArguments {
 }
 
 #[derive(Debug, Args)]
-pub struct MembersArguments {
+pub struct GroupArguments {
     #[command(flatten)]
     actor: Actor,
     #[command(flatten)]
@@ -133,7 +129,6 @@ pub struct JoinArguments {
     group: GroupId,
 }
 
-/// Runs `carillon group …`.
 pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(arguments) => create(arguments, cluster, output).await,
@@ -174,16 +169,13 @@ async fn create(
     } else {
         ""
     };
-    match output {
-        Output::Table => output::line(&format!(
-            "{} {} with {} members{invited}",
-            format::kind(group.kind()),
-            format::printable(&group.conversation_id),
-            group.member_count
-        ))?,
-        Output::Json => output::json(&to_value(&group))?,
-    }
-    Ok(())
+    let text = format!(
+        "{} {} with {} members{invited}",
+        format::kind(group.kind()),
+        format::printable(&group.conversation_id),
+        group.member_count
+    );
+    output::result(output, &text, &to_value(&group))
 }
 
 async fn add(arguments: AddArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
@@ -241,12 +233,7 @@ async fn add_many(
     output: Output,
 ) -> anyhow::Result<()> {
     let api = api(cluster, &actor.user)?;
-    let bar = match output {
-        Output::Table => ProgressBar::new(members.len() as u64),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} members");
-    bar.set_style(style.context("invalid progress bar template")?);
+    let bar = output::progress_bar(output, members.len() as u64, "{bar:30} {pos}/{len} members");
     let (asked_for, mut added) = (members.len(), 0);
     let adding = api.add_many_members(group, members, |now| {
         added += now;
@@ -258,18 +245,13 @@ async fn add_many(
         format!("cannot add all members to {group}; run the same command again to continue")
     })?;
     let now = api.get_conversation(group).await?;
-    match output {
-        Output::Table => output::line(&format!(
-            "added {added} of {asked_for} users, the others are members already or invited; the \
-             group has {} members",
-            now.member_count
-        ))?,
-        Output::Json => output::json(&json!({
-            "added": added,
-            "conversation": to_value(&now),
-        }))?,
-    }
-    Ok(())
+    let text = format!(
+        "added {added} of {asked_for} users, the others are members already or invited; the \
+         group has {} members",
+        now.member_count
+    );
+    let value = json!({ "added": added, "conversation": to_value(&now) });
+    output::result(output, &text, &value)
 }
 
 async fn remove(
@@ -287,15 +269,8 @@ async fn remove(
         .remove_members(&group, &members)
         .await
         .with_context(|| format!("cannot remove members from {group}"))?;
-    match output {
-        Output::Table => output::line(&changed(
-            "removed",
-            &answer.removed_ids,
-            answer.conversation.as_ref(),
-        ))?,
-        Output::Json => output::json(&to_value(&answer))?,
-    }
-    Ok(())
+    let text = changed("removed", &answer.removed_ids, answer.conversation.as_ref());
+    output::result(output, &text, &to_value(&answer))
 }
 
 async fn join(arguments: JoinArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
@@ -331,7 +306,7 @@ fn changed(verb: &str, ids: &[String], group: Option<&v1::Conversation>) -> Stri
 }
 
 async fn members(
-    arguments: MembersArguments,
+    arguments: GroupArguments,
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -360,14 +335,14 @@ async fn members(
     Ok(())
 }
 
-/// Returns all members of a conversation.
+/// Returns all members of a conversation, sorted by ID.
 pub async fn all_members(
     api: &carillon_client::Api,
     conversation: &str,
 ) -> Result<Vec<v1::Member>, carillon_client::ClientError> {
     let mut list = Vec::new();
     let mut token = String::new();
-    for _ in 0..MEMBER_PAGES_MAX {
+    loop {
         let request = v1::ListMembersRequest {
             conversation_id: conversation.to_owned(),
             page_size: PAGE_ENTRIES_MAX,
@@ -377,13 +352,11 @@ pub async fn all_members(
         list.extend(page.members);
         token = page.next_page_token;
         if token.is_empty() {
-            break;
+            return Ok(list);
         }
     }
-    Ok(list)
 }
 
-/// Returns a member's role as a word.
 pub fn role(role: v1::MemberRole) -> &'static str {
     match role {
         v1::MemberRole::Owner => "owner",

@@ -57,7 +57,6 @@ pub struct GetArguments {
     save: Option<PathBuf>,
 }
 
-/// Runs `carillon media …`.
 pub async fn run(command: MediaCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let MediaCommand::Get(GetArguments { actor, url, save }) = command;
     let api = api(cluster, &actor.user)?;
@@ -70,11 +69,9 @@ pub async fn run(command: MediaCommand, cluster: &Cluster, output: Output) -> an
     let doing = || format!("cannot write {url} to {}", path.display());
     let target = std::fs::File::create(&path).with_context(doing)?;
     let size_bytes = write(file, target).await.with_context(doing)?;
-    match output {
-        Output::Table => output::line(&format!("saved {size_bytes} bytes to {}", path.display()))?,
-        Output::Json => output::json(&json!({ "path": path, "size_bytes": size_bytes }))?,
-    }
-    Ok(())
+    let text = format!("saved {size_bytes} bytes to {}", path.display());
+    let value = json!({ "path": path, "size_bytes": size_bytes });
+    output::result(output, &text, &value)
 }
 
 async fn write(

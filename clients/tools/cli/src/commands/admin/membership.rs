@@ -11,7 +11,6 @@ use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
 use proto::NodeState;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -167,7 +166,6 @@ pub async fn drain(
     })
 }
 
-/// Shows the progress of a drain.
 async fn show_drain(
     admin: &AdminClient,
     selector: &NodeSelector,
@@ -201,12 +199,7 @@ async fn wait_drained(
     output: Output,
 ) -> anyhow::Result<proto::GetDrainResponse> {
     let deadline = Instant::now() + limit;
-    let bar = match output {
-        Output::Table => ProgressBar::new(100),
-        Output::Json => ProgressBar::hidden(),
-    };
-    let style = ProgressStyle::with_template("{bar:32} {pos:>3} %  {msg}");
-    bar.set_style(style.context("invalid progress bar template")?);
+    let bar = output::progress_bar(output, 100, "{bar:32} {pos:>3} %  {msg}");
     loop {
         let drain = admin.get_drain(selector.node, NodeState::Unspecified).await;
         let drain = drain.with_context(|| format!("cannot read the progress of {selector}"))?;
@@ -274,19 +267,15 @@ fn print_state(
     selector: &NodeSelector,
     output: Output,
 ) -> anyhow::Result<()> {
-    match output {
-        Output::Table => output::line(&format!(
-            "{selector} is {}: {} replicas, {} leaders",
-            status.state(),
-            status.replicas_placed,
-            status.leaders
-        ))?,
-        Output::Json => output::json(&selector.add_to(to_value(status)))?,
-    }
-    Ok(())
+    let text = format!(
+        "{selector} is {}: {} replicas, {} leaders",
+        status.state(),
+        status.replicas_placed,
+        status.leaders
+    );
+    output::result(output, &text, &selector.add_to(to_value(status)))
 }
 
-/// Removes a node from the cluster.
 pub async fn remove_node(admin: &AdminClient, node: u64, output: Output) -> anyhow::Result<()> {
     let changed = admin.remove_node(node).await;
     let changed = changed.with_context(|| format!("cannot remove node {node}"))?;
@@ -298,7 +287,6 @@ pub async fn remove_node(admin: &AdminClient, node: u64, output: Output) -> anyh
     Ok(())
 }
 
-/// Shows the join token for new nodes.
 pub async fn join_token(
     admin: &AdminClient,
     arguments: &JoinTokenArguments,
@@ -310,13 +298,8 @@ pub async fn join_token(
         admin.get_join_token().await
     };
     let token = token.context("cannot get the join token")?;
-    match output {
-        Output::Table => output::line(&token)?,
-        Output::Json => output::json(&to_value(&proto::GetJoinTokenResponse {
-            join_token: token,
-        }))?,
-    }
-    Ok(())
+    let response = proto::GetJoinTokenResponse { join_token: token };
+    output::result(output, &response.join_token, &to_value(&response))
 }
 
 /// Shows the replicas that are being moved.
@@ -382,7 +365,6 @@ pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the progress of a merge.
 pub fn merge_line(merge: &proto::Merge) -> String {
     format!(
         "merging shard {} with shard {}: {}",
@@ -414,7 +396,6 @@ pub fn sent(running: &proto::Move) -> String {
     )
 }
 
-/// Shows the cluster events.
 pub async fn events(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     let events = admin.list_events().await;
     let events = events.context("cannot list the events")?;
