@@ -33,7 +33,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
-    SupportRecord UserRecord UserSettings WebhookRecord
+    SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
 };
 
 fn parser_of(name: &str) -> Option<Parser> {
