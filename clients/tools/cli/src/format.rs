@@ -10,17 +10,19 @@ use carillon_client::proto as v1;
 
 pub use message::{content, is_pinned, preview_text, words};
 
+/// Whether a terminal would interpret a character. Direction marks can hide or reorder text.
+pub fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Replaces all control characters that a terminal would interpret.
 pub fn printable(text: &str) -> String {
     text.chars()
         .map(|c| match c {
             '\n' => c,
             '\t' => ' ',
-            c if c.is_control() => '\u{fffd}',
-            // Direction marks and joiners that can hide or reorder text.
-            '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-                '\u{fffd}'
-            }
+            c if is_control(c) => '\u{fffd}',
             c => c,
         })
         .collect()

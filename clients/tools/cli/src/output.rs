@@ -25,12 +25,25 @@ pub fn note(text: &str) -> io::Result<()> {
 
 /// Writes one JSON value with indentation to stdout.
 pub fn json(value: &Value) -> io::Result<()> {
-    line(&format!("{value:#}"))
+    line(&escaped(&format!("{value:#}")))
 }
 
 /// Writes one JSON value on one line, for commands that keep running.
 pub fn json_line(value: &Value) -> io::Result<()> {
-    line(&value.to_string())
+    line(&escaped(&value.to_string()))
+}
+
+/// Escapes the characters that JSON allows in strings, but that a terminal would interpret.
+fn escaped(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for character in json.chars() {
+        if character != '\n' && crate::format::is_control(character) {
+            text += &format!("\\u{:04x}", u32::from(character));
+        } else {
+            text.push(character);
+        }
+    }
+    text
 }
 
 /// Writes the result of a command: `text` for users, or `value` for programs.

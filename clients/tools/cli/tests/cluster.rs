@@ -282,6 +282,7 @@ fn commands_work(place: &Place) {
     chatting::list_has_names_and_previews(place);
     chatting::settings_and_private_reads_apply(place);
     chatting::chat_lists_unread_broadcasts(place);
+    chatting::chat_skips_long_line_and_removes_its_store_after_a_signal(place);
     chatting::chat_shows_changes_live_and_after_returning(place);
     group_settings_apply(place);
     import_and_export_work(place);

@@ -120,6 +120,32 @@ pub fn chat_lists_unread_broadcasts(place: &Place) {
     chat.finish();
 }
 
+pub fn chat_skips_long_line_and_removes_its_store_after_a_signal(place: &Place) {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let mut command = place.carillon(&["chat", "--as", "tia", "--with", "tom"]);
+    let mut chat = CarillonProcess::start(command.env("TMPDIR", temporary.path()));
+    chat.type_line(&"x".repeat(70_000));
+    chat.type_line("short\u{9b}");
+    chat.wait_for("tia  short");
+    chat.signal(libc::SIGQUIT);
+    assert!(!chat.child.wait().expect("the chat ends").success());
+    let left = temporary.path().read_dir().expect("a directory");
+    assert_eq!(left.count(), 0);
+    let list = [
+        "call",
+        "--as",
+        "tia",
+        "ListMessages",
+        r#"{"conversation_id": "@tom"}"#,
+    ];
+    let listed = place.carillon(&list).output().expect("it runs").stdout;
+    let listed = String::from_utf8_lossy(&listed);
+    assert!(
+        listed.contains(r"short\u009b") && !listed.contains("xxx"),
+        "{listed}"
+    );
+}
+
 pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
     // One more than the chat shows when it opens a conversation.
     const LATER_MESSAGES: usize = 21;

@@ -15,11 +15,12 @@ use std::io::IsTerminal;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use carillon_client::ConversationId;
 use carillon_sdk::{Chat, Options, proto as v1};
 use clap::Args;
-use tokio::signal::unix::{SignalKind, signal};
+use futures_util::future::select_all;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::api;
@@ -82,6 +83,7 @@ pub async fn run(
     });
     probe.await.with_context(could_not)?;
 
+    let mut signals = Signals::listen().context("cannot listen for signals")?;
     // The store is temporary, so that a user can have several chats, and leaves no messages on disk.
     let directory = tempfile::Builder::new()
         .prefix("carillon-chat-")
@@ -110,30 +112,54 @@ pub async fn run(
             plain::run(&mut views, start).await
         }
     };
-    let outcome = until_signal(chatting).await;
-    let waited = until_signal(leave(&chat)).await;
+    let outcome = signals.interrupt(chatting).await;
+    let waited = signals.interrupt(leave(&chat)).await;
     let unsent = chat.unsent().await.unwrap_or_default();
     chat.close().await;
-    outcome.and(waited)?;
     match unsent.messages + unsent.rejected {
-        0 => Ok(()),
-        1 => Ok(output::line("1 message may not be stored")?),
-        count => Ok(output::line(&format!(
-            "{count} messages may not be stored"
-        ))?),
+        0 => outcome.and(waited),
+        1 => bail!("1 message may not be stored"),
+        count => bail!("{count} messages may not be stored"),
     }
 }
 
-/// Runs a task until it ends, or until the process is told to end.
-async fn until_signal(task: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut hang_up = signal(SignalKind::hangup())?;
-    tokio::select! {
-        outcome = task => outcome,
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
-        _ = hang_up.recv() => Ok(()),
+/// The signals that end the chat. It handles them, so that it can delete its store.
+struct Signals(Vec<Signal>);
+
+impl Signals {
+    fn listen() -> std::io::Result<Self> {
+        let mut kinds = vec![
+            SignalKind::interrupt(),
+            SignalKind::terminate(),
+            SignalKind::quit(),
+        ];
+        #[expect(
+            unsafe_code,
+            reason = "std cannot tell whether nohup has started the process"
+        )]
+        // SAFETY: ignoring a signal installs no handler.
+        let before = unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
+        kinds.extend((before != libc::SIG_IGN).then(SignalKind::hangup));
+        kinds
+            .into_iter()
+            .map(signal)
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+
+    /// Runs a task until it ends, or until a signal arrives. That is an error unless a person types.
+    async fn interrupt(
+        &mut self,
+        task: impl Future<Output = anyhow::Result<()>>,
+    ) -> anyhow::Result<()> {
+        let arrivals = self.0.iter_mut().map(|signal| Box::pin(signal.recv()));
+        tokio::select! {
+            outcome = task => outcome,
+            _ = select_all(arrivals) => {
+                ensure!(std::io::stdin().is_terminal(), "a signal has ended the chat before its input");
+                Ok(())
+            }
+        }
     }
 }
 

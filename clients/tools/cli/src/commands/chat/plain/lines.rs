@@ -29,6 +29,10 @@ fn next_line() -> Option<Result<String, String>> {
     Some(match input.read_until(b'\n', &mut line) {
         Ok(0) => return None,
         Ok(_) if line.len() > LINE_BYTES_MAX => {
+            if !line.ends_with(b"\n") {
+                // The rest must not become a message. The next read reports an error.
+                let _ = input.into_inner().skip_until(b'\n');
+            }
             Err(format!("the line is longer than {LINE_BYTES_MAX} bytes"))
         }
         Ok(_) => String::from_utf8(line).map_err(|_| "the line is not valid UTF-8".to_owned()),
