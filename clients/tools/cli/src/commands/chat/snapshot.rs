@@ -1,4 +1,4 @@
-//! What the views of the SDK show at one moment. Both modes draw it.
+//! What the views of the SDK show now. Both modes draw it.
 
 use std::sync::Arc;
 
