@@ -42,8 +42,8 @@ BUGS = {
     "no-deduplication": Bug(
         "power::writes_survive_power_cuts",
         "node/core/src/apply/sending.rs",
-        "load_plain::<DedupRecord>(view, &dedup) {",
-        "load_plain::<DedupRecord>(view, &dedup).filter(|_| !BUG) {",
+        "= dedup.get(view) {",
+        "= dedup.get(view).filter(|_| !BUG) {",
     ),
     "purge-before-flush": Bug(
         "power::writes_survive_power_cuts",
