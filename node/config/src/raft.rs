@@ -8,7 +8,8 @@ use serde::Deserialize;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RaftConfig {
-    /// Maximum time between two messages of a leader to its followers. Default: 150ms.
+    /// Maximum time between two messages of a leader to its followers. Later answers do not count,
+    /// so it must be longer than the round trip between any two nodes. Default: 150ms.
     #[serde(with = "humantime_serde")]
     pub heartbeat_interval: Duration,
     /// Minimum time without a leader before a follower starts an election. At least three
@@ -61,11 +62,13 @@ impl Default for RaftConfig {
 impl RaftConfig {
     /// The timing of a Raft group.
     pub fn group_options(&self) -> carillon_raft::GroupOptions {
+        let defaults = carillon_raft::GroupOptions::default();
         carillon_raft::GroupOptions {
             heartbeat: self.heartbeat_interval,
             election_timeout_min: self.election_timeout_min,
             election_timeout_max: self.election_timeout_max,
-            ..carillon_raft::GroupOptions::default()
+            read_timeout: defaults.read_timeout.max(self.election_timeout_max),
+            ..defaults
         }
     }
 }

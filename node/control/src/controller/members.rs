@@ -2,7 +2,8 @@
 //! Owns no state.
 //!
 //! Invariants: a plan makes at most one change, and only when most voters are reachable; a node
-//! becomes a voter only after it has caught up; healthy voters stay.
+//! becomes a voter only after it has caught up; a healthy voter stays, unless another node spreads
+//! the voters better over the zones.
 
 use std::collections::BTreeMap;
 
@@ -135,8 +136,39 @@ impl Planner<'_> {
         if voters.len().is_multiple_of(2) && !voters.last().is_none_or(votes_already) {
             voters.pop();
         }
+        if same(&voters, &meta.voters)
+            && let Some((leaving, joining)) = self.swap_for_spread(&voters)
+        {
+            voters.retain(|node| *node != leaving);
+            voters.push(joining);
+        }
         voters.sort();
         voters
+    }
+
+    /// A voter, and a learner to replace it whose zone has at least two voters fewer. Otherwise the
+    /// first nodes of a cluster would keep the majority, and the loss of their zone would stop the
+    /// meta group. None unless all voters are healthy.
+    fn swap_for_spread(&self, voters: &[NodeId]) -> Option<(NodeId, NodeId)> {
+        let is_healthy = |node: &NodeId| {
+            self.fitness(*node) == Some(Fitness::Voter) && self.observed.stays_up(*node)
+        };
+        if !voters.iter().all(is_healthy) {
+            return None;
+        }
+        let zone_of = |node: NodeId| self.state.map.node(node).map(|node| &node.zone);
+        let with_crowd = |node: &NodeId| {
+            let zone = zone_of(*node);
+            let crowd = voters.iter().filter(|voter| zone_of(**voter) == zone);
+            (crowd.count(), *node)
+        };
+        let meta = &self.observed.meta;
+        let followers = voters.iter().filter(|node| **node != meta.leader);
+        let (most, leaving) = followers.map(with_crowd).max()?;
+        let is_ready = |node: &&NodeId| self.fitness(**node) == Some(Fitness::Ready);
+        let ready = meta.learners.iter().filter(is_ready);
+        let (fewest, joining) = ready.map(with_crowd).min()?;
+        (most >= fewest + 2).then_some((leaving, joining))
     }
 
     fn fitness(&self, node: NodeId) -> Option<Fitness> {

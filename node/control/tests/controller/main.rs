@@ -10,6 +10,7 @@ mod disk_space_cases;
 mod faults;
 mod group;
 mod invariants;
+mod member_cases;
 mod merge_cases;
 mod merging;
 mod recovery;

@@ -43,7 +43,12 @@ pub(super) fn spawn(
             };
             checks += 1;
             if checks == CHECKS_WITHOUT_LEASE_MAX {
-                tracing::warn!(%me, %successor, "the majority answers too late; stepping down");
+                tracing::warn!(
+                    %me,
+                    %successor,
+                    "the majority answers too late; stepping down. If the round trip between nodes \
+                     is longer than raft.heartbeat_interval, raise that setting"
+                );
                 // This also ends the heartbeats, so an election follows even if the successor fails.
                 let _ = raft.trigger().transfer_leader(successor.replica.0).await;
                 checks = 0;

@@ -24,7 +24,8 @@ use crate::node::local::{LocalReplica, LocalReplicaState};
 /// Maximum number of elections that the old shard's leader starts in the new shard. The other
 /// replicas may apply the split a moment later.
 const CAMPAIGNS_MAX: u32 = 20;
-/// Timeout of each election. By then a quorum has answered, or has not applied the split yet.
+/// Timeout of each election, in addition to a round trip to a quorum. By then the quorum has voted,
+/// or has not applied the split yet.
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(50);
 
 impl Node {
@@ -106,13 +107,11 @@ impl Node {
     /// Starts elections in the new shard on the node that leads the old one, until a quorum has
     /// applied the split.
     pub(super) fn campaign_after_split(&self, group: Group, old: ShardId) {
-        let is_leader = self
-            .replicas()
-            .get(old)
-            .is_some_and(|replica| replica.is_leader());
-        if !is_leader {
+        let old = self.replicas().get(old);
+        let Some(old) = old.filter(|replica| replica.is_leader()) else {
             return;
-        }
+        };
+        let old = old.group().clone();
         tokio::spawn(async move {
             let mut leadership = group.leadership();
             for _ in 0..CAMPAIGNS_MAX {
@@ -120,12 +119,19 @@ impl Node {
                     tracing::info!(shard = group.shard().0, %error, "cannot start election");
                     return;
                 }
-                let elected = leadership.wait_for(|leadership| leadership.leader.is_some());
-                if tokio::time::timeout(CAMPAIGN_TIMEOUT, elected)
-                    .await
-                    .is_ok()
-                {
-                    return;
+                let elected = async {
+                    let _ = leadership.wait_for(|now| now.leader.is_some()).await;
+                };
+                // The next election discards the votes in flight, so it waits for a round trip,
+                // however long that is. The old shard has its replicas on the same nodes.
+                let timed_out = async {
+                    let _ = old.read_index().await;
+                    tokio::time::sleep(CAMPAIGN_TIMEOUT).await;
+                };
+                tokio::select! {
+                    biased;
+                    () = elected => return,
+                    () = timed_out => {}
                 }
             }
         });
