@@ -24,6 +24,7 @@ mod scaling;
 mod search;
 mod security;
 mod simulation;
+mod sites;
 mod snapshot;
 mod soak;
 mod splits;

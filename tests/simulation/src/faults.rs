@@ -31,9 +31,10 @@ impl World {
         let host = |word| HostId(parse(word));
         match command.split(' ').collect::<Vec<_>>()[..] {
             ["cut", from, to, is_cut] => self.set_cut((host(from), host(to)), parse(is_cut)),
-            ["delay", from, to, delay_ns] => {
-                let link = self.network.links.entry((host(from), host(to)));
-                link.or_default().delay_ns = parse(delay_ns);
+            ["delay", from, to, delay_ns, jitter_ns] => {
+                let hosts = (host(from), host(to));
+                let link = self.network.links.entry(hosts).or_default();
+                (link.delay_ns, link.jitter_ns) = (parse(delay_ns), parse(jitter_ns));
             }
             ["clock", id, shift_ns, drift_percent, slept_ns] => {
                 self.hosts.entry(host(id)).or_default().clock = ClockFault {

@@ -90,6 +90,8 @@ struct Packet {
 #[derive(Default)]
 pub struct Link {
     pub delay_ns: u64,
+    /// A packet takes up to this much longer.
+    pub jitter_ns: u64,
     is_cut: bool,
     /// Number of packets that may still pass; `None` while both directions work.
     window_packets: Option<usize>,
@@ -259,7 +261,9 @@ impl World {
             .peer
             .expect("a socket that sends has a peer");
         let packet = Packet { from, to, payload };
-        let delay_ns = self.random.within(LATENCY_NS) + self.network.link_of(&packet).delay_ns;
+        let link = self.network.link_of(&packet);
+        let latency_ns = LATENCY_NS.start..LATENCY_NS.end + link.jitter_ns;
+        let delay_ns = link.delay_ns + self.random.within(latency_ns);
         let arrival_ns = (self.now_ns + delay_ns).max(self.socket(from).last_arrival_ns);
         self.socket(from).last_arrival_ns = arrival_ns;
         self.network.packets_sent += 1;

@@ -8,6 +8,7 @@ mod admin;
 mod clocks;
 mod config;
 mod crashes;
+mod delay_line;
 mod disk;
 pub mod http;
 mod network;

@@ -1,10 +1,11 @@
-//! A network between the nodes of a cluster, whose links a test can cut.
+//! A network between the nodes of a cluster, whose links a test can cut and delay.
 //!
-//! The simulation cuts links itself, and needs nothing of what follows.
+//! The simulation cuts and delays links itself, and needs nothing of what follows.
 //!
 //! Each node has its own network namespace. A veth pair connects it to the hub: the namespace of
 //! the test's thread, and of every thread that it starts. The hub forwards packets between the
-//! nodes, and drops those of cut links. Clients are in the hub, and can reach every node.
+//! nodes, drops those of cut links, and passes those of slow links through a `DelayLine`. Clients
+//! are in the hub, and can reach every node without a delay.
 //!
 //! ```text
 //! node 1 (127.77.1.1) eth0 ─── node1 ┐
@@ -29,10 +30,12 @@ use std::panic;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use rand::Rng as _;
 
+use super::delay_line::{self, Delay, DelayLine};
 use super::{is_simulated, os, simulation};
 
 /// Maximum number of nodes in a network. A node's id is part of its address.
@@ -47,6 +50,10 @@ pub static LOOPBACK: LazyLock<Ipv4Addr> =
     LazyLock::new(|| Ipv4Addr::new(127, rand::rng().random_range(78..255), rand::random(), 1));
 /// Priority of the rules that drop packets: after the local table, before the main one.
 const RULE_PREFERENCE: u32 = 100;
+/// Priority of the rules that delay packets: after those that drop them.
+const DELAY_PREFERENCE: u32 = 200;
+/// The routing table that leads into the delay line.
+const DELAY_TABLE: u32 = 77;
 
 /// A network namespace without a name.
 #[derive(Debug)]
@@ -98,6 +105,8 @@ struct Inner {
     /// The namespaces of nodes 1, 2, 3 and so on.
     nodes: Vec<Arc<Namespace>>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
+    /// `None` until a real link has a delay.
+    delay_line: Mutex<Option<DelayLine>>,
 }
 
 impl Network {
@@ -114,6 +123,13 @@ impl Network {
         };
         let skip = |error| super::skip(format!("a real partition needs namespaces: {error}"));
         is_simulated() || probe().map_err(skip).is_ok()
+    }
+
+    /// Like [`Self::require`], for a test that also sets round trips.
+    pub fn require_delays() -> bool {
+        let probe = || Namespace::new()?.within(start_delay_line);
+        let skip = |error: anyhow::Error| super::skip(format!("cannot delay packets: {error:#}"));
+        Self::require() && (is_simulated() || probe().map_err(skip).is_ok())
     }
 
     /// Returns the network of the simulation, for a test that runs only there.
@@ -147,6 +163,7 @@ impl Network {
             hub: Some(Namespace::current()?),
             nodes: Vec::new(),
             cut: Mutex::default(),
+            delay_line: Mutex::default(),
         };
         for id in 1..=nodes {
             inner.nodes.push(Arc::new(join_node(id)?));
@@ -194,6 +211,41 @@ impl Network {
         Ok(())
     }
 
+    /// Makes a round trip between two nodes take this time, and up to `jitter` more.
+    pub fn set_round_trip(
+        &self,
+        (one, other): (u64, u64),
+        round_trip: Duration,
+        jitter: Duration,
+    ) -> Result<()> {
+        let delay = Delay {
+            min: round_trip / 2,
+            jitter: jitter / 2,
+        };
+        self.delay(one, other, delay)?;
+        self.delay(other, one, delay)
+    }
+
+    fn delay(&self, from: u64, to: u64, delay: Delay) -> Result<()> {
+        let (ip_from, ip_to) = (self.ip(from)?, self.ip(to)?);
+        let Some(hub) = &self.0.hub else {
+            let (min_ns, jitter_ns) = (delay.min.as_nanos(), delay.jitter.as_nanos());
+            return simulation::inject(format!("delay {from} {to} {min_ns} {jitter_ns}"));
+        };
+        let line = self.0.delay_line.lock();
+        let mut line = line.unwrap_or_else(PoisonError::into_inner);
+        let line = match &mut *line {
+            Some(line) => line,
+            none => none.insert(hub.within(start_delay_line)?),
+        };
+        if line.set((ip_from, ip_to), delay) {
+            let link = format!("iif node{from} to {ip_to}");
+            let rule = format!("rule add preference {DELAY_PREFERENCE} {link} table {DELAY_TABLE}");
+            hub.within(|| ip(&rule))?;
+        }
+        Ok(())
+    }
+
     fn change(&self, from: u64, to: u64, cut: bool) -> Result<()> {
         let (_, ip_to) = (self.ip(from)?, self.ip(to)?);
         // Locked during the change, so that the rules match the set.
@@ -223,6 +275,15 @@ impl Network {
 
 fn node_ip(id: u64) -> Result<Ipv4Addr> {
     Ok(Ipv4Addr::new(127, 77, u8::try_from(id)?, 1))
+}
+
+/// Creates a delay line in the calling thread's namespace, and the routing table that leads there.
+fn start_delay_line() -> Result<DelayLine> {
+    let line = DelayLine::start().context("could not create a TUN interface")?;
+    let (name, packets) = (delay_line::INTERFACE, delay_line::PACKETS_MAX);
+    ip(&format!("link set dev {name} txqueuelen {packets} up"))?;
+    ip(&format!("route add default dev {name} table {DELAY_TABLE}"))?;
+    Ok(line)
 }
 
 /// Creates the namespace of a node, and connects it to the calling thread's namespace, the hub.
@@ -287,7 +348,7 @@ fn on_a_thread<R: Send>(what: impl FnOnce() -> R + Send) -> R {
 #[cfg(test)]
 mod tests {
     use std::net::UdpSocket;
-    use std::time::Duration;
+    use std::time::Instant;
 
     use super::*;
 
@@ -342,6 +403,24 @@ mod tests {
         assert!(arrives(&one, &two)? && arrives(&two, &one)?, "healed");
         assert!(network.ip(4).is_err(), "the network has three nodes");
         Ok(())
+    }
+
+    #[test]
+    fn slow_link_delays_packets_and_can_be_cut() -> Result<()> {
+        if !Network::require_delays() {
+            return Ok(());
+        }
+        Network::run(2, |network| -> Result<()> {
+            let round_trip = Duration::from_millis(80);
+            network.set_round_trip((1, 2), round_trip, round_trip / 5)?;
+            let (one, two) = (socket(&network, 1)?, socket(&network, 2)?);
+            let began = Instant::now();
+            assert!(arrives(&one, &two)? && arrives(&two, &one)?, "slow");
+            assert!(began.elapsed() >= round_trip, "{:?}", began.elapsed());
+            network.cut(1, 2)?;
+            assert!(!arrives(&one, &two)?, "cut");
+            Ok(())
+        })?
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 /// A signal that tests send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,6 +139,45 @@ pub fn enter_network(namespace: &File) -> io::Result<()> {
     // SAFETY: the descriptor is open through the call; CLONE_NEWNET concerns only this thread.
     let result = unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) };
     check(result)
+}
+
+/// Creates a TUN interface in the calling thread's network namespace. Each read of the file returns
+/// an IP packet that was routed to the interface, and each write makes one arrive from it.
+pub fn create_tun(name: &str) -> io::Result<File> {
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .open("/dev/net/tun")?;
+    #[expect(unsafe_code, reason = "ifreq is plain data")]
+    // SAFETY: all zeros is a valid ifreq.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    assert!(name.len() < request.ifr_name.len(), "{name} is too long");
+    for (to, byte) in request.ifr_name.iter_mut().zip(name.bytes()) {
+        *to = byte as libc::c_char;
+    }
+    request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
+    #[expect(unsafe_code, reason = "ioctl has no safe wrapper in std")]
+    // SAFETY: the request reads and writes one ifreq, which lives through the call.
+    let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
+    check(result).map(|()| file)
+}
+
+/// Waits until a read of the file does not block, at most for `limit`. Returns whether that is so.
+pub fn wait_readable(file: &File, limit: Duration) -> io::Result<bool> {
+    let mut request = libc::pollfd {
+        fd: file.as_raw_fd(),
+        events: libc::POLLIN,
+        revents: 0,
+    };
+    let limit_ms = limit.as_micros().div_ceil(1_000);
+    let limit_ms = libc::c_int::try_from(limit_ms).map_err(io::Error::other)?;
+    #[expect(unsafe_code, reason = "poll has no safe wrapper in std")]
+    // SAFETY: the call reads and writes one pollfd, which lives through it.
+    let ready = unsafe { libc::poll(&raw mut request, 1, limit_ms) };
+    match check(ready.min(0)) {
+        Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
+        _ => Ok(ready > 0),
+    }
 }
 
 /// Registers a function to run when the process exits normally.

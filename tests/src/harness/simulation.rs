@@ -56,7 +56,7 @@ impl Cluster {
     pub fn delay_packets(&self, id: u64, delay: Duration) -> Result<()> {
         let (from, delay_ns) = (self.host(id), delay.as_nanos());
         let mut others = self.node_ids().into_iter().filter(|other| *other != id);
-        others.try_for_each(|to| inject(format!("delay {from} {} {delay_ns}", self.host(to))))
+        others.try_for_each(|to| inject(format!("delay {from} {} {delay_ns} 0", self.host(to))))
     }
 
     /// The simulated machine of a node. The nodes of a second cluster have machines of their own.
