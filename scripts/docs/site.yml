@@ -75,6 +75,7 @@ nav:
           - operate/sizing.md
           - operate/proxies.md
           - operate/cold-tier.md
+          - operate/multiple-sites.md
       - Security:
           - operate/security/README.md
           - operate/security/certificates.md
