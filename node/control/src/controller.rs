@@ -14,12 +14,13 @@
 //! 3. `node_states`: lost and returned nodes.
 //! 4. `recoveries`: shards that lost quorum.
 //! 5. `moves`: running moves.
-//! 6. `splits` and `merges`.
+//! 6. `splits`, `merges` and `new_merges`.
 //! 7. `leaders`: preferred leaders and leadership transfers.
 //! 8. `new_moves`: new moves, where `disk_space` allows them.
 //!
 //! `desired` calls the placement solver once per plan. `drain` reports the progress of a drain, and
-//! what the drain would break.
+//! what the drain would break. `forecast` and `simulation` tell the work that remains, and
+//! `dry_run` the work that a change would cause.
 //!
 //! Invariants: a plan changes the members of each group at most once; it starts at most one split,
 //! and as many moves as the cluster settings allow; it marks at most one node lost; it has no steps
@@ -28,29 +29,38 @@
 mod desired;
 mod disk_space;
 mod drain;
+mod dry_run;
+mod forecast;
 mod leaders;
 mod loads;
 mod members;
 mod merges;
 mod moves;
+mod new_merges;
 mod new_moves;
 mod node_states;
 mod observation;
 mod recoveries;
+mod simulation;
 mod splits;
 mod step;
 mod versions;
 
 use std::collections::BTreeSet;
 
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_core::ids::{NodeId, ShardId, TimestampMs};
 
 pub use self::desired::{LOAD_STEP_PER_SECOND, SIZE_STEP_BYTES};
 pub use self::disk_space::DISK_RESERVE_BYTES;
 pub use self::drain::{DrainStatus, DrainStep, DrainViolation, drain_status, drain_violations};
+pub use self::dry_run::{DryRun, DryRunError, PlacementChange, RequestedMove, dry_run};
+pub use self::forecast::{
+    Forecast, PlannedLeader, PlannedMerge, PlannedMove, PlannedSplit, UnmetGoal,
+};
 pub use self::leaders::{LEADER_TRANSFERS_PER_NODE_MAX, PREFERRED_LEADERS_MAX};
 pub use self::loads::Loads;
-pub use self::merges::{MERGE_PAUSE_MS, MERGE_PREPARE_MS_MAX, SMALL_PART};
+pub use self::merges::MERGE_PREPARE_MS_MAX;
+pub use self::new_merges::{MERGE_PAUSE_MS, MERGE_RETRY_MS, SMALL_PART};
 pub use self::observation::{
     ClusterObservation, FollowerObservation, LAG_ENTRIES_MAX, MetaGroupObservation,
     NodeObservation, ShardObservation,
@@ -58,6 +68,7 @@ pub use self::observation::{
 pub use self::splits::SPLIT_PAUSE_MS;
 pub use self::step::{Blocker, Plan, Step};
 use crate::map::{MetaCommand, MetaState, NodeState};
+use crate::placement::Constraints;
 
 /// The maximum number of blockers in a plan.
 pub const BLOCKERS_MAX: usize = 64;
@@ -87,6 +98,7 @@ pub fn plan(state: &MetaState, observed: &ClusterObservation) -> Plan {
     planner.plan_transfers();
     planner.plan_new_moves(&desired);
     planner.plan_even_leaders();
+    planner.plan.remaining = planner.remaining_work(&desired);
     planner.plan
 }
 
@@ -94,7 +106,12 @@ pub fn plan(state: &MetaState, observed: &ClusterObservation) -> Plan {
 struct Planner<'a> {
     state: &'a MetaState,
     observed: &'a ClusterObservation,
+    /// The settings and the rules, for the solver.
+    constraints: Constraints,
     plan: Plan,
+    /// Why moves that no shard's safety needs wait: the settings or the rules ask for splits or
+    /// merges, which may undo them.
+    reshaping: Option<&'static str>,
     /// The shards whose members this plan changes.
     changing: BTreeSet<ShardId>,
     /// A step of this plan changes the map's epoch, so the plan must not start moves.
@@ -106,7 +123,9 @@ impl<'a> Planner<'a> {
         Planner {
             state,
             observed,
+            constraints: desired::constraints(state, observed),
             plan: Plan::default(),
+            reshaping: None,
             changing: BTreeSet::new(),
             epoch_changes: false,
         }
@@ -119,6 +138,12 @@ impl<'a> Planner<'a> {
     /// The node has been unreachable for so long that it is not expected back soon.
     fn is_unavailable(&self, node: NodeId) -> bool {
         self.observed.unreachable_ms(node) > self.state.settings.unavailable_after_ms()
+    }
+
+    /// The rest of a pause that began at `since`, in seconds; none if it has ended or never began.
+    fn pause_left_s(&self, since: TimestampMs, pause_ms: i64) -> Option<i64> {
+        let left_ms = since.0.saturating_add(pause_ms) - self.observed.now.0;
+        (since.0 > 0 && left_ms > 0).then_some(left_ms / 1_000)
     }
 
     fn propose(&mut self, command: MetaCommand) {

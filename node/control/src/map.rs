@@ -15,7 +15,8 @@
 //! - `moves`: moves of replicas.
 //! - `recovery`: recovery of shards that lost quorum.
 //! - `splits` and `merges`: splits and merges of shards.
-//! - `settings`: the cluster settings.
+//! - `settings`: the cluster settings, and their manager.
+//! - `rules`: the placement rules.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
 //! - `upgrades`: what a version includes, and what prevents an upgrade.
@@ -31,6 +32,7 @@ mod moves;
 mod recovery;
 mod registry;
 mod reply;
+mod rules;
 mod settings;
 mod splits;
 mod state;
@@ -59,8 +61,12 @@ pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,
 };
 pub use self::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
+pub use self::rules::{
+    PlacementRule, PlacementRules, RULE_NAME_BYTES_MAX, RULE_NODES_MAX, RULES_MAX, RuleSubject,
+};
 pub use self::settings::{
-    ClusterSetting, ClusterSettings, ClusterSettingsChange, ClusterSettingsError,
+    ClusterSetting, ClusterSettings, ClusterSettingsChange, ClusterSettingsError, Manager,
+    PREFERRED_LEADER_ZONES_MAX,
 };
 pub use self::splits::{SPLITS_MAX, Split, SplitError, SplitReason};
 pub use self::state::{MetaState, RestoredFrom, Standby};

@@ -7,31 +7,35 @@
 //! The goals, in order of priority:
 //! 1. Every shard has all its replicas, each on another node. None is on a lost or decommissioning
 //!    node while another node has free capacity.
-//! 2. A shard's replicas are spread over the zones as evenly as possible.
-//! 3. The objective `imbalance + GAIN × bytes moved` is small. The imbalance is the sum over all
+//! 2. A pinned shard is on its nodes ([`Constraints::pinned`]).
+//! 3. A shard's other replicas are spread over the zones as evenly as possible.
+//! 4. Exclusive nodes hold only the shards that are pinned to them.
+//! 5. A shard that is not pinned has a replica in the first of the preferred leader zones.
+//! 6. The objective `imbalance + GAIN × bytes moved` is small. The imbalance is the sum over all
 //!    nodes of `usage² / weight`. It counts bytes more than load, and load more than the number of
 //!    replicas. So moving a replica must gain more than the move costs, which provides the
 //!    hysteresis ([`Constraints::gain_percent_min`]).
-//! 4. Leaders are in the preferred zone ([`Constraints::preferred_leader_zone`]) if the shard has
-//!    an active replica there.
-//! 5. Leaders are spread evenly, with as few changes as possible.
+//! 7. Each leader has the best rank of its shard's active replicas
+//!    ([`Constraints::leader_rank`]).
+//! 8. Leaders are spread evenly, with as few changes as possible.
 //!
 //! Invariants of every solution:
 //! - `distinct nodes of a shard = its replicas ≤ replication factor`.
 //! - A node that gets a new replica is active, and `used ≤ capacity` on it.
 //! - `replicas after ≥ min(replicas before on known nodes, replication factor)`.
 //! - `solve(solve(x)) = solve(x)`: a second run moves nothing.
-//! - While a node is lost, only moves for repair are made. These include moves of other shards'
-//!   replicas that free capacity when no node has enough.
+//! - While a node is lost, no replica moves for goal 6. Repair may move replicas of other shards to
+//!   free capacity when no node has enough.
 //!
 //! Code map:
 //! - `check`: validates the problem.
 //! - `layout`: the working state with its indexes.
-//! - `repair`: achieves goals 1 and 2.
+//! - `repair`: achieves goals 1 and 3.
+//! - `preferences`: achieves goals 2, 4 and 5.
 //! - `displace`: frees capacity for `repair` when no node has enough.
-//! - `balance` and `swap`: improve goal 3.
+//! - `balance` and `swap`: improve goal 6.
 //! - `objective`: computes the objective.
-//! - `leaders`: achieves goals 4 and 5.
+//! - `leaders`: achieves goals 7 and 8.
 //! - `report`: explains what is not possible.
 
 mod balance;
@@ -40,11 +44,12 @@ mod displace;
 mod layout;
 mod leaders;
 mod objective;
+mod preferences;
 mod repair;
 mod report;
 mod swap;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use carillon_codec::{Decode, Encode};
@@ -52,6 +57,7 @@ use carillon_core::ids::{NodeId, ShardId};
 
 pub use self::check::PlacementError;
 use self::layout::Layout;
+pub use self::preferences::Fit;
 pub use self::report::{Shortfall, ShortfallReason};
 
 /// The maximum number of nodes.
@@ -88,8 +94,8 @@ pub enum PlacementEligibility {
     #[default]
     Active,
     /// The node keeps its replicas and accepts no new ones. A replica leaves it only to improve the
-    /// spread over the zones, or if it is surplus. The node keeps its leaderships. It leads further
-    /// shards only if none of their replicas is on an active node.
+    /// spread over the zones, for a preference, or if it is surplus. The node keeps its
+    /// leaderships. It leads further shards only if none of their replicas is on an active node.
     Cordoned,
     /// The node must lose all its replicas, as far as other nodes have capacity. It leads no
     /// shards.
@@ -146,8 +152,16 @@ pub struct Constraints {
     /// the usage of the two nodes differs by more than the moved amount plus this percentage of a
     /// node's mean usage.
     pub gain_percent_min: u32,
-    /// The zone that should lead shards with a replica on one of its active nodes; empty: any zone.
-    pub preferred_leader_zone: Zone,
+    /// Whether existing replicas and leaders may move for balance.
+    pub rebalance: bool,
+    /// The zones that should lead the shards, best first; empty: any zone.
+    pub preferred_leader_zones: Vec<Zone>,
+    /// The nodes that should have the replicas of a shard, and lead it.
+    pub pinned: BTreeMap<ShardId, Vec<NodeId>>,
+    /// The nodes that should hold only the shards that are pinned to them.
+    pub exclusive: BTreeSet<NodeId>,
+    /// The nodes that do not answer now. A shard with too many replicas loses theirs first.
+    pub unreachable: BTreeSet<NodeId>,
 }
 
 impl Default for Constraints {
@@ -155,8 +169,35 @@ impl Default for Constraints {
         Constraints {
             replicas_per_node_max: PROBLEM_SHARDS_MAX as u32,
             gain_percent_min: 5,
-            preferred_leader_zone: Zone::default(),
+            rebalance: true,
+            preferred_leader_zones: Vec::new(),
+            pinned: BTreeMap::new(),
+            exclusive: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
         }
+    }
+}
+
+impl Constraints {
+    /// How well a node suits a replica of a shard.
+    pub fn fit(&self, shard_id: ShardId, node_id: NodeId) -> Fit {
+        let pinned = self.pinned.get(&shard_id);
+        let is_pinned = pinned.is_some_and(|nodes| nodes.contains(&node_id));
+        Fit::of(is_pinned, self.exclusive.contains(&node_id))
+    }
+
+    /// How well a node in a zone suits as the leader of a shard; smaller is better. A node to which
+    /// the shard is pinned comes first. Then the order of the preferred leader zones decides.
+    pub fn leader_rank(&self, shard_id: ShardId, node_id: NodeId, zone: &Zone) -> (bool, usize) {
+        let is_pinned = self.fit(shard_id, node_id) == Fit::Pinned;
+        (!is_pinned, self.zone_rank(zone))
+    }
+
+    /// The position of a zone among the preferred leader zones. All other zones follow them.
+    fn zone_rank(&self, zone: &Zone) -> usize {
+        let zones = &self.preferred_leader_zones;
+        let position = zones.iter().position(|preferred| preferred == zone);
+        position.unwrap_or(usize::MAX)
     }
 }
 

@@ -4,13 +4,13 @@ use carillon_codec::Record as _;
 use carillon_control::map::{
     Actor, BeginVoterChange, CancelMove, ClusterSettings, ClusterSettingsChange, ClusterVersion,
     CreateCluster, FinishMove, FinishMoveCancel, FinishRecovery, JoinNode, JoinToken, MetaCommand,
-    MetaCommandError, MetaReply, MetaState, MoveId, MoveReason, NodeInfo, NodeState, Promote,
-    RecoverShard, RemoveNode, RestartVoterChange, RestoredFrom, RotateJoinToken, SetNodeState,
-    SetPreferredLeaders, ShardDescriptor, ShardMap, StartMove, UpdateClusterSettings, UpdateNode,
-    UpdateStandby, WithActor, apply_meta, initial_map,
+    MetaCommandError, MetaReply, MetaState, MoveId, MoveReason, NodeInfo, NodeState, PlacementRule,
+    Promote, RecoverShard, RemoveNode, RestartVoterChange, RestoredFrom, RotateJoinToken,
+    RuleSubject, SetNodeState, SetPreferredLeaders, ShardDescriptor, ShardMap, StartMove,
+    UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor, apply_meta, initial_map,
 };
 use carillon_control::placement::Zone;
-use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, TimestampMs};
+use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, TimestampMs, UserId};
 use proptest::prelude::*;
 
 proptest! {
@@ -168,10 +168,25 @@ fn map_values_round_trip() {
         MetaCommand::UpdateClusterSettings(UpdateClusterSettings {
             change: ClusterSettings {
                 rebalance: false,
-                preferred_leader_zone: Zone("zone-1".to_owned()),
+                replication_factor: 3,
+                preferred_leader_zones: vec![Zone("zone-1".to_owned())],
                 ..ClusterSettings::default()
             }
             .into(),
+            at,
+        }),
+        MetaCommand::UpdateClusterSettings(UpdateClusterSettings {
+            change: ClusterSettingsChange {
+                rules: vec![PlacementRule {
+                    name: "ann".to_owned(),
+                    subject: RuleSubject::User(UserId::copied("ann").expect("a valid id")),
+                    nodes: vec![NodeId(2)],
+                    isolate: true,
+                    exclusive: false,
+                }],
+                manager: Some("ImCluster shop/chat".to_owned()),
+                ..ClusterSettingsChange::default()
+            },
             at,
         }),
         MetaCommand::RotateJoinToken(RotateJoinToken {

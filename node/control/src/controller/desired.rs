@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use carillon_core::ids::{NodeId, ShardId};
 
 use super::moves::NewMoves;
-use super::{Planner, ShardObservation};
-use crate::map::{MoveReason, NodeInfo, NodeState, ShardDescriptor};
+use super::{ClusterObservation, Planner, ShardObservation};
+use crate::map::{MetaState, MoveReason, NodeInfo, NodeState, ShardDescriptor};
 use crate::placement::{
     Assignment, Constraints, Node, Placement, PlacementEligibility, Problem, Shard, Shortfall,
     Solution, solve,
@@ -36,40 +36,80 @@ pub(super) struct DesiredMove {
 pub(super) struct DesiredPlacement {
     /// Changes of shards that do not move yet. A shard may have several.
     pub(super) moves: Vec<DesiredMove>,
-    /// The desired leader of each shard.
-    pub(super) leaders: BTreeMap<ShardId, NodeId>,
+    /// Changes of shards that must wait for the end of a running move.
+    pub(super) later_moves: Vec<DesiredMove>,
+    /// The desired replicas and leader of each shard.
+    pub(super) assignment: Assignment,
     /// The requirements that cannot be satisfied.
     pub(super) shortfalls: Vec<Shortfall>,
+}
+
+impl DesiredPlacement {
+    /// The desired leader of a shard.
+    pub(super) fn leader(&self, shard_id: ShardId) -> Option<NodeId> {
+        self.assignment.shards.get(&shard_id)?.preferred_leader
+    }
+}
+
+/// Converts the settings and the rules into constraints of the solver.
+pub(super) fn constraints(state: &MetaState, observed: &ClusterObservation) -> Constraints {
+    let settings = &state.settings;
+    let nodes = state.node_states.keys().copied();
+    let has_surplus =
+        |shard: &ShardDescriptor| shard.replicas.len() > settings.replication_factor as usize;
+    let mut constraints = Constraints {
+        // Surplus replicas leave first, so that no replica is copied only to be removed.
+        rebalance: settings.rebalance && !state.map.shards.iter().any(has_surplus),
+        preferred_leader_zones: settings.preferred_leader_zones.clone(),
+        unreachable: nodes.filter(|node| !observed.is_up(*node)).collect(),
+        ..Constraints::default()
+    };
+    for rule in state.rules.iter() {
+        let mut nodes = rule.nodes.clone();
+        nodes.retain(|node| state.node_state(*node).is_some_and(|now| !now.is_leaving()));
+        if rule.exclusive {
+            constraints.exclusive.extend(&nodes);
+        }
+        if let Some(shard) = state.map.shard_of(rule.slot())
+            && !nodes.is_empty()
+        {
+            constraints.pinned.entry(shard.shard_id).or_insert(nodes);
+        }
+    }
+    constraints
 }
 
 impl Planner<'_> {
     /// Calls the solver. Empty when the state is not a valid problem.
     pub(super) fn desired_placement(&self) -> DesiredPlacement {
-        let problem = self.problem(&BTreeMap::new());
-        let Ok(solution) = solve(&problem, &self.previous(&BTreeMap::new())) else {
+        let previous = self.previous(&BTreeMap::new());
+        let Ok(solution) = solve(&self.problem(&BTreeMap::new()), &previous) else {
             return DesiredPlacement::default();
         };
-        let mut desired = DesiredPlacement {
-            shortfalls: solution.shortfalls,
-            moves: Vec::new(),
-            leaders: BTreeMap::new(),
-        };
-        let placed = &solution.assignment.shards;
+        let (mut moves, mut later_moves) = (Vec::new(), Vec::new());
         for shard in &self.state.map.shards {
-            let Some(placement) = placed.get(&shard.shard_id) else {
+            let shard_id = shard.shard_id;
+            let now = previous.shards.get(&shard_id);
+            let Some((now, desired)) = now.zip(solution.assignment.shards.get(&shard_id)) else {
                 continue;
             };
-            if let Some(leader) = placement.preferred_leader {
-                desired.leaders.insert(shard.shard_id, leader);
+            if self.state.merge_of(shard_id).is_some() {
+                continue;
             }
-            let shard_id = shard.shard_id;
-            let moves = self.state.moves.contains_key(&shard_id);
-            if !moves && self.state.merge_of(shard_id).is_none() {
-                self.add_desired_moves(shard, placement, &mut desired.moves);
+            let changes = self.desired_moves(shard, &now.replicas, &desired.replicas);
+            if self.state.moves.contains_key(&shard_id) {
+                later_moves.extend(changes);
+            } else {
+                moves.extend(changes);
             }
         }
-        self.displace(&mut desired.moves);
-        desired
+        self.displace(&mut moves);
+        DesiredPlacement {
+            moves,
+            later_moves,
+            assignment: solution.assignment,
+            shortfalls: solution.shortfalls,
+        }
     }
 
     /// Gives a move that frees capacity for another move the reason of that move. It is then not
@@ -83,7 +123,7 @@ impl Planner<'_> {
             .collect();
         let blocked = |desired_move: &DesiredMove| {
             let to = desired_move.to.filter(|to| sources.contains(to))?;
-            let blocked = desired_move.reason < MoveReason::Rebalance
+            let blocked = desired_move.reason <= MoveReason::ReplicationFactor
                 && self
                     .space_blocker(to, desired_move.shard_id, &NewMoves::default())
                     .is_some();
@@ -101,38 +141,78 @@ impl Planner<'_> {
         }
     }
 
-    fn add_desired_moves(
+    /// The moves that take a shard from the nodes `now` to the nodes `desired`.
+    fn desired_moves(
         &self,
         shard: &ShardDescriptor,
-        placement: &Placement,
-        moves: &mut Vec<DesiredMove>,
-    ) {
-        let shard_id = shard.shard_id;
-        let now = shard.replicas.iter().map(|replica| replica.node_id);
-        let removals = now
-            .clone()
-            .filter(|node| !placement.replicas.contains(node));
-        let mut removals: Vec<(MoveReason, NodeId)> = removals
-            .map(|node| (self.reason_to_leave(node), node))
-            .collect();
-        removals.sort();
-        let now: Vec<NodeId> = now.collect();
-        let new = placement.replicas.iter().copied();
-        let mut new = new.filter(|node| !now.contains(node));
-        for (reason, from) in removals {
-            moves.push(DesiredMove {
-                shard_id,
-                to: new.next(),
-                from: Some(from),
-                reason,
-            });
+        now: &[NodeId],
+        desired: &[NodeId],
+    ) -> Vec<DesiredMove> {
+        let (mut sources, mut targets) = (now.to_vec(), desired.to_vec());
+        sources.retain(|node| !desired.contains(node));
+        targets.retain(|node| !now.contains(node));
+        // The first sources get no replacement, so the unhealthy ones come first.
+        sources.sort_by_key(|node| {
+            let reason = self.reason_to_leave(*node);
+            let is_up = self.observed.is_up(*node);
+            (reason != MoveReason::Repair, is_up, reason, *node)
+        });
+        let surplus = sources.len().saturating_sub(targets.len());
+        let mut pairs: Vec<(Option<NodeId>, Option<NodeId>)> =
+            sources.iter().map(|from| (Some(*from), None)).collect();
+        // A replacement in the same zone keeps the spread after each single move.
+        let zone = |node: NodeId| self.state.map.node(node).map(|node| &node.zone);
+        for (from, to) in &mut pairs[surplus..] {
+            let same_zone = targets
+                .iter()
+                .position(|to| zone(*to) == from.and_then(zone));
+            *to = same_zone.map(|at| targets.remove(at));
         }
-        moves.extend(new.map(|to| DesiredMove {
-            shard_id,
-            to: Some(to),
-            from: None,
-            reason: MoveReason::Repair,
-        }));
+        let mut targets = targets.into_iter();
+        for (_, to) in &mut pairs[surplus..] {
+            *to = to.or_else(|| targets.next());
+        }
+        pairs.extend(targets.map(|to| (None, Some(to))));
+        let has_lost_replicas = now.len() < self.state.replicas_reached as usize;
+        let desired_move = |(from, to): (Option<NodeId>, Option<NodeId>)| {
+            let reason = match (from, to) {
+                (None, _) if has_lost_replicas => MoveReason::Repair,
+                (None, _) => MoveReason::ReplicationFactor,
+                (Some(from), None) => self
+                    .reason_to_leave(from)
+                    .min(MoveReason::ReplicationFactor),
+                (Some(from), Some(to)) => {
+                    let preference = self.preference_reason(shard, from, to);
+                    let preference = preference.unwrap_or(MoveReason::Rebalance);
+                    self.reason_to_leave(from).min(preference)
+                }
+            };
+            DesiredMove {
+                shard_id: shard.shard_id,
+                to,
+                from,
+                reason,
+            }
+        };
+        pairs.into_iter().map(desired_move).collect()
+    }
+
+    /// Whether a rule or the leader zone asks for a move. Each such move brings the shard closer to
+    /// them, so these moves end.
+    pub(super) fn preference_reason(
+        &self,
+        shard: &ShardDescriptor,
+        from: NodeId,
+        to: NodeId,
+    ) -> Option<MoveReason> {
+        let (constraints, shard_id) = (&self.constraints, shard.shard_id);
+        if constraints.fit(shard_id, to) < constraints.fit(shard_id, from) {
+            return Some(MoveReason::Rule);
+        }
+        let first = constraints.preferred_leader_zones.first()?;
+        let is_there = |node| self.state.map.node(node).map(|node| &node.zone) == Some(first);
+        let enters = is_there(to) && !shard.replicas.iter().any(|old| is_there(old.node_id));
+        (enters && !constraints.pinned.contains_key(&shard_id)).then_some(MoveReason::LeaderZone)
     }
 
     fn reason_to_leave(&self, node: NodeId) -> MoveReason {
@@ -185,11 +265,8 @@ impl Planner<'_> {
         Problem {
             nodes: nodes.collect(),
             shards: shards.collect(),
-            replication_factor: state.replication_factor,
-            constraints: Constraints {
-                preferred_leader_zone: state.settings.preferred_leader_zone.clone(),
-                ..Constraints::default()
-            },
+            replication_factor: state.settings.replication_factor,
+            constraints: self.constraints.clone(),
         }
     }
 
@@ -225,6 +302,12 @@ impl Planner<'_> {
         problem.constraints.replicas_per_node_max = 0;
         let solution = solve(&problem, &self.previous(&BTreeMap::new()));
         solution.map_or_else(|_| Assignment::default(), |solution| solution.assignment)
+    }
+
+    /// Whether the node is reachable, and accepts replicas and leaderships.
+    pub(super) fn accepts_more(&self, node: NodeId) -> bool {
+        let eligibility = self.node_state(node).map(|now| self.eligibility(node, now));
+        eligibility == Some(PlacementEligibility::Active) && self.observed.is_up(node)
     }
 
     fn eligibility(&self, node: NodeId, node_state: NodeState) -> PlacementEligibility {

@@ -275,11 +275,11 @@ fn decommission_violations(
     let others =
         others.filter(|(id, node_state)| **id != node_id && **node_state == NodeState::Active);
     let active = others.count() as u32;
-    if active < state.replication_factor {
+    if active < state.settings.replication_factor {
         violations.push(DrainViolation::TooFewNodes {
             node_id,
             active,
-            replication_factor: state.replication_factor,
+            replication_factor: state.settings.replication_factor,
         });
     }
     let planner = Planner::new(state, observed);

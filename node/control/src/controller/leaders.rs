@@ -22,7 +22,8 @@ pub const LEADER_TRANSFERS_PER_NODE_MAX: usize = 4;
 pub const PREFERRED_LEADERS_MAX: usize = 512;
 
 impl Planner<'_> {
-    /// Sets a new preferred leader for shards whose current one is on a node that may not lead.
+    /// Sets a new preferred leader for shards whose current one is on a node that may not lead, or
+    /// where a rule or the preferred leader zones ask for another.
     pub(super) fn plan_leaders(&mut self, desired: &DesiredPlacement) {
         let state = self.state;
         let mut leader_counts: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -32,11 +33,13 @@ impl Planner<'_> {
         let mut leaders: Vec<(ShardId, NodeId)> = Vec::new();
         for shard in &state.map.shards {
             let now = shard.preferred_leader;
-            if self.node_state(now).is_some_and(NodeState::may_lead) {
-                continue;
-            }
-            let desired_leader = desired.leaders.get(&shard.shard_id).copied();
-            if let Some(next) = self.next_preferred_leader(shard, desired_leader, &leader_counts) {
+            let desired_leader = desired.leader(shard.shard_id);
+            let next = if self.node_state(now).is_some_and(NodeState::may_lead) {
+                self.better_leader(shard, desired_leader, &leader_counts)
+            } else {
+                self.next_preferred_leader(shard, desired_leader, &leader_counts)
+            };
+            if let Some(next) = next {
                 *leader_counts.entry(now).or_default() -= 1;
                 *leader_counts.entry(next).or_default() += 1;
                 leaders.push((shard.shard_id, next));
@@ -81,6 +84,39 @@ impl Planner<'_> {
         }
     }
 
+    fn leader_rank(&self, shard_id: ShardId, node: NodeId) -> Option<(bool, usize)> {
+        let zone = &self.state.map.node(node)?.zone;
+        Some(self.constraints.leader_rank(shard_id, node, zone))
+    }
+
+    /// A replica that meets the rules and the preferred leader zones better than the preferred
+    /// leader. Without it, an election would pick any replica while the first zone is down.
+    fn better_leader(
+        &self,
+        shard: &ShardDescriptor,
+        desired_leader: Option<NodeId>,
+        leader_counts: &BTreeMap<NodeId, usize>,
+    ) -> Option<NodeId> {
+        let (constraints, shard_id) = (&self.constraints, shard.shard_id);
+        let is_pinned = constraints.pinned.contains_key(&shard_id);
+        if constraints.preferred_leader_zones.is_empty() && !is_pinned {
+            return None;
+        }
+        let running = self.state.moves.get(&shard_id);
+        let leaving = running.and_then(|running| running.remove);
+        let staying = shard.replicas.iter().filter(|old| Some(**old) != leaving);
+        let nodes = staying.map(|replica| replica.node_id);
+        let rank = |node: NodeId| self.leader_rank(shard_id, node);
+        let best = nodes
+            .filter(|node| self.accepts_more(*node))
+            .min_by_key(|node| {
+                let count = leader_counts.get(node).copied().unwrap_or(0);
+                (rank(*node), Some(*node) != desired_leader, count, *node)
+            })?;
+        let now = shard.preferred_leader;
+        (self.is_unavailable(now) || rank(best) < rank(now)).then_some(best)
+    }
+
     /// The new preferred leader of a shard whose current one may not lead; none if no node may.
     fn next_preferred_leader(
         &mut self,
@@ -96,7 +132,15 @@ impl Planner<'_> {
             let leaves = leaving.is_some_and(|replica| replica.node_id == *node);
             let count = leader_counts.get(node).copied().unwrap_or(0);
             let up = self.observed.stays_up(*node);
-            (!up, leaves, Some(*node) != desired_leader, count, *node)
+            let rank = self.leader_rank(shard.shard_id, *node);
+            (
+                !up,
+                leaves,
+                rank,
+                Some(*node) != desired_leader,
+                count,
+                *node,
+            )
         });
         if best.is_none() {
             let shard_id = shard.shard_id;

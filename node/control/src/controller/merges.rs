@@ -1,4 +1,4 @@
-//! Starts merges of small neighbours, and advances running merges. Owns no state.
+//! Advances running merges. Owns no state.
 //!
 //! A merge moves the right shard's replicas to the left shard's nodes, prepares the right shard,
 //! persists its state on all its nodes, and merges it into the left shard. Clients of the right
@@ -6,9 +6,7 @@
 //! prepared only when nothing blocks the merge, and it is released if the merge takes too long.
 //!
 //! Invariants: a merge is committed only after every replica of the right shard has persisted
-//! its state; a merge ends in the map only after the left shard's group has committed it; automatic
-//! merges happen only while the cluster is healthy, and only when the observed loads are newer than
-//! the last split or merge.
+//! its state; a merge ends in the map only after the left shard's group has committed it.
 
 use carillon_core::ids::{NodeId, Replica};
 
@@ -16,18 +14,12 @@ use super::moves::NewMoves;
 use super::{Planner, Step};
 use crate::map::{
     CancelMerge, CommitMerge, FinishMerge, FinishMergeCancel, Merge, MergeReason, MergeStep,
-    MetaCommand, MoveReason, NodeState, PrepareMerge, ShardDescriptor, StartMerge, StartMove,
+    MetaCommand, MoveReason, NodeState, PrepareMerge, ShardDescriptor, StartMove,
 };
 
 /// How long a shard may stay prepared until the merge is committed, in milliseconds. Then it is
 /// released.
 pub const MERGE_PREPARE_MS_MAX: i64 = 3_000;
-/// The pause between a split or merge and the next automatic merge, in milliseconds: ten times the
-/// period over which loads are averaged.
-pub const MERGE_PAUSE_MS: i64 = 600_000;
-/// Two shards are small when both together have less than this fraction (1/4) of the limits for a
-/// split. So a merged shard is not split again soon.
-pub const SMALL_PART: u64 = 4;
 
 impl Planner<'_> {
     pub(super) fn plan_running_merges(&mut self) {
@@ -51,7 +43,7 @@ impl Planner<'_> {
         surviving: &ShardDescriptor,
         absorbed: &ShardDescriptor,
     ) {
-        if let Some(why) = self.abort_reason(surviving, absorbed) {
+        if let Some(why) = self.abort_reason(merge, surviving, absorbed) {
             self.cancel_merge(merge, &why);
             return;
         }
@@ -147,7 +139,7 @@ impl Planner<'_> {
             self.cancel_merge(merge, "the preparation takes too long");
             return;
         }
-        if let Some(why) = self.abort_reason(surviving, absorbed) {
+        if let Some(why) = self.abort_reason(merge, surviving, absorbed) {
             self.cancel_merge(merge, &why);
             return;
         }
@@ -251,9 +243,20 @@ impl Planner<'_> {
     /// Why a merge should be cancelled, if that is still possible; none if it should continue.
     fn abort_reason(
         &self,
+        merge: &Merge,
         surviving: &ShardDescriptor,
         absorbed: &ShardDescriptor,
     ) -> Option<String> {
+        let state = self.state;
+        if merge.reason == MergeReason::Small && state.map.shards.len() <= state.shards_target() {
+            return Some("the cluster needs all its shards again".to_owned());
+        }
+        if state.rules.separate(surviving.slots, absorbed.slots) {
+            return Some("a placement rule keeps the shards apart".to_owned());
+        }
+        if surviving.replicas.len() != absorbed.replicas.len() {
+            return Some("the shards have different numbers of replicas".to_owned());
+        }
         let nodes = surviving.nodes().into_iter().chain(absorbed.nodes());
         for node in nodes {
             match self.node_state(node) {
@@ -266,68 +269,5 @@ impl Planner<'_> {
             }
         }
         None
-    }
-
-    pub(super) fn plan_new_merge(&mut self) {
-        let state = self.state;
-        let busy = !state.merges.is_empty() || !state.splits.is_empty() || !state.moves.is_empty();
-        if busy || self.epoch_changes {
-            return;
-        }
-        if state.map.shards.len() <= state.settings.shards_min as usize {
-            return;
-        }
-        let last = state.last_split_at.0;
-        if last > 0 && self.observed.now.0 < last.saturating_add(MERGE_PAUSE_MS) {
-            return;
-        }
-        if self.rebalance_blocker().is_some() {
-            return;
-        }
-        let pairs = state.map.shards.windows(2).filter_map(|pair| {
-            let [surviving, absorbed] = pair else {
-                return None;
-            };
-            let bytes = self.small(surviving, absorbed)?;
-            let apart = surviving
-                .nodes()
-                .iter()
-                .filter(|node| !absorbed.nodes().contains(node))
-                .count();
-            Some((apart, bytes, surviving, absorbed))
-        });
-        let Some((_, _, surviving, absorbed)) =
-            pairs.min_by_key(|(apart, bytes, surviving, _)| (*apart, *bytes, surviving.shard_id))
-        else {
-            return;
-        };
-        self.propose_change(MetaCommand::StartMerge(StartMerge {
-            shard_id: surviving.shard_id,
-            absorbed_shard_id: absorbed.shard_id,
-            reason: MergeReason::Small,
-            epoch: Some(state.map.epoch),
-            at: self.observed.now,
-        }));
-    }
-
-    /// The total size of both shards in bytes, if both are small and ready for a merge.
-    fn small(&self, surviving: &ShardDescriptor, absorbed: &ShardDescriptor) -> Option<u64> {
-        let settings = &self.state.settings;
-        let size_max = u64::from(settings.split_size_gib) << 30;
-        let load_max = u64::from(settings.split_load_commands_per_s);
-        if size_max == 0 && load_max == 0 {
-            return None;
-        }
-        let mut sum = (0_u64, 0_u64);
-        for shard in [surviving, absorbed] {
-            let observed = self.observed.shards.get(&shard.shard_id)?;
-            sum.0 = sum.0.saturating_add(observed.size_bytes);
-            sum.1 = sum.1.saturating_add(observed.load_per_second);
-            if self.group_blocker(shard).is_some() {
-                return None;
-            }
-        }
-        let is_small = |is: u64, max: u64| max == 0 || is.saturating_mul(SMALL_PART) < max;
-        (is_small(sum.0, size_max) && is_small(sum.1, load_max)).then_some(sum.0)
     }
 }

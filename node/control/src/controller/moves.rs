@@ -3,7 +3,7 @@
 //!
 //! Invariants: voters are changed only from the recorded configuration; a move finishes only after
 //! the group has committed its new voters; a move that may have changed the voters is never
-//! cancelled.
+//! cancelled; a shard loses a reachable replica without a replacement only while all others work.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ impl Planner<'_> {
     fn plan_move(&mut self, shard: &ShardDescriptor, running: &Move) {
         let move_id = running.move_id;
         let catching_up = running.step == MoveStep::CatchingUp;
-        if catching_up && let Some(why) = self.cancel_reason(running) {
+        if catching_up && let Some(why) = self.cancel_reason(shard, running) {
             self.add_shard_blocker(shard.shard_id, why);
             self.propose(MetaCommand::CancelMove(CancelMove { move_id }));
             return;
@@ -65,7 +65,7 @@ impl Planner<'_> {
     }
 
     /// Why a move should be cancelled, if that is still possible; none if it should continue.
-    fn cancel_reason(&self, running: &Move) -> Option<String> {
+    fn cancel_reason(&self, shard: &ShardDescriptor, running: &Move) -> Option<String> {
         let move_id = running.move_id;
         if let Some(node) = running.add.map(|replica| replica.node_id) {
             let node_state = self.node_state(node);
@@ -87,11 +87,57 @@ impl Planner<'_> {
                 "move {move_id} is cancelled: the merge of shard {shard_id} was cancelled"
             ));
         }
+        if let Some(why) = self.obsolete_reason(shard, running) {
+            return Some(format!("move {move_id} is cancelled: {why}"));
+        }
         let node = running.remove?.node_id;
         let stays = !self.node_state(node).is_some_and(NodeState::is_leaving);
         let evacuates = matches!(running.reason, MoveReason::Repair | MoveReason::Drain);
         (evacuates && stays)
             .then(|| format!("move {move_id} is cancelled: node {node} keeps its replicas"))
+    }
+
+    /// Why the settings, the rules or the shard's safety no longer ask for a move.
+    fn obsolete_reason(&self, shard: &ShardDescriptor, running: &Move) -> Option<String> {
+        match (running.remove, running.add) {
+            (Some(removed), None) => self.removal_blocker(shard, removed.node_id),
+            (Some(from), Some(to)) => {
+                let preferred = matches!(running.reason, MoveReason::Rule | MoveReason::LeaderZone);
+                let reason = self.preference_reason(shard, from.node_id, to.node_id);
+                (preferred && reason.is_none())
+                    .then(|| format!("the {} has changed", running.reason))
+            }
+            (None, _) => {
+                let factor = self.state.settings.replication_factor;
+                (shard.replicas.len() >= factor as usize)
+                    .then(|| format!("the replication factor is {factor} again"))
+            }
+        }
+    }
+
+    /// Why the shard must not lose its replica on a node without a replacement; none if it may.
+    /// Removing an unreachable replica never costs the quorum. Removing another one may make the
+    /// quorum depend on a replica that does not work.
+    pub(super) fn removal_blocker(&self, shard: &ShardDescriptor, node: NodeId) -> Option<String> {
+        let factor = self.state.settings.replication_factor;
+        if shard.replicas.len() <= factor as usize {
+            return Some(format!("the replication factor is {factor} again"));
+        }
+        let observed = self.observed.shards.get(&shard.shard_id)?;
+        if !observed.is_reachable(shard.replica_on(node)?) {
+            return None;
+        }
+        let works = |replica: &Replica| {
+            observed.is_caught_up(*replica)
+                && self.observed.stays_up(replica.node_id)
+                && self.node_state(replica.node_id) != Some(NodeState::Draining)
+        };
+        let mut others = shard.replicas.iter().filter(|other| other.node_id != node);
+        let weak = others.find(|other| !works(other))?.node_id;
+        Some(format!(
+            "the shard needs its replica on node {node} while node {weak} lags, restarts or is \
+             unreachable"
+        ))
     }
 
     fn plan_catching_up(
@@ -160,6 +206,12 @@ impl Planner<'_> {
             self.add_move_blocker(running, "most of the shard's replicas are unreachable");
             return;
         }
+        if running.add.is_none() && self.obsolete_reason(shard, running).is_some() {
+            // A late step may still remove the replica. A new configuration with the same voters
+            // excludes that, and then the move can be cancelled.
+            self.change_voters(shard.shard_id, observed, shard.replicas.clone());
+            return;
+        }
         if let Some(replica) = running.add {
             let node = replica.node_id;
             if self.node_state(node) == Some(NodeState::Lost) || self.is_unavailable(node) {
@@ -187,12 +239,21 @@ impl Planner<'_> {
             }
             return;
         }
-        self.changing.insert(shard.shard_id);
+        self.change_voters(shard.shard_id, observed, voters);
+    }
+
+    fn change_voters(
+        &mut self,
+        shard_id: ShardId,
+        observed: &ShardObservation,
+        voters: Vec<Replica>,
+    ) {
+        self.changing.insert(shard_id);
         self.plan.steps.push(Step::ChangeVoters {
-            shard_id: shard.shard_id,
+            shard_id,
             leader: observed.leader,
             voters,
-            config,
+            config: observed.config,
         });
     }
 

@@ -1,9 +1,10 @@
-//! Starts moves within the limits of the cluster settings: first for repair, then for drains, then
-//! for balance. Owns no state.
+//! Starts moves within the limits of the cluster settings, in the order of their reasons: from
+//! repair to balance. Owns no state.
 //!
 //! Invariants: the target of a move is active, reachable and has capacity; the shard has a leader,
-//! a majority and the voters of the map; rebalancing happens only while the cluster is healthy;
-//! each move for balance reduces the number of moves that the solver requests, so rebalancing ends.
+//! a majority and the voters of the map; moves for rules, for the leader zone and for balance
+//! start only while the cluster is healthy; each move for balance reduces the number of moves that
+//! the solver requests, so rebalancing ends.
 
 use std::collections::BTreeMap;
 
@@ -30,23 +31,24 @@ impl Planner<'_> {
             // The epoch would be outdated when the moves are applied. The next plan starts them.
             return;
         }
-        let rebalance_blocker = self.rebalance_blocker();
+        let (rebalance_blocker, preference_blocker) =
+            (self.rebalance_blocker(), self.preference_blocker());
         let mut moves: Vec<&DesiredMove> = desired.moves.iter().collect();
         moves.sort_by_key(|desired_move| (desired_move.reason, desired_move.shard_id));
         let mut new_moves = NewMoves::default();
-        let mut balance = Balance {
-            outlook: self.previous(&BTreeMap::new()),
-            remaining_moves: desired.moves.len(),
-            solves_remaining: BALANCE_SOLVES_MAX,
-        };
+        let mut balance = self.balance(desired);
         for desired_move in moves {
-            if desired_move.reason == MoveReason::Rebalance
-                && let Some(why) = &rebalance_blocker
-            {
-                self.add_shard_blocker(
-                    desired_move.shard_id,
-                    format!("rebalancing is paused: {why}"),
-                );
+            let paused = match desired_move.reason {
+                MoveReason::Rule | MoveReason::LeaderZone => preference_blocker
+                    .as_ref()
+                    .map(|why| format!("moves for rules and the leader zone wait: {why}")),
+                MoveReason::Rebalance => rebalance_blocker
+                    .as_ref()
+                    .map(|why| format!("rebalancing is paused: {why}")),
+                _ => None,
+            };
+            if let Some(text) = paused {
+                self.add_shard_blocker(desired_move.shard_id, text);
                 break;
             }
             match self.move_blocker(desired_move, &new_moves) {
@@ -59,6 +61,28 @@ impl Planner<'_> {
                 Some(_) => {}
             }
         }
+    }
+
+    fn balance(&self, desired: &DesiredPlacement) -> Balance {
+        Balance {
+            outlook: self.previous(&BTreeMap::new()),
+            remaining_moves: desired.moves.len(),
+            solves_remaining: BALANCE_SOLVES_MAX,
+        }
+    }
+
+    /// Whether a plan for a healthy cluster would start one of the desired moves.
+    pub(super) fn would_move(&self, desired: &DesiredPlacement) -> bool {
+        let mut balance = self.balance(desired);
+        let mut moves: Vec<&DesiredMove> = desired.moves.iter().collect();
+        moves.sort_by_key(|desired_move| (desired_move.reason, desired_move.shard_id));
+        moves.into_iter().any(|desired_move| {
+            let space_blocker = desired_move
+                .to
+                .and_then(|to| self.space_blocker(to, desired_move.shard_id, &NewMoves::default()));
+            desired_move.reason != MoveReason::Rebalance
+                || (space_blocker.is_none() && self.converges(desired_move, &mut balance))
+        })
     }
 
     /// Whether the solver requests fewer moves after this one. Otherwise, the move may be half of a
@@ -87,13 +111,24 @@ impl Planner<'_> {
         converges
     }
 
-    /// Why rebalancing is paused; none if it is not. Lost and decommissioning nodes without
-    /// replicas do not matter.
+    /// Why rebalancing is paused; none if it is not.
     pub(super) fn rebalance_blocker(&self) -> Option<String> {
-        let state = self.state;
-        if !state.settings.rebalance {
+        if !self.state.settings.rebalance {
             return Some("the cluster settings disable it".to_owned());
         }
+        self.preference_blocker()
+    }
+
+    /// Why moves for rules and for the leader zone wait; none if they do not.
+    fn preference_blocker(&self) -> Option<String> {
+        self.health_blocker()
+            .or_else(|| self.reshaping.map(str::to_owned))
+    }
+
+    /// Why the cluster does only the work that its safety needs; none if it is healthy. Lost and
+    /// decommissioning nodes without replicas do not matter.
+    pub(super) fn health_blocker(&self) -> Option<String> {
+        let state = self.state;
         for (node, node_state) in &state.node_states {
             let node = *node;
             match node_state {
@@ -132,7 +167,7 @@ impl Planner<'_> {
                 node_id,
                 shard_id: Some(shard_id),
                 text: format!(
-                    "the {} of shard {shard_id} waits: {text}",
+                    "the move of shard {shard_id} ({}) waits: {text}",
                     desired_move.reason
                 ),
             })
@@ -164,8 +199,10 @@ impl Planner<'_> {
             }
         }
         let shard = self.state.map.shard(shard_id)?;
-        self.group_blocker(shard)
-            .and_then(|why| blocker(None, why.to_owned()))
+        let removed = desired_move.from.filter(|_| desired_move.to.is_none());
+        let why = self.group_blocker(shard).map(str::to_owned);
+        let why = why.or_else(|| self.removal_blocker(shard, removed?))?;
+        blocker(None, why)
     }
 
     /// Why the shard's group cannot change its replicas now; none if it can.
@@ -231,7 +268,7 @@ impl Planner<'_> {
         let after = now
             .filter(|node| Some(*node) != desired_move.from)
             .chain(desired_move.to);
-        let desired_leader = desired.leaders.get(&shard.shard_id).copied();
+        let desired_leader = desired.leader(shard.shard_id);
         after.min_by_key(|node| {
             let may_lead = self.node_state(*node).is_some_and(NodeState::may_lead);
             let is_unchanged = *node == shard.preferred_leader;

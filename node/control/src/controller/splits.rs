@@ -1,16 +1,19 @@
-//! Splits shards that are too large or have too much load, and advances running splits. Owns no
-//! state.
+//! Splits shards for placement rules, for the minimum number of shards, and for their size or load.
+//! Advances running splits. Owns no state.
 //!
 //! Invariants: a split finishes only when the new shard has a leader, which proves that the group
-//! has applied the split; automatic splits happen one at a time, only while the cluster is healthy,
-//! and only when the observed loads are newer than the last split or merge.
+//! has applied the split; automatic splits happen one at a time; a split for size or load starts
+//! only when the observed loads are newer than the last split or merge.
+
+use std::cmp::Reverse;
 
 use carillon_core::ids::ShardId;
 
-use super::{Planner, Step};
+use super::{PlannedSplit, Planner, Step};
 use crate::map::{FinishSplit, MetaCommand, ShardDescriptor, SplitReason, StartSplit};
 
-/// The pause between two automatic splits, in milliseconds. Loads are averages over about a minute.
+/// The pause before a split for size or load, in milliseconds. Loads are averages over about a
+/// minute.
 pub const SPLIT_PAUSE_MS: i64 = 180_000;
 
 impl Planner<'_> {
@@ -40,33 +43,77 @@ impl Planner<'_> {
 
     pub(super) fn plan_new_split(&mut self) {
         let state = self.state;
-        if !state.splits.is_empty() || self.epoch_changes {
-            return;
-        }
-        let overfull = state.map.shards.iter().filter_map(|shard| {
-            let (reason, excess) = self.overfull(shard)?;
-            Some((shard, reason, excess))
-        });
-        let Some((shard, reason, _)) =
-            overfull.max_by_key(|(shard, _, excess)| (*excess, shard.shard_id))
+        let Some(PlannedSplit {
+            shard_id,
+            slot,
+            reason,
+        }) = self.next_split()
         else {
             return;
         };
-        let shard_id = shard.shard_id;
-        if let Some(why) = self.split_blocker(shard) {
-            let text = format!("shard {shard_id} waits to be split because of its {reason}: {why}");
+        if !reason.is_overfull() {
+            self.reshaping = Some("shards are being split");
+        }
+        if !state.splits.is_empty() || self.epoch_changes {
+            return;
+        }
+        if let Some(why) = self.split_blocker(shard_id, reason) {
+            let text = format!("the split of shard {shard_id} ({reason}) waits: {why}");
             self.add_shard_blocker(shard_id, text);
             return;
         }
-        if let Some(slot) = shard.slots.middle() {
-            self.propose_change(MetaCommand::StartSplit(StartSplit {
-                shard_id,
-                slot,
-                reason,
-                epoch: Some(state.map.epoch),
-                at: self.observed.now,
-            }));
+        self.propose_change(MetaCommand::StartSplit(StartSplit {
+            shard_id,
+            slot,
+            reason,
+            epoch: Some(state.map.epoch),
+            at: self.observed.now,
+        }));
+    }
+
+    /// The next split that the rules or the settings ask for, even if it cannot start yet.
+    pub(super) fn next_split(&self) -> Option<PlannedSplit> {
+        let state = self.state;
+        if state.shard_ids_left() == 0 {
+            return None;
         }
+        let for_rule = state.rules.iter().find_map(|rule| {
+            let shard = state.map.shard_of(rule.slot())?;
+            Some(PlannedSplit {
+                shard_id: shard.shard_id,
+                slot: state.rules.required_split(shard.slots)?,
+                reason: SplitReason::Rule,
+            })
+        });
+        if for_rule.is_some() {
+            return for_rule;
+        }
+        let (shard, reason) = if state.map.shards.len() < state.shards_target() {
+            // Halving the widest shard first gives even ranges when the number doubles.
+            let shards = state.map.shards.iter();
+            let widest =
+                shards.min_by_key(|shard| Reverse(shard.slots.last.0 - shard.slots.first.0));
+            (widest?, SplitReason::ShardsMin)
+        } else if state.shards_counted() < state.settings.shards_max {
+            self.most_overfull()?
+        } else {
+            return None;
+        };
+        Some(PlannedSplit {
+            shard_id: shard.shard_id,
+            slot: shard.slots.middle()?,
+            reason,
+        })
+    }
+
+    /// The shard that exceeds a limit of size or load the most.
+    pub(super) fn most_overfull(&self) -> Option<(&ShardDescriptor, SplitReason)> {
+        let overfull = self.state.map.shards.iter().filter_map(|shard| {
+            let (reason, excess) = self.overfull(shard)?;
+            Some((shard, reason, excess))
+        });
+        let most = overfull.max_by_key(|(shard, _, excess)| (*excess, shard.shard_id));
+        most.map(|(shard, reason, _)| (shard, reason))
     }
 
     /// The limit that the shard exceeds, and its usage in thousandths of that limit.
@@ -86,20 +133,26 @@ impl Planner<'_> {
             .max_by_key(|(_, excess)| *excess)
     }
 
-    fn split_blocker(&self, shard: &ShardDescriptor) -> Option<String> {
-        let shard_id: ShardId = shard.shard_id;
+    fn split_blocker(&self, shard_id: ShardId, reason: SplitReason) -> Option<String> {
+        let shard = self.state.map.shard(shard_id)?;
         if self.state.moves.contains_key(&shard_id) {
             return Some("it is moving".to_owned());
         }
         if self.state.merge_of(shard_id).is_some() {
             return Some("it is being merged".to_owned());
         }
-        let last = self.state.last_split_at.0;
-        let next = last.saturating_add(SPLIT_PAUSE_MS);
-        if last > 0 && self.observed.now.0 < next {
-            let seconds = (next - self.observed.now.0) / 1_000;
+        if let Some(why) = self.group_blocker(shard) {
+            return Some(why.to_owned());
+        }
+        if reason.is_overfull() {
+            let seconds = self.pause_left_s(self.state.last_split_at, SPLIT_PAUSE_MS)?;
             return Some(format!("the last split was recent, {seconds} s remain"));
         }
-        self.group_blocker(shard).map(str::to_owned)
+        // Nothing is urgent, and a split would delay the repair of the shard.
+        let observed = self.observed.shards.get(&shard_id)?;
+        let weak = shard.replicas.iter().find(|replica| {
+            !observed.is_caught_up(**replica) || !self.observed.stays_up(replica.node_id)
+        });
+        weak.map(|replica| format!("node {} lags or is unreachable", replica.node_id))
     }
 }

@@ -3,7 +3,8 @@
 use carillon_core::ids::{LogPosition, NodeId, Replica, ShardId};
 use carillon_core::merge::MergeId;
 
-use crate::map::MetaCommand;
+use super::Forecast;
+use crate::map::{MetaCommand, MetaState};
 
 /// A step of a plan.
 ///
@@ -148,6 +149,19 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// Why the plan has no further steps, as human-readable texts.
     pub blockers: Vec<Blocker>,
+    /// The work that is still needed, including the work that is running.
+    pub remaining: Forecast,
+}
+
+impl Plan {
+    /// Whether the placement meets all settings and rules, and nothing is left to do. `state` is
+    /// the one for which the plan was made.
+    pub fn is_converged(&self, state: &MetaState) -> bool {
+        state.moves.is_empty()
+            && self.steps.is_empty()
+            && !self.remaining.has_work()
+            && self.remaining.unmet.is_empty()
+    }
 }
 
 /// Something that prevents a further step.

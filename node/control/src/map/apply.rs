@@ -8,6 +8,7 @@ mod merges;
 mod moves;
 mod recovery;
 mod registry;
+mod settings;
 mod splits;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,7 +19,7 @@ use carillon_core::merge::MergeId;
 use self::registry::{check_node, check_text};
 use super::command::{
     CreateCluster, FinalizeUpgrade, MetaCommand, Promote, RotateJoinToken, TypedMetaCommand,
-    UpdateClusterSettings, UpdateStandby, WithActor,
+    UpdateStandby, WithActor,
 };
 use super::error::MetaCommandError;
 use super::events::{self, ACTOR_BYTES_MAX, ClusterEvent, ClusterEventKind};
@@ -26,8 +27,10 @@ use super::initial::checked_map;
 use super::moves::MoveId;
 use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
+use super::rules::PlacementRules;
 use super::settings::ClusterSettings;
 use super::state::{MetaState, Standby};
+use crate::map::ShardDescriptor;
 
 impl MetaState {
     fn next_epoch(&mut self) -> Epoch {
@@ -44,6 +47,19 @@ impl MetaState {
                 kind,
             },
         );
+    }
+
+    /// Follows the replicas of the shards up to the replication factor. A replica that a move may
+    /// still remove does not count.
+    fn update_replicas_reached(&mut self) {
+        let staying = |shard: &ShardDescriptor| {
+            let running = self.moves.get(&shard.shard_id);
+            let shrinks = running.is_some_and(|running| running.add.is_none());
+            shard.replicas.len() as u32 - u32::from(shrinks)
+        };
+        let fewest = self.map.shards.iter().map(staying).min().unwrap_or(0);
+        let reached = self.replicas_reached.max(fewest);
+        self.replicas_reached = reached.min(self.settings.replication_factor);
     }
 
     fn updated(&self, changed: bool) -> MetaStateUpdated {
@@ -72,9 +88,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::UpdateNode(command) => execute(state, command, registry::update),
         MetaCommand::JoinNode(command) => execute(state, command, registry::join),
         MetaCommand::RotateJoinToken(command) => execute(state, command, rotate),
-        MetaCommand::UpdateClusterSettings(command) => {
-            execute(state, command, update_cluster_settings)
-        }
+        MetaCommand::UpdateClusterSettings(command) => execute(state, command, settings::update),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
         MetaCommand::SetPreferredLeaders(command) => {
@@ -225,16 +239,19 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         cluster_id: command.cluster_id,
         cluster_name: command.cluster_name,
         join_token: command.join_token,
-        replication_factor: command.replication_factor,
+        replicas_reached: command.replication_factor,
         next_replica_id: ReplicaId(last_replica.unwrap_or(0) + 1),
         last_bootstrap_replica_id: ReplicaId(last_replica.unwrap_or(0)),
         next_node_id: NodeId(last_node + 1),
         next_move_id: MoveId(1),
         next_shard_id: ShardId(map.shards.len() as u32 + 1),
         settings: ClusterSettings {
-            shards_min: (map.shards.len() as u32).max(1),
+            replication_factor: command.replication_factor,
+            shards_min: map.shards.len() as u32,
             ..ClusterSettings::default()
         },
+        rules: PlacementRules::default(),
+        manager: None,
         restored_from: command.restored_from,
         standby: None,
         node_states: active.collect(),
@@ -245,6 +262,8 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         next_merge_id: MergeId(1),
         merges: BTreeMap::new(),
         last_split_at: TimestampMs(0),
+        overfull_split_at: TimestampMs(0),
+        merge_cancelled_at: TimestampMs(0),
         recoveries: BTreeMap::new(),
         rewound_at: TimestampMs(0),
         events: VecDeque::new(),
@@ -260,22 +279,6 @@ fn rotate(
     if changed {
         state.join_token = token;
         state.record(at, ClusterEventKind::JoinTokenRotated);
-        state.next_epoch();
-    }
-    Ok(state.updated(changed))
-}
-
-fn update_cluster_settings(
-    state: &mut MetaState,
-    UpdateClusterSettings { change, at }: UpdateClusterSettings,
-) -> Result<MetaStateUpdated, MetaCommandError> {
-    let settings = change.applied_to(&state.settings);
-    settings.validate()?;
-    check_text(&settings.preferred_leader_zone.0, NODE_TEXT_BYTES_MAX)?;
-    let changed = state.settings != settings;
-    if changed {
-        state.settings = settings;
-        state.record(at, ClusterEventKind::ClusterSettingsChanged);
         state.next_epoch();
     }
     Ok(state.updated(changed))

@@ -300,4 +300,42 @@ pub enum MetaCommandError {
         /// The current step.
         step: MoveStep,
     },
+    /// Too few nodes can hold the replicas of a shard.
+    #[error(
+        "a replication factor of {replication_factor} needs as many usable nodes, but the cluster has {usable}; add or uncordon nodes first"
+    )]
+    #[codec(tag = 36)]
+    ReplicationFactorTooHigh {
+        /// The requested replication factor.
+        replication_factor: u32,
+        /// The number of nodes that are not cordoned, decommissioning or lost.
+        usable: u32,
+    },
+    /// A cluster setting that is not a number is invalid.
+    #[error("invalid cluster settings: {why}")]
+    #[codec(tag = 37)]
+    InvalidSetting {
+        /// What is wrong, and what to do.
+        why: String,
+    },
+    /// A placement rule is invalid, or contradicts another one.
+    #[error("rule {name:?} is not possible: {why}")]
+    #[codec(tag = 38)]
+    InvalidRule {
+        /// The name of the rule.
+        name: String,
+        /// What is wrong, and what to do.
+        why: String,
+    },
+    /// Another caller manages what the command would change.
+    #[error(
+        "{manager} manages {what}; make the change there, or force it if that manager no longer runs"
+    )]
+    #[codec(tag = 39)]
+    Managed {
+        /// The setting or the rule.
+        what: String,
+        /// The name of the manager.
+        manager: String,
+    },
 }

@@ -58,7 +58,7 @@ pub enum MergeStep {
 pub enum MergeReason {
     /// An operator requested it.
     Requested = 1,
-    /// Both shards are small.
+    /// The cluster has more shards than `shards_min`, and both are small.
     Small = 2,
 }
 
@@ -147,6 +147,28 @@ pub enum MergeError {
         merge_id: MergeId,
         /// The current step.
         step: MergeStep,
+    },
+    /// A placement rule would split the merged shard again.
+    #[error(
+        "a placement rule keeps shards {shard_id} and {absorbed_shard_id} apart; list the rules with `carillon admin rules`"
+    )]
+    #[codec(tag = 8)]
+    SeparatedByRule {
+        /// The left shard.
+        shard_id: ShardId,
+        /// The right shard.
+        absorbed_shard_id: ShardId,
+    },
+    /// The shards have different numbers of replicas.
+    #[error(
+        "shards {shard_id} and {absorbed_shard_id} have different numbers of replicas; wait until both have the replication factor"
+    )]
+    #[codec(tag = 9)]
+    ReplicaCountsDiffer {
+        /// The left shard.
+        shard_id: ShardId,
+        /// The right shard.
+        absorbed_shard_id: ShardId,
     },
 }
 

@@ -9,7 +9,7 @@
 //!
 //! Invariants: a shard has at most one move; all move ids are smaller than `next_move_id` and never
 //! reused; the replicas of a shard are on different nodes, also after the move; a move that only
-//! removes a replica leaves at least the replication factor.
+//! removes a replica leaves at least the replication factor of its start.
 
 use std::fmt;
 
@@ -77,19 +77,25 @@ impl fmt::Display for MoveStep {
     }
 }
 
-/// The reason for a move.
+/// The reason for a move. The controller starts its moves in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
 pub enum MoveReason {
     /// The node of the old replica is lost.
     Repair = 1,
     /// The node of the old replica is being decommissioned.
     Drain = 2,
+    /// The replication factor has changed.
+    ReplicationFactor = 3,
+    /// A placement rule requires it.
+    Rule = 4,
+    /// The shard has no replica in the first of the preferred leader zones.
+    LeaderZone = 5,
     /// Another node has more free capacity.
-    Rebalance = 3,
+    Rebalance = 6,
     /// An operator requested it.
-    Requested = 4,
+    Requested = 7,
     /// The shard will be merged with a shard on the target node.
-    Merge = 5,
+    Merge = 8,
 }
 
 impl fmt::Display for MoveReason {
@@ -97,6 +103,9 @@ impl fmt::Display for MoveReason {
         f.write_str(match self {
             MoveReason::Repair => "repair",
             MoveReason::Drain => "drain",
+            MoveReason::ReplicationFactor => "replication factor",
+            MoveReason::Rule => "rule",
+            MoveReason::LeaderZone => "leader zone",
             MoveReason::Rebalance => "rebalance",
             MoveReason::Requested => "requested",
             MoveReason::Merge => "merge",

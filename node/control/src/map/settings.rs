@@ -7,7 +7,12 @@ use carillon_codec::{Decode, Encode};
 use thiserror::Error;
 
 use super::SHARDS_MAX;
-use crate::placement::{NODES_MAX, Zone};
+use super::error::MetaCommandError;
+use super::rules::PlacementRule;
+use crate::placement::{NODES_MAX, REPLICATION_FACTOR_MAX, Zone};
+
+/// The maximum number of preferred leader zones.
+pub const PREFERRED_LEADER_ZONES_MAX: usize = 16;
 
 /// The settings of the controller.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -37,15 +42,21 @@ pub struct ClusterSettings {
     /// A shard that applies more commands per second than this, averaged over about a minute, is
     /// split. Default 50,000; from 100 to 1,000,000, or 0 for never.
     pub split_load_commands_per_s: u32,
-    /// The minimum number of shards. With more shards than this, small neighbours are merged.
-    /// Initially the number of shards with which the cluster was created. A requested split adds 1,
-    /// and a requested merge lowers it to the remaining number. From 1 to
-    /// [`SHARDS_MAX`](super::SHARDS_MAX), which prevents all merges.
+    /// The number of replicas of each shard. Initially the one with which the cluster was created.
+    /// From 1 to [`REPLICATION_FACTOR_MAX`].
+    pub replication_factor: u32,
+    /// The minimum number of shards, without those that isolated slots add. With fewer shards, the
+    /// widest are split. With more, small neighbours are merged. Initially the number with which
+    /// the cluster was created. A requested split adds 1, and a requested merge lowers it to the
+    /// remaining number. From 1 to [`SHARDS_MAX`].
     pub shards_min: u32,
-    /// The zone in which shards should be led, while it has healthy nodes with replicas of them.
-    /// Leaders are spread evenly over these nodes. Default empty: any zone. At most
-    /// [`NODE_TEXT_BYTES_MAX`](super::NODE_TEXT_BYTES_MAX) bytes.
-    pub preferred_leader_zone: Zone,
+    /// The number of shards from which none is split for its size or load. From `shards_min` to
+    /// [`SHARDS_MAX`], which is the default.
+    pub shards_max: u32,
+    /// The zones that should lead the shards, best first. A shard is led in the first one in which
+    /// it has a healthy replica, and gets a replica in the first of all. Default empty: any zone.
+    /// At most [`PREFERRED_LEADER_ZONES_MAX`].
+    pub preferred_leader_zones: Vec<Zone>,
     /// How long all nodes must support the next cluster version before the upgrade is finalized
     /// automatically, in seconds. Default 86,400; at most four weeks, or 0 for only on request.
     pub finalize_upgrade_after_s: u32,
@@ -63,14 +74,16 @@ impl Default for ClusterSettings {
             rebalance: true,
             split_size_gib: 32,
             split_load_commands_per_s: 50_000,
-            shards_min: SHARDS_MAX,
-            preferred_leader_zone: Zone::default(),
+            replication_factor: 1,
+            shards_min: 1,
+            shards_max: SHARDS_MAX,
+            preferred_leader_zones: Vec::new(),
             finalize_upgrade_after_s: 24 * 3_600,
         }
     }
 }
 
-/// Changes of the cluster settings. Fields without a value stay unchanged.
+/// Changes of the cluster settings and the placement rules. Fields without a value stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct ClusterSettingsChange {
     /// As in [`ClusterSettings`].
@@ -92,68 +105,48 @@ pub struct ClusterSettingsChange {
     /// As in [`ClusterSettings`].
     pub split_load_commands_per_s: Option<u32>,
     /// As in [`ClusterSettings`].
+    pub replication_factor: Option<u32>,
+    /// As in [`ClusterSettings`].
     pub shards_min: Option<u32>,
     /// As in [`ClusterSettings`].
-    pub preferred_leader_zone: Option<Zone>,
+    pub shards_max: Option<u32>,
+    /// As in [`ClusterSettings`].
+    pub preferred_leader_zones: Option<Vec<Zone>>,
     /// As in [`ClusterSettings`].
     pub finalize_upgrade_after_s: Option<u32>,
+    /// Rules to add. Each replaces the rule with its name.
+    pub rules: Vec<PlacementRule>,
+    /// The names of rules to remove.
+    pub removed_rules: Vec<String>,
+    /// The caller becomes the manager of exactly the settings and rules of this change. The others
+    /// that were managed return to their defaults, or are removed.
+    pub manager: Option<String>,
+    /// The cluster has no manager afterwards. All values stay.
+    pub removes_manager: bool,
+    /// Allows changes of what another caller manages.
+    pub forced: bool,
 }
 
-impl ClusterSettingsChange {
-    /// The settings after the change.
-    pub fn applied_to(&self, settings: &ClusterSettings) -> ClusterSettings {
-        ClusterSettings {
-            unavailable_after_s: self
-                .unavailable_after_s
-                .unwrap_or(settings.unavailable_after_s),
-            lost_after_s: self.lost_after_s.unwrap_or(settings.lost_after_s),
-            concurrent_moves_max: self
-                .concurrent_moves_max
-                .unwrap_or(settings.concurrent_moves_max),
-            concurrent_moves_per_node_max: self
-                .concurrent_moves_per_node_max
-                .unwrap_or(settings.concurrent_moves_per_node_max),
-            lost_nodes_max: self.lost_nodes_max.unwrap_or(settings.lost_nodes_max),
-            snapshot_kib_per_s_max: self
-                .snapshot_kib_per_s_max
-                .unwrap_or(settings.snapshot_kib_per_s_max),
-            rebalance: self.rebalance.unwrap_or(settings.rebalance),
-            split_size_gib: self.split_size_gib.unwrap_or(settings.split_size_gib),
-            split_load_commands_per_s: self
-                .split_load_commands_per_s
-                .unwrap_or(settings.split_load_commands_per_s),
-            shards_min: self.shards_min.unwrap_or(settings.shards_min),
-            preferred_leader_zone: self
-                .preferred_leader_zone
-                .clone()
-                .unwrap_or_else(|| settings.preferred_leader_zone.clone()),
-            finalize_upgrade_after_s: self
-                .finalize_upgrade_after_s
-                .unwrap_or(settings.finalize_upgrade_after_s),
-        }
+/// The caller that declares some settings and rules, such as the Kubernetes operator. The cluster
+/// rejects changes of these by other callers, because the manager would set them back.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Manager {
+    /// The name, such as `ImCluster shop/chat`.
+    pub name: String,
+    /// The managed settings.
+    pub settings: Vec<ClusterSetting>,
+    /// The names of the managed rules, sorted.
+    pub rules: Vec<String>,
+}
+
+impl Manager {
+    pub(super) fn rejection(&self, what: String) -> MetaCommandError {
+        let manager = self.name.clone();
+        MetaCommandError::Managed { what, manager }
     }
 }
 
-impl From<ClusterSettings> for ClusterSettingsChange {
-    fn from(settings: ClusterSettings) -> Self {
-        ClusterSettingsChange {
-            unavailable_after_s: Some(settings.unavailable_after_s),
-            lost_after_s: Some(settings.lost_after_s),
-            concurrent_moves_max: Some(settings.concurrent_moves_max),
-            concurrent_moves_per_node_max: Some(settings.concurrent_moves_per_node_max),
-            lost_nodes_max: Some(settings.lost_nodes_max),
-            snapshot_kib_per_s_max: Some(settings.snapshot_kib_per_s_max),
-            rebalance: Some(settings.rebalance),
-            split_size_gib: Some(settings.split_size_gib),
-            split_load_commands_per_s: Some(settings.split_load_commands_per_s),
-            shards_min: Some(settings.shards_min),
-            preferred_leader_zone: Some(settings.preferred_leader_zone),
-            finalize_upgrade_after_s: Some(settings.finalize_upgrade_after_s),
-        }
-    }
-}
-
-/// One of the numeric settings.
+/// One of the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum ClusterSetting {
     /// [`ClusterSettings::unavailable_after_s`].
@@ -173,26 +166,94 @@ pub enum ClusterSetting {
     /// [`ClusterSettings::split_load_commands_per_s`].
     ShardLoad = 8,
     /// [`ClusterSettings::shards_min`].
-    Shards = 9,
+    ShardsMin = 9,
     /// [`ClusterSettings::finalize_upgrade_after_s`].
     FinalizeUpgradeAfter = 10,
+    /// [`ClusterSettings::replication_factor`].
+    ReplicationFactor = 11,
+    /// [`ClusterSettings::shards_max`].
+    ShardsMax = 12,
+    /// [`ClusterSettings::rebalance`].
+    Rebalance = 13,
+    /// [`ClusterSettings::preferred_leader_zones`].
+    PreferredLeaderZones = 14,
 }
 
-impl fmt::Display for ClusterSetting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            ClusterSetting::UnavailableAfter => "unavailable_after_s",
-            ClusterSetting::LostAfter => "lost_after_s",
-            ClusterSetting::Moves => "concurrent_moves_max",
-            ClusterSetting::MovesPerNode => "concurrent_moves_per_node_max",
-            ClusterSetting::LostNodes => "lost_nodes_max",
-            ClusterSetting::SnapshotRate => "snapshot_kib_per_s_max",
-            ClusterSetting::ShardSize => "split_size_gib",
-            ClusterSetting::ShardLoad => "split_load_commands_per_s",
-            ClusterSetting::Shards => "shards_min",
-            ClusterSetting::FinalizeUpgradeAfter => "finalize_upgrade_after_s",
-        })
-    }
+/// Implements everything that treats all settings alike. A row has a field and its
+/// [`ClusterSetting`].
+macro_rules! settings {
+    ($($field:ident: $setting:ident,)+) => {
+        impl fmt::Display for ClusterSetting {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
+                    $(ClusterSetting::$setting => stringify!($field),)+
+                })
+            }
+        }
+
+        impl ClusterSettingsChange {
+            /// The settings with the values of the change.
+            pub(super) fn applied_to(&self, settings: &ClusterSettings) -> ClusterSettings {
+                let (change, settings) = (self.clone(), settings.clone());
+                ClusterSettings {
+                    $($field: change.$field.unwrap_or(settings.$field),)+
+                }
+            }
+
+            /// The settings for which the change has a value.
+            pub(super) fn given(&self) -> Vec<ClusterSetting> {
+                let all = [$(self.$field.is_some().then_some(ClusterSetting::$setting),)+];
+                all.into_iter().flatten().collect()
+            }
+        }
+
+        impl From<ClusterSettings> for ClusterSettingsChange {
+            fn from(settings: ClusterSettings) -> Self {
+                ClusterSettingsChange {
+                    $($field: Some(settings.$field),)+
+                    ..ClusterSettingsChange::default()
+                }
+            }
+        }
+
+        impl ClusterSettings {
+            /// The settings that have another value in `other`.
+            pub(super) fn differences(&self, other: &ClusterSettings) -> Vec<ClusterSetting> {
+                let all = [$((self.$field != other.$field).then_some(ClusterSetting::$setting),)+];
+                all.into_iter().flatten().collect()
+            }
+
+            /// Returns a setting to its default. The two that are chosen when the cluster is
+            /// created have none, and keep their values.
+            pub(super) fn reset(&mut self, setting: ClusterSetting) {
+                let defaults = ClusterSettings {
+                    replication_factor: self.replication_factor,
+                    shards_min: self.shards_min,
+                    ..ClusterSettings::default()
+                };
+                match setting {
+                    $(ClusterSetting::$setting => self.$field = defaults.$field,)+
+                }
+            }
+        }
+    };
+}
+
+settings! {
+    unavailable_after_s: UnavailableAfter,
+    lost_after_s: LostAfter,
+    concurrent_moves_max: Moves,
+    concurrent_moves_per_node_max: MovesPerNode,
+    lost_nodes_max: LostNodes,
+    snapshot_kib_per_s_max: SnapshotRate,
+    rebalance: Rebalance,
+    split_size_gib: ShardSize,
+    split_load_commands_per_s: ShardLoad,
+    replication_factor: ReplicationFactor,
+    shards_min: ShardsMin,
+    shards_max: ShardsMax,
+    preferred_leader_zones: PreferredLeaderZones,
+    finalize_upgrade_after_s: FinalizeUpgradeAfter,
 }
 
 /// A cluster setting is out of range.
@@ -285,7 +346,19 @@ impl ClusterSettings {
                 SHARD_COMMANDS_PER_S_MAX,
             )?;
         }
-        check(ClusterSetting::Shards, self.shards_min, 1, SHARDS_MAX)?;
+        check(
+            ClusterSetting::ReplicationFactor,
+            self.replication_factor,
+            1,
+            REPLICATION_FACTOR_MAX,
+        )?;
+        check(ClusterSetting::ShardsMin, self.shards_min, 1, SHARDS_MAX)?;
+        check(
+            ClusterSetting::ShardsMax,
+            self.shards_max,
+            self.shards_min,
+            SHARDS_MAX,
+        )?;
         check(
             ClusterSetting::FinalizeUpgradeAfter,
             self.finalize_upgrade_after_s,

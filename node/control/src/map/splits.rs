@@ -46,6 +46,10 @@ pub enum SplitReason {
     Size = 2,
     /// The shard has too many commands per second.
     Load = 3,
+    /// The cluster has fewer shards than `shards_min`.
+    ShardsMin = 4,
+    /// A placement rule requires it.
+    Rule = 5,
 }
 
 impl fmt::Display for SplitReason {
@@ -54,7 +58,16 @@ impl fmt::Display for SplitReason {
             SplitReason::Requested => "requested",
             SplitReason::Size => "size",
             SplitReason::Load => "load",
+            SplitReason::ShardsMin => "shards min",
+            SplitReason::Rule => "rule",
         })
+    }
+}
+
+impl SplitReason {
+    /// Whether the shard exceeds a limit of size or load.
+    pub const fn is_overfull(self) -> bool {
+        matches!(self, SplitReason::Size | SplitReason::Load)
     }
 }
 

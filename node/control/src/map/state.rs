@@ -6,16 +6,18 @@ use carillon_codec::{Decode, Encode, Record};
 use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, TimestampMs};
 use carillon_core::merge::MergeId;
 
+use super::command::StartMove;
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
 use super::merges::Merge;
-use super::moves::{Move, MoveId, MoveStep};
+use super::moves::{Move, MoveId, MoveReason, MoveStep};
 use super::recovery::Recovery;
 use super::registry::{DrainStart, JoinToken, NodeState};
-use super::settings::ClusterSettings;
+use super::rules::PlacementRules;
+use super::settings::{ClusterSetting, ClusterSettings, Manager};
 use super::splits::Split;
 use super::versions::ClusterVersion;
-use super::{NodeInfo, ShardDescriptor, ShardMap};
+use super::{NodeInfo, SHARDS_MAX, ShardDescriptor, ShardMap};
 
 /// The identity of the nodes without which the meta group was recovered. They may be a majority of
 /// its old voters, so no node talks to them again.
@@ -58,8 +60,9 @@ pub struct MetaState {
     pub standby: Option<Standby>,
     /// The token that nodes need to join.
     pub join_token: JoinToken,
-    /// The number of replicas of each shard.
-    pub replication_factor: u32,
+    /// The number of replicas that all shards have reached. It is less than the replication factor
+    /// only while that rises. A shard with fewer replicas has lost some.
+    pub replicas_reached: u32,
     /// The next replica's id.
     pub next_replica_id: ReplicaId,
     /// The largest replica id of the first shard map. Only these replicas bootstrap a Raft group.
@@ -73,6 +76,10 @@ pub struct MetaState {
     pub next_shard_id: ShardId,
     /// The cluster settings.
     pub settings: ClusterSettings,
+    /// The placement rules.
+    pub rules: PlacementRules,
+    /// The manager of some settings and rules; none if each operator may change all.
+    pub manager: Option<Manager>,
     /// The shard map.
     pub map: ShardMap,
     /// The state of each node in the map.
@@ -89,6 +96,10 @@ pub struct MetaState {
     pub merges: BTreeMap<ShardId, Merge>,
     /// When the last split or merge ended; 0: none has.
     pub last_split_at: TimestampMs,
+    /// When the last split for size or load ended; 0: none has since `shards_min` was lowered.
+    pub overfull_split_at: TimestampMs,
+    /// When the last cancelled merge ended; 0: none has.
+    pub merge_cancelled_at: TimestampMs,
     /// The running recoveries, by shard.
     pub recoveries: BTreeMap<ShardId, Recovery>,
     /// Identifies the last event that may have lost acknowledged data, by its time; 0: none.
@@ -198,6 +209,78 @@ impl MetaState {
         let placed = self.map.shard(shard_id)?.replica_on(node);
         let added = self.moves.get(&shard_id).and_then(|running| running.add);
         placed.or(added.filter(|replica| replica.node_id == node))
+    }
+
+    /// The command with which an operator moves a replica. The preferred leader moves with it.
+    pub fn requested_move(
+        &self,
+        shard_id: ShardId,
+        from: NodeId,
+        to: NodeId,
+        at: TimestampMs,
+    ) -> StartMove {
+        let leader = self.map.shard(shard_id).map(|shard| shard.preferred_leader);
+        StartMove {
+            shard_id,
+            to: Some(to),
+            from: Some(from),
+            preferred_leader: leader.filter(|leader| *leader != from).unwrap_or(to),
+            reason: MoveReason::Requested,
+            epoch: self.map.epoch,
+            at,
+        }
+    }
+
+    /// The number of shards that the cluster should have at least: `shards_min`, and those that
+    /// isolated slots add.
+    pub fn shards_target(&self) -> usize {
+        self.settings.shards_min as usize + self.rules.added_shards()
+    }
+
+    /// The number of shards that count against `shards_min` and `shards_max`.
+    pub fn shards_counted(&self) -> u32 {
+        let shards = self.map.shards.len();
+        shards.saturating_sub(self.rules.added_shards()) as u32
+    }
+
+    /// The number of splits that are still possible, because shard ids are never reused.
+    pub fn shard_ids_left(&self) -> usize {
+        (SHARDS_MAX + 1).saturating_sub(self.next_shard_id.0) as usize
+    }
+
+    /// Checks that a requested split would change no managed setting.
+    ///
+    /// # Errors
+    /// [`MetaCommandError::Managed`].
+    pub fn check_requested_split(&self) -> Result<(), MetaCommandError> {
+        let settings = &self.settings;
+        if settings.shards_min > self.shards_counted() {
+            return Ok(());
+        }
+        if settings.shards_min == settings.shards_max {
+            self.check_unmanaged(ClusterSetting::ShardsMax)?;
+        }
+        self.check_unmanaged(ClusterSetting::ShardsMin)
+    }
+
+    /// Checks that a requested merge would change no managed setting.
+    ///
+    /// # Errors
+    /// [`MetaCommandError::Managed`].
+    pub fn check_requested_merge(&self) -> Result<(), MetaCommandError> {
+        if self.settings.shards_min < self.shards_counted() {
+            return Ok(());
+        }
+        self.check_unmanaged(ClusterSetting::ShardsMin)
+    }
+
+    pub(super) fn check_unmanaged(&self, setting: ClusterSetting) -> Result<(), MetaCommandError> {
+        match &self.manager {
+            Some(manager) if manager.settings.contains(&setting) => {
+                Err(manager.rejection(setting.to_string()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The number of moves in which the node is the source or the target.

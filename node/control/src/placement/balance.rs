@@ -2,7 +2,7 @@
 //! highest pressure that has a beneficial one. If no move is beneficial, two replicas are swapped.
 //!
 //! This module owns no state beyond the run. Invariants: every move lowers the objective, so the
-//! run ends; a move keeps the shard's spread over the zones; at the end, no examined move or swap
+//! run ends; a move keeps all goals with a higher priority; at the end, no examined move or swap
 //! is beneficial. A second run examines the same moves, each at the same or a higher cost, and
 //! therefore moves nothing.
 
@@ -137,7 +137,7 @@ fn best_move(layout: &Layout, scope: Scope, node: NodeAt) -> Option<Move> {
 }
 
 fn move_of(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Move> {
-    let allowed = |zone| layout.keeps_spread(shard, node, zone);
+    let allowed = |zone| layout.may_balance(shard, node, zone);
     let target = layout.best_target(shard, Search::Narrow, allowed)?;
     let gain = layout.gain_of_removing(shard, node);
     let gain = gain.checked_sub(target.cost).filter(|gain| *gain > 0)?;

@@ -53,7 +53,7 @@ fn on(layout: &Layout, shard: ShardAt, node: NodeAt) -> Option<Displacement> {
     let mut others = others.into_iter().take(REPLICAS_EXAMINED_MAX);
     others.find_map(|other| {
         let keeps_spread = |zone| layout.keeps_spread(other, node, zone);
-        let target = layout.best_target(other, Search::Narrow, keeps_spread)?;
+        let target = layout.needed_target(other, Search::Narrow, keeps_spread)?;
         let to = target.node;
         Some(Displacement { node, other, to })
     })

@@ -13,7 +13,7 @@ use carillon_core::ids::{NodeId, ShardId};
 
 use super::check::ValidProblem;
 use super::objective::{Amounts, Price, pressure, price, scale, signed};
-use super::{Assignment, Constraints, PlacementEligibility, Shard};
+use super::{Assignment, Constraints, Fit, PlacementEligibility, Shard};
 
 /// The maximum number of nodes with free capacity to examine in a zone, starting with the lightest.
 const NODES_EXAMINED_MAX: usize = 32;
@@ -36,8 +36,10 @@ pub(super) type ZoneAt = usize;
 pub(super) struct NodeUse {
     pub(super) node_id: NodeId,
     pub(super) zone: ZoneAt,
-    /// The node is in the preferred leader zone.
-    pub(super) is_in_leader_zone: bool,
+    /// The position of its zone among the preferred leader zones.
+    pub(super) zone_rank: usize,
+    pub(super) is_exclusive: bool,
+    pub(super) is_unreachable: bool,
     pub(super) eligibility: PlacementEligibility,
     pub(super) capacity_bytes: u64,
     /// The mean weight of all nodes divided by this node's weight.
@@ -67,6 +69,8 @@ pub(super) struct ShardUse {
     pub(super) replicas: Vec<NodeAt>,
     /// The nodes that had its replicas before this run.
     pub(super) before: Vec<NodeAt>,
+    /// The nodes to which it is pinned.
+    pub(super) pinned: Vec<NodeAt>,
     /// The leader. Until the leaders are chosen, this is the previous leader, whose replica may
     /// have moved away and may come back.
     pub(super) leader: Option<NodeAt>,
@@ -93,6 +97,8 @@ pub(super) enum Search {
     Wide,
     /// Examine only the lightest nodes: for replicas that may move.
     Narrow,
+    /// Like `Wide`, and also examine the nodes that exclude the shard.
+    Anywhere,
 }
 
 /// The replicas or leaders that may change.
@@ -110,7 +116,9 @@ pub(super) struct Layout {
     pub(super) shards: Vec<ShardUse>,
     pub(super) replication_factor: usize,
     pub(super) constraints: Constraints,
-    /// A node is lost, so only repair is allowed.
+    /// The first of the preferred leader zones, if it has a node.
+    pub(super) leader_zone: Option<ZoneAt>,
+    /// A node is lost or rebalancing is off, so existing replicas do not move for balance.
     repair_only: bool,
     /// The number of remaining searches for a displacement.
     pub(super) displacements_left: u32,
@@ -132,13 +140,15 @@ impl Layout {
             .iter()
             .filter(|node| node.eligibility == PlacementEligibility::Active);
         let active = (active.count() as u128).max(1);
-        let repair_only = nodes
-            .iter()
-            .any(|node| node.eligibility == PlacementEligibility::Lost);
+        let is_lost = |node: &NodeUse| node.eligibility == PlacementEligibility::Lost;
+        let repair_only = !checked.constraints.rebalance || nodes.iter().any(is_lost);
+        let leader_zone = nodes.iter().find(|node| node.zone_rank == 0);
+        let leader_zone = leader_zone.map(|node| node.zone);
         let mut layout = Layout {
             shards: shard_uses(checked, active),
             replication_factor: checked.replication_factor,
             constraints: checked.constraints.clone(),
+            leader_zone,
             repair_only,
             displacements_left: DISPLACEMENTS_MAX,
             active,
@@ -149,6 +159,12 @@ impl Layout {
         };
         for node in 0..layout.nodes.len() {
             layout.list(node);
+        }
+        for shard in 0..layout.shards.len() {
+            let pinned = &checked.constraints.pinned;
+            let pinned = pinned.get(&layout.shards[shard].shard_id).into_iter();
+            let pinned = pinned.flatten().filter_map(|id| layout.node_at(*id));
+            layout.shards[shard].pinned = pinned.collect();
         }
         layout.add_previous(previous);
         layout
@@ -351,7 +367,7 @@ impl Layout {
             if !allowed(*zone) {
                 continue;
             }
-            let tie = search == Search::Wide && lightest == Some(*pressure);
+            let tie = search != Search::Narrow && lightest == Some(*pressure);
             if zones >= ZONES_EXAMINED_MAX && best.is_some() && !tie {
                 break;
             }
@@ -366,10 +382,11 @@ impl Layout {
         let mut lightest = None;
         let mut examined = 0;
         for (pressure, node) in &self.light[zone] {
-            if self.holds(shard, *node) || !self.has_space(shard, *node) {
+            let is_excluded = search != Search::Anywhere && self.fit(shard, *node) == Fit::Excluded;
+            if is_excluded || self.holds(shard, *node) || !self.has_space(shard, *node) {
                 continue;
             }
-            let tie = search == Search::Wide && lightest == Some(*pressure);
+            let tie = search != Search::Narrow && lightest == Some(*pressure);
             if examined >= NODES_EXAMINED_MAX && !tie {
                 break;
             }
@@ -435,8 +452,9 @@ fn node_uses(checked: &ValidProblem<'_>) -> Vec<NodeUse> {
     let node_use = |node: &&super::Node| NodeUse {
         node_id: node.node_id,
         zone: zones[&node.zone],
-        is_in_leader_zone: !node.zone.0.is_empty()
-            && node.zone == checked.constraints.preferred_leader_zone,
+        zone_rank: checked.constraints.zone_rank(&node.zone),
+        is_exclusive: checked.constraints.exclusive.contains(&node.node_id),
+        is_unreachable: checked.constraints.unreachable.contains(&node.node_id),
         eligibility: node.eligibility,
         capacity_bytes: node.capacity_bytes,
         scale: scale(node),
@@ -456,6 +474,7 @@ fn shard_uses(checked: &ValidProblem<'_>, active: u128) -> Vec<ShardUse> {
         price: price(shard),
         replicas: Vec::with_capacity(checked.replication_factor),
         before: Vec::new(),
+        pinned: Vec::new(),
         leader: None,
     };
     checked.shards.iter().map(shard_use).collect()

@@ -6,8 +6,8 @@
 //! the numbers at the ends of a chain change. New leaders may change along chains of any length.
 //! When no chain improves the result, no other choice of new leaders is more even.
 //!
-//! If a preferred zone is set, a shard with an active replica there is led by one of those
-//! replicas, and they are balanced among each other.
+//! Only the active replicas with the best rank may become a shard's leader: those on its pinned
+//! nodes, and in the best of the preferred zones. They are balanced among each other.
 //!
 //! Invariants: `leaders` are the sums over the shards' `leader`; every applied chain lowers the sum
 //! of squares.
@@ -89,22 +89,18 @@ impl Leaders<'_> {
         }
     }
 
-    /// The node is in the preferred leader zone, or the shard has no active replica there.
+    /// No active replica of the shard has a better rank than the node.
     fn may_be_leader(&self, shard: ShardAt, node: NodeAt) -> bool {
-        self.layout.nodes[node].is_in_leader_zone || !self.has_leader_zone_replica(shard)
-    }
-
-    /// The shard has an active replica in the preferred leader zone.
-    fn has_leader_zone_replica(&self, shard: ShardAt) -> bool {
-        let mut replicas = self.layout.shards[shard].replicas.iter();
-        replicas.any(|node| {
-            self.layout.nodes[*node].is_in_leader_zone
-                && self.layout.eligibility(*node) == PlacementEligibility::Active
+        let layout = &*self.layout;
+        let rank = layout.leader_rank(shard, node);
+        !layout.shards[shard].replicas.iter().any(|other| {
+            layout.eligibility(*other) == PlacementEligibility::Active
+                && layout.leader_rank(shard, *other) < rank
         })
     }
 
     /// The candidates for a new leader: active nodes that already have the data, otherwise active
-    /// nodes that will get it, otherwise cordoned nodes. Respects the preferred leader zone.
+    /// nodes that will get it, otherwise cordoned nodes. Respects their ranks.
     fn electable(&self, shard: ShardAt) -> Vec<NodeAt> {
         let replicas = &self.layout.shards[shard].replicas;
         let of = |eligibility| {

@@ -3,41 +3,53 @@
 //!
 //! This module owns no state. Each step improves something that neither later steps nor balancing
 //! make worse, so repetition ends. The numbers of missing replicas, of replicas on lost nodes and
-//! on decommissioning ones, and the unevenness over the zones only decrease.
+//! on decommissioning ones only decrease. After them, each step improves one goal and keeps those
+//! with a higher priority.
 
 use std::cmp::Reverse;
 
-use super::PlacementEligibility;
-use super::displace;
 use super::layout::{Layout, NodeAt, Search, ShardAt, Target};
+use super::{Fit, PlacementEligibility, displace, preferences};
 
-/// Removes replicas beyond the replication factor. Removes those on lost nodes first, then those on
-/// decommissioning nodes, then those in the zone with the most replicas, then those on nodes that
-/// do not lead the shard, and then those on the most used node.
+/// Removes replicas beyond the replication factor.
 pub(super) fn remove_surplus(layout: &mut Layout) {
     for shard in 0..layout.shards.len() {
         while layout.shards[shard].replicas.len() > layout.replication_factor {
-            let replicas = layout.shards[shard].replicas.iter().copied();
-            let surplus = replicas.max_by_key(|node| {
-                let unwanted = match layout.eligibility(*node) {
-                    PlacementEligibility::Lost => 2,
-                    PlacementEligibility::Decommissioning => 1,
-                    PlacementEligibility::Active | PlacementEligibility::Cordoned => 0,
-                };
-                let zone = layout.nodes[*node].zone;
-                let crowd = layout.in_zone(shard, zone, None);
-                let follows = layout.shards[shard].leader != Some(*node);
-                let gain = layout.gain_of_removing(shard, *node);
-                (unwanted, crowd, follows, gain, *node)
-            });
-            let Some(node) = surplus else { break };
+            let Some(node) = least_needed(layout, shard, |_| true) else {
+                break;
+            };
             layout.remove_replica(shard, node);
         }
     }
 }
 
-/// Adds missing replicas, replaces those on unhealthy nodes, and spreads them over the zones. True
-/// if anything changed.
+/// The replica that a shard loses first, of those that `may_go` accepts. The order is: on a lost,
+/// an unreachable or a decommissioning node; not pinned; in the zone with the most replicas; on an
+/// exclusive node; in the least preferred zone; not the leader; on the most used node.
+pub(super) fn least_needed(
+    layout: &Layout,
+    shard: ShardAt,
+    may_go: impl Fn(NodeAt) -> bool,
+) -> Option<NodeAt> {
+    let replicas = layout.shards[shard].replicas.iter().copied();
+    replicas.filter(|node| may_go(*node)).max_by_key(|node| {
+        let uses = &layout.nodes[*node];
+        let unhealthy = (
+            uses.eligibility == PlacementEligibility::Lost,
+            uses.is_unreachable,
+            uses.eligibility == PlacementEligibility::Decommissioning,
+        );
+        let fit = layout.fit(shard, *node);
+        let crowd = layout.in_zone(shard, uses.zone, None);
+        let follows = layout.shards[shard].leader != Some(*node);
+        let gain = layout.gain_of_removing(shard, *node);
+        let misplaced = (fit != Fit::Pinned, crowd, fit, uses.zone_rank);
+        (unhealthy, misplaced, follows, gain, *node)
+    })
+}
+
+/// Adds missing replicas, replaces those on unhealthy nodes, follows the preferences, and spreads
+/// the replicas over the zones. True if anything changed.
 pub(super) fn repair(layout: &mut Layout) -> bool {
     let order = order(layout);
     let mut changed = false;
@@ -55,7 +67,13 @@ pub(super) fn repair(layout: &mut Layout) -> bool {
         }
     }
     for shard in &order {
+        changed |= preferences::pin(layout, *shard);
+    }
+    for shard in &order {
+        // A move into the leader zone may also be the one that the spread needs.
+        changed |= preferences::enter_leader_zone(layout, *shard);
         changed |= spread(layout, *shard);
+        changed |= preferences::leave_exclusive_nodes(layout, *shard);
     }
     changed
 }
@@ -105,7 +123,11 @@ fn replace(layout: &mut Layout, shard: ShardAt, eligibility: PlacementEligibilit
 /// Finds a node for a replica that must be placed. If no node has capacity, moves a replica of
 /// another shard away.
 fn node_for(layout: &mut Layout, shard: ShardAt, leaving: Option<NodeAt>) -> Option<NodeAt> {
-    if let Some(target) = evenest_target(layout, shard, leaving) {
+    if let Some(node) = layout.pinned_target(shard, leaving) {
+        return Some(node);
+    }
+    let preferred = layout.leader_zone_target(shard, leaving);
+    if let Some(target) = preferred.or_else(|| evenest_target(layout, shard, leaving)) {
         return Some(target.node);
     }
     layout.displacements_left = layout.displacements_left.checked_sub(1)?;
@@ -119,7 +141,7 @@ fn node_for(layout: &mut Layout, shard: ShardAt, leaving: Option<NodeAt>) -> Opt
 fn evenest_target(layout: &Layout, shard: ShardAt, leaving: Option<NodeAt>) -> Option<Target> {
     let crowd = |zone| layout.in_zone(shard, zone, leaving);
     (0..=layout.shards[shard].replicas.len())
-        .find_map(|fewest| layout.best_target(shard, Search::Wide, |zone| crowd(zone) == fewest))
+        .find_map(|fewest| layout.needed_target(shard, Search::Wide, |zone| crowd(zone) == fewest))
 }
 
 /// Moves replicas to zones that have at least two fewer of them. The result is as even as the free
@@ -141,14 +163,17 @@ fn spreading_move(layout: &Layout, shard: ShardAt) -> Option<(NodeAt, Target)> {
     let crowd = |zone| layout.in_zone(shard, zone, None);
     let crowd_of = |node: &NodeAt| crowd(layout.nodes[*node].zone);
     let replicas = layout.shards[shard].replicas.iter().copied();
+    let replicas = replicas.filter(|node| layout.fit(shard, *node) != Fit::Pinned);
     let node = replicas.max_by_key(|node| {
+        let fit = layout.fit(shard, *node);
         let free_to_go = layout.eligibility(*node) != PlacementEligibility::Cordoned;
         let follows = layout.shards[shard].leader != Some(*node);
         let gain = layout.gain_of_removing(shard, *node);
-        (crowd_of(node), free_to_go, follows, gain, *node)
+        (crowd_of(node), fit, free_to_go, follows, gain, *node)
     })?;
     let fewest = 0..crowd_of(&node).saturating_sub(1);
-    let mut targets = fewest
-        .filter_map(|fewest| layout.best_target(shard, Search::Wide, |zone| crowd(zone) == fewest));
+    let mut targets = fewest.filter_map(|fewest| {
+        layout.needed_target(shard, Search::Wide, |zone| crowd(zone) == fewest)
+    });
     targets.next().map(|target| (node, target))
 }

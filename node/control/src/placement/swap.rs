@@ -2,8 +2,9 @@
 //! the nodes have no capacity for another replica.
 //!
 //! This module owns no state. Swaps follow the same rules as moves: a swap must lower the objective
-//! and keep the spread of both shards over the zones.
+//! and keep all goals with a higher priority for both shards.
 
+use super::Fit;
 use super::layout::{Layout, NodeAt, Scope, ShardAt};
 
 /// The maximum number of nodes per zone to examine, lightest first, and of other zones.
@@ -53,6 +54,9 @@ fn may_go(
 ) -> impl Iterator<Item = ShardAt> {
     let zone = layout.nodes[to].zone;
     let movable = scope.movable(layout, from);
-    movable
-        .filter(move |shard| !layout.holds(*shard, to) && layout.keeps_spread(*shard, from, zone))
+    movable.filter(move |shard| {
+        !layout.holds(*shard, to)
+            && layout.fit(*shard, to) != Fit::Excluded
+            && layout.may_balance(*shard, from, zone)
+    })
 }

@@ -17,7 +17,7 @@ use carillon_core::{LogPosition, NodeId, ShardId, Slot, TimestampMs};
 
 pub const AT: TimestampMs = TimestampMs(1_000);
 
-fn node(id: u64) -> NodeInfo {
+pub fn node(id: u64) -> NodeInfo {
     NodeInfo {
         node_id: NodeId(id),
         identity: format!("identity-{id}"),

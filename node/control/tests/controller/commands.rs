@@ -3,12 +3,13 @@
 
 use carillon_codec::Record as _;
 use carillon_control::map::{
-    Actor, BeginVoterChange, CancelMerge, CancelMove, ClusterSettings, ClusterVersion, CommitMerge,
-    FinalizeUpgrade, FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery,
-    FinishSplit, JoinNode, JoinToken, MergeReason, MetaCommand, MetaReply, MetaState, MoveId,
-    MoveReason, MoveStarted, NodeInfo, NodeState, PrepareMerge, RecoverShard, RemoveNode,
-    RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, SplitReason,
-    StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, WithActor, apply_meta,
+    Actor, BeginVoterChange, CancelMerge, CancelMove, ClusterSettingsChange, ClusterVersion,
+    CommitMerge, FinalizeUpgrade, FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel,
+    FinishRecovery, FinishSplit, JoinNode, JoinToken, MergeReason, MetaCommand, MetaReply,
+    MetaState, MoveId, MoveReason, MoveStarted, NodeInfo, NodeState, PlacementRule, PrepareMerge,
+    RecoverShard, RemoveNode, RestartVoterChange, RotateJoinToken, SetNodeState,
+    SetPreferredLeaders, SplitReason, StartMerge, StartMove, StartSplit, UpdateClusterSettings,
+    UpdateNode, WithActor, apply_meta,
 };
 use carillon_control::placement::Zone;
 use carillon_core::merge::MergeId;
@@ -17,6 +18,7 @@ use proptest::prelude::*;
 
 use crate::cases::create;
 use crate::invariants::state::{check_change, check_invariants};
+use crate::placement_cases::rule;
 
 fn node(id: u64, address: u64) -> NodeInfo {
     NodeInfo {
@@ -48,6 +50,29 @@ fn any_config() -> impl Strategy<Value = LogPosition> {
     })
 }
 
+prop_compose! {
+    fn any_placement_change()(
+        replication_factor in prop::option::of(1u32..6),
+        shards_min in prop::option::of(1u32..6),
+        shards_max in prop::option::of(3u32..8),
+        nodes in prop::option::of(prop::collection::vec((1u64..6).prop_map(NodeId), 0..3)),
+        isolate in any::<bool>(),
+        manager in prop::option::weighted(0.3, "[ab]"),
+        forced in any::<bool>(),
+    ) -> ClusterSettingsChange {
+        let rules = nodes.map(|nodes| PlacementRule { isolate, ..rule("ann", nodes) });
+        ClusterSettingsChange {
+            replication_factor,
+            shards_min,
+            shards_max,
+            rules: Vec::from_iter(rules),
+            manager,
+            forced,
+            ..ClusterSettingsChange::default()
+        }
+    }
+}
+
 /// Generates commands, most of which name existing objects. The test sets the epoch of most moves
 /// to the current one before it applies them. Other moves keep a wrong epoch.
 fn any_command() -> impl Strategy<Value = MetaCommand> {
@@ -75,9 +100,14 @@ fn any_command() -> impl Strategy<Value = MetaCommand> {
         2 => prop::collection::vec((shard_id(), node_id()), 0..3)
             .prop_map(|leaders| MetaCommand::SetPreferredLeaders(SetPreferredLeaders { leaders })),
         1 => (0u32..3, 0u32..3).prop_map(move |(concurrent_moves_max, concurrent_moves_per_node_max)| MetaCommand::UpdateClusterSettings(UpdateClusterSettings {
-            change: ClusterSettings { concurrent_moves_max, concurrent_moves_per_node_max, ..ClusterSettings::default() }.into(),
+            change: ClusterSettingsChange {
+                concurrent_moves_max: Some(concurrent_moves_max),
+                concurrent_moves_per_node_max: Some(concurrent_moves_per_node_max),
+                ..ClusterSettingsChange::default()
+            },
             at,
         })),
+        3 => any_placement_change().prop_map(move |change| MetaCommand::UpdateClusterSettings(UpdateClusterSettings { change, at })),
         9 => (
             shard_id(), prop::option::weighted(0.9, node_id()), prop::option::weighted(0.9, node_id()),
             node_id(), reason, prop::bool::weighted(0.9),

@@ -1,15 +1,18 @@
 //! Faults and operators of the simulation. Hosts crash, lose their network connection or their
-//! disk. Operators drain, cordon, reactivate, remove and add nodes, and start moves, splits and
-//! merges. Every group keeps a quorum of disks: without it, no controller could prevent data loss.
+//! disk. Operators drain, cordon, reactivate, remove and add nodes, start moves, splits and merges,
+//! and change settings and rules. Every group keeps a quorum of disks: without it, no controller
+//! could prevent data loss.
 
 use carillon_control::map::{
     CancelMerge, CancelMove, ClusterSettings, ClusterSettingsChange, META_SHARD, MergeReason,
-    MetaCommand, MoveReason, MoveStep, NodeState, RemoveNode, SetNodeState, SetPreferredLeaders,
-    SplitReason, StartMerge, StartMove, StartSplit, UpdateClusterSettings,
+    MetaCommand, MoveReason, MoveStep, NodeState, PlacementRule, RemoveNode, SetNodeState,
+    SetPreferredLeaders, SplitReason, StartMerge, StartMove, StartSplit, UpdateClusterSettings,
 };
+use carillon_control::placement::Zone;
 use carillon_core::{NodeId, ShardId, Slot};
 
 use crate::group::{Config, ReplicaKey};
+use crate::placement_cases::rule;
 use crate::world::{Host, World};
 
 const HOSTS_MAX: usize = 14;
@@ -24,6 +27,45 @@ impl World {
         if self.rng.chance(6) {
             self.operate();
         }
+        if self.rng.chance(3) && self.meta.leader.is_some() {
+            self.change_placement();
+        }
+    }
+
+    /// Changes the replication factor, the number of shards, the leader zones or a rule.
+    fn change_placement(&mut self) {
+        let mut change = ClusterSettingsChange::default();
+        let name = self
+            .rng
+            .pick(&["ann", "bob"])
+            .expect("the list is not empty");
+        match self.rng.below(8) {
+            0..=2 => change.replication_factor = Some(1 + self.rng.below(5) as u32),
+            3 => {
+                let min = 1 + self.rng.below(6) as u32;
+                change.shards_min = Some(min);
+                change.shards_max = Some(min + self.rng.below(3) as u32);
+            }
+            4 => {
+                let first = self.rng.below(3);
+                let numbers = first..first + self.rng.below(3);
+                let zones = numbers.map(|number| Zone(format!("zone-{}", number % 3)));
+                change.preferred_leader_zones = Some(zones.collect());
+            }
+            5 | 6 => {
+                let mut nodes: Vec<NodeId> = self.state.node_states.keys().copied().collect();
+                nodes.retain(|_| self.rng.chance(35));
+                change.rules = vec![PlacementRule {
+                    isolate: self.rng.chance(40),
+                    exclusive: self.rng.chance(30),
+                    ..rule(name, nodes)
+                }];
+            }
+            _ => change.removed_rules = vec![name.to_owned()],
+        }
+        self.note(|| format!("operator change: {change:?}"));
+        let at = self.timestamp();
+        self.apply(UpdateClusterSettings { change, at }.into());
     }
 
     fn fault(&mut self) {
@@ -287,7 +329,7 @@ impl World {
         let active = active
             .filter(|(_, node_state)| **node_state == NodeState::Active)
             .count();
-        for _ in active..self.state.replication_factor as usize {
+        for _ in active..self.state.settings.replication_factor as usize {
             self.new_host();
         }
         let waiting = |host: &Host| !host.gone && host.node_id.is_none();

@@ -14,6 +14,8 @@ use crate::rng::Rng;
 
 /// The maximum number of log entries that a replica receives in one tick.
 const ENTRIES_PER_TICK: u64 = 400;
+/// The number of entries that a log retains. A replica that lacks more gets a snapshot.
+const LOG_ENTRIES_MAX: u64 = 4_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
@@ -191,7 +193,8 @@ impl Group {
         self.has.insert(leader.replica_id, self.entries);
         for member in self.effective().members() {
             if member != leader && reachable(&member) {
-                let has = self.has(member.replica_id) + ENTRIES_PER_TICK;
+                let snapshot = self.entries.saturating_sub(LOG_ENTRIES_MAX);
+                let has = self.has(member.replica_id).max(snapshot) + ENTRIES_PER_TICK;
                 self.has.insert(member.replica_id, has.min(self.entries));
             }
         }
@@ -323,6 +326,7 @@ impl Group {
             return;
         }
         if voters == self.committed.voters {
+            self.write(voters, None, self.committed.learners.clone());
             return;
         }
         let learners = self

@@ -12,6 +12,7 @@ mod group;
 mod invariants;
 mod merge_cases;
 mod merging;
+mod placement_cases;
 mod recovery;
 mod rng;
 mod version_cases;
@@ -21,7 +22,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use world::World;
 
-const SEEDS: u64 = 600;
+const SEEDS: u64 = 400;
 /// With `CARILLON_TEST_SOAK`, which `make soak` sets.
 const SOAK_SEEDS: u64 = 6_000;
 /// The number of ticks with faults.

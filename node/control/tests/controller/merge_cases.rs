@@ -274,8 +274,8 @@ fn small_neighbours_are_merged_down_to_shards_min() {
     assert_eq!(started(&state, &observed), Some(ShardId(3)));
     set(&mut observed, 2, 1, 0);
     assert_eq!(started(&state, &observed), Some(ShardId(1)));
-    // No merge starts soon after the last split or merge, nor while a node is unreachable.
-    state.last_split_at = AT;
+    // No merge starts soon after a split for size or load, nor while a node is unreachable.
+    state.overfull_split_at = AT;
     observed.now = TimestampMs(AT.0 + MERGE_PAUSE_MS - 1);
     assert_eq!(started(&state, &observed), None);
     observed.now = TimestampMs(AT.0 + MERGE_PAUSE_MS);

@@ -181,6 +181,7 @@ impl World {
             concurrent_moves_per_node_max: 1,
             lost_nodes_max: rng.below(3) as u32,
             rebalance: true,
+            replication_factor,
             shards_min: 1 + rng.below(6) as u32,
             ..ClusterSettings::default()
         };

@@ -389,7 +389,7 @@ fn leaders_are_in_preferred_zone_while_it_has_eligible_nodes() {
     let mut problem = equal(6, 3, 12, 3);
     let anywhere = solved(&problem, &Assignment::default()).assignment;
     let zone = Zone("zone-1".to_owned());
-    problem.constraints.preferred_leader_zone = zone.clone();
+    problem.constraints.preferred_leader_zones = vec![zone.clone()];
     let there: Vec<NodeId> = problem
         .nodes
         .iter()

@@ -128,6 +128,9 @@ impl Check<'_> {
                 "shard {id} lacks replicas, but {free:?} have space"
             );
         }
+        if self.problem.constraints.pinned.contains_key(&id) {
+            return;
+        }
         let crowd = |zone: &Zone| {
             let replicas = placement.replicas.iter();
             let there = replicas.filter(|node| self.nodes[node].zone == *zone);

@@ -9,4 +9,5 @@ mod events;
 mod hard_constraints;
 mod initial;
 mod optimum;
+mod preferences;
 mod properties;

@@ -225,17 +225,13 @@ proptest! {
     ) {
         let count = problem.nodes.len().max(1) as u64;
         let zone = problem.nodes.get((number % count) as usize);
-        problem.constraints.preferred_leader_zone = zone.map(|node| node.zone.clone()).unwrap_or_default();
+        let zone = zone.map(|node| node.zone.clone());
+        problem.constraints.preferred_leader_zones = Vec::from_iter(zone.clone());
         let once = solved(&problem, &previous);
         check_hard(&problem, &previous, &once);
         prop_assert_eq!(&solved(&problem, &once.assignment), &once);
-        if problem.constraints.preferred_leader_zone == Zone::default() {
-            return Ok(());
-        }
         let of = |id: &NodeId| problem.nodes.iter().find(|node| node.node_id == *id);
-        let leads = |id: &NodeId| {
-            of(id).is_some_and(|node| node.zone == problem.constraints.preferred_leader_zone)
-        };
+        let leads = |id: &NodeId| of(id).is_some_and(|node| Some(&node.zone) == zone.as_ref());
         for (shard_id, placement) in &once.assignment.shards {
             let active = |id: &&NodeId| of(id).is_some_and(|node| node.eligibility == PlacementEligibility::Active);
             let mut may = placement.replicas.iter().filter(active);
@@ -244,5 +240,24 @@ proptest! {
                 prop_assert!(leader.is_some_and(leads), "shard {} is led from another zone", shard_id);
             }
         }
+    }
+
+    /// Pins and exclusive nodes cost no replica, and a second run changes nothing.
+    #[test]
+    fn hard_constraints_hold_with_rules(
+        mut problem in any_problem(),
+        previous in any_assignment(12, 20),
+        pinned in prop::collection::btree_map(
+            (1..=SHARDS as u32).prop_map(ShardId),
+            subsequence((1..=NODES as u64).map(NodeId).collect::<Vec<_>>(), 1..4),
+            0..4,
+        ),
+        exclusive in prop::collection::btree_set((1..=NODES as u64).prop_map(NodeId), 0..3),
+    ) {
+        problem.constraints.pinned = pinned;
+        problem.constraints.exclusive = exclusive;
+        let once = solved(&problem, &previous);
+        check_hard(&problem, &previous, &once);
+        prop_assert_eq!(&solved(&problem, &once.assignment), &once);
     }
 }

@@ -14,7 +14,7 @@ use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, T
 use carillon_core::merge::MergeId;
 
 use crate::fixture::Forms;
-use crate::state::{node, restored_from, shard};
+use crate::state::{node, restored_from, rule, shard};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {
@@ -62,8 +62,15 @@ fn commands() -> Vec<MetaCommand> {
         split_size_gib: Some(306),
         split_load_commands_per_s: Some(307),
         shards_min: Some(308),
-        preferred_leader_zone: Some(Zone("a".to_owned())),
+        preferred_leader_zones: Some(vec![Zone("a".to_owned())]),
         finalize_upgrade_after_s: Some(309),
+        replication_factor: Some(310),
+        shards_max: Some(311),
+        rules: vec![rule()],
+        removed_rules: vec!["old".to_owned()],
+        manager: Some("operator".to_owned()),
+        removes_manager: false,
+        forced: true,
     };
     vec![
         MetaCommand::CreateCluster(CreateCluster {

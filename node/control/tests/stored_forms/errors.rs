@@ -13,7 +13,7 @@ const NODE: NodeId = NodeId(5);
 const SHARD: ShardId = ShardId(6);
 
 pub fn add(forms: &mut Forms) {
-    forms.add_variants(&errors());
+    forms.add_variants(&[errors(), settings_errors()].concat());
     forms.add_variants(&map_errors());
     forms.add_variants(&merge_errors());
     forms.add_variants(&[
@@ -41,8 +41,12 @@ pub fn add(forms: &mut Forms) {
         ClusterSetting::SnapshotRate,
         ClusterSetting::ShardSize,
         ClusterSetting::ShardLoad,
-        ClusterSetting::Shards,
+        ClusterSetting::ShardsMin,
         ClusterSetting::FinalizeUpgradeAfter,
+        ClusterSetting::ReplicationFactor,
+        ClusterSetting::ShardsMax,
+        ClusterSetting::Rebalance,
+        ClusterSetting::PreferredLeaderZones,
     ]);
 }
 
@@ -136,6 +140,26 @@ fn errors() -> Vec<MetaCommandError> {
     ]
 }
 
+fn settings_errors() -> Vec<MetaCommandError> {
+    vec![
+        MetaCommandError::ReplicationFactorTooHigh {
+            replication_factor: 300,
+            usable: 301,
+        },
+        MetaCommandError::InvalidSetting {
+            why: "empty".to_owned(),
+        },
+        MetaCommandError::InvalidRule {
+            name: "vip".to_owned(),
+            why: "empty".to_owned(),
+        },
+        MetaCommandError::Managed {
+            what: "rebalance".to_owned(),
+            manager: "operator".to_owned(),
+        },
+    ]
+}
+
 fn map_errors() -> Vec<MapError> {
     let (node_id, shard_id) = (NODE, SHARD);
     vec![
@@ -191,6 +215,14 @@ fn merge_errors() -> Vec<MergeError> {
         MergeError::WrongStep {
             merge_id,
             step: MergeStep::Preparing,
+        },
+        MergeError::SeparatedByRule {
+            shard_id,
+            absorbed_shard_id,
+        },
+        MergeError::ReplicaCountsDiffer {
+            shard_id,
+            absorbed_shard_id,
         },
     ]
 }

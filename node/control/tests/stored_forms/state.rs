@@ -1,13 +1,15 @@
 //! The state of the meta group.
 
 use carillon_control::map::{
-    Actor, ClusterEvent, ClusterEventKind, ClusterSettings, ClusterVersion, DrainStart, JoinToken,
-    Merge, MergeReason, MergeStep, MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo,
-    NodeState, Recovery, RestoredFrom, ShardDescriptor, ShardMap, Split, SplitReason, Standby,
+    Actor, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion,
+    DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId,
+    MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
+    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason, Standby,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{
-    Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
+    ConversationId, Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
+    UserId,
 };
 use carillon_core::merge::MergeId;
 
@@ -56,6 +58,16 @@ pub fn restored_from() -> RestoredFrom {
     }
 }
 
+pub fn rule() -> PlacementRule {
+    PlacementRule {
+        name: "vip".to_owned(),
+        subject: RuleSubject::User(UserId::copied("ann").expect("a valid id")),
+        nodes: vec![NODE],
+        isolate: true,
+        exclusive: false,
+    }
+}
+
 pub fn add(forms: &mut Forms) {
     let map = ShardMap {
         epoch: Epoch(300),
@@ -73,11 +85,24 @@ pub fn add(forms: &mut Forms) {
     forms.add_variants(&[
         MoveReason::Repair,
         MoveReason::Drain,
+        MoveReason::ReplicationFactor,
+        MoveReason::Rule,
+        MoveReason::LeaderZone,
         MoveReason::Rebalance,
         MoveReason::Requested,
         MoveReason::Merge,
     ]);
-    forms.add_variants(&[SplitReason::Requested, SplitReason::Size, SplitReason::Load]);
+    forms.add_variants(&[
+        SplitReason::Requested,
+        SplitReason::Size,
+        SplitReason::Load,
+        SplitReason::ShardsMin,
+        SplitReason::Rule,
+    ]);
+    forms.add_variants(&[
+        RuleSubject::Conversation(ConversationId::copied("team").expect("a valid id")),
+        rule().subject,
+    ]);
     forms.add_variants(&[MergeReason::Requested, MergeReason::Small]);
     forms.add_variants(&[
         MergeStep::Colocating,
@@ -135,6 +160,8 @@ fn state(map: ShardMap) -> MetaState {
         actor: Some(Actor("ann".to_owned())),
         kind: ClusterEventKind::ClusterCreated,
     };
+    let mut rules = PlacementRules::default();
+    rules.insert(rule());
     MetaState {
         rewound_at: TimestampMs(777),
         cluster_version: ClusterVersion(2),
@@ -147,7 +174,7 @@ fn state(map: ShardMap) -> MetaState {
             is_promoted: true,
         }),
         join_token: JoinToken("secret".to_owned()),
-        replication_factor: 3,
+        replicas_reached: 3,
         next_replica_id: ReplicaId(300),
         last_bootstrap_replica_id: ReplicaId(301),
         next_node_id: NodeId(302),
@@ -164,9 +191,17 @@ fn state(map: ShardMap) -> MetaState {
             split_size_gib: 306,
             split_load_commands_per_s: 307,
             shards_min: 308,
-            preferred_leader_zone: Zone("z".to_owned()),
+            preferred_leader_zones: vec![Zone("z".to_owned())],
             finalize_upgrade_after_s: 309,
+            replication_factor: 310,
+            shards_max: 311,
         },
+        rules,
+        manager: Some(Manager {
+            name: "operator".to_owned(),
+            settings: vec![ClusterSetting::ShardsMin],
+            rules: vec!["vip".to_owned()],
+        }),
         map,
         node_states: [(NODE, NodeState::Draining)].into(),
         drains: [(
@@ -182,6 +217,8 @@ fn state(map: ShardMap) -> MetaState {
         next_merge_id: MergeId(305),
         merges: [(SHARD, merge)].into(),
         last_split_at: TimestampMs(402),
+        overfull_split_at: TimestampMs(403),
+        merge_cancelled_at: TimestampMs(404),
         recoveries: [(SHARD, recovery)].into(),
         events: [event].into(),
     }

@@ -3,7 +3,7 @@
 use carillon_core::ids::{ShardId, SlotRange, TimestampMs};
 use carillon_core::merge::MergeId;
 
-use crate::map::SHARDS_MAX;
+use crate::map::ShardDescriptor;
 use crate::map::command::{
     CancelMerge, CommitMerge, FinishMerge, FinishMergeCancel, PrepareMerge, StartMerge,
 };
@@ -33,15 +33,16 @@ pub(super) fn start(
             current: state.map.epoch,
         });
     }
-    if state.map.shard(shard_id).is_none() {
+    let Some(left) = state.map.shard(shard_id) else {
         return Err(MetaCommandError::UnknownShard { shard_id });
-    }
+    };
     if state.map.shard(absorbed_shard_id).is_none() && absorbed_shard_id < state.next_shard_id {
         // The merge was finished before, and this is a repeated command.
         return Ok(state.updated(false));
     }
-    let right = state.map.right_of(shard_id).map(|shard| shard.shard_id);
-    if right.ok_or(MergeError::NoNeighbour { shard_id })? != absorbed_shard_id {
+    let right = state.map.right_of(shard_id);
+    let right = right.ok_or(MergeError::NoNeighbour { shard_id })?;
+    if right.shard_id != absorbed_shard_id {
         return Err(MergeError::NotNeighbours {
             shard_id,
             absorbed_shard_id,
@@ -51,6 +52,7 @@ pub(super) fn start(
     for shard_id in [shard_id, absorbed_shard_id] {
         check_is_at_rest(state, shard_id)?;
     }
+    check_alike(state, left, right)?;
     if state.merges.len() >= MERGES_MAX {
         return Err(MergeError::TooMany { max: MERGES_MAX }.into());
     }
@@ -76,6 +78,28 @@ pub(super) fn start(
     );
     state.next_epoch();
     Ok(state.updated(true))
+}
+
+/// Returns an error if the two shards cannot have the same nodes, or must not become one.
+fn check_alike(
+    state: &MetaState,
+    left: &ShardDescriptor,
+    right: &ShardDescriptor,
+) -> Result<(), MergeError> {
+    let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
+    if state.rules.separate(left.slots, right.slots) {
+        return Err(MergeError::SeparatedByRule {
+            shard_id,
+            absorbed_shard_id,
+        });
+    }
+    if left.replicas.len() != right.replicas.len() {
+        return Err(MergeError::ReplicaCountsDiffer {
+            shard_id,
+            absorbed_shard_id,
+        });
+    }
+    Ok(())
 }
 
 /// Returns an error if the shard is being merged, moved, split or recovered.
@@ -182,6 +206,7 @@ pub(super) fn finish_cancel(
         step => return Err(MergeError::WrongStep { merge_id, step }.into()),
     }
     state.merges.remove(&merge.shard_id);
+    state.merge_cancelled_at = at;
     state.record(
         at,
         ClusterEventKind::MergeCancelled {
@@ -218,10 +243,10 @@ pub(super) fn finish(
         first: surviving.slots.first,
         last: removed.slots.last,
     };
-    let shards_now = shards.len() as u32;
     if merge.reason == MergeReason::Requested {
-        let min = &mut state.settings.shards_min;
-        *min = (*min).min(shards_now.clamp(1, SHARDS_MAX));
+        // Lower the minimum, so that the cluster does not split a shard to reach it again.
+        let remaining = state.shards_counted().max(1);
+        state.settings.shards_min = state.settings.shards_min.min(remaining);
     }
     state.merges.remove(&merge.shard_id);
     state.last_split_at = at;

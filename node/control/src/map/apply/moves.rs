@@ -137,7 +137,7 @@ fn check_nodes(
         },
     };
     let replicas = shard.replicas.len() as u32;
-    let expected = state.replication_factor;
+    let expected = state.settings.replication_factor;
     let possible = match (command.to, command.from) {
         (Some(_), Some(_)) => true,
         (Some(_), None) => replicas < expected,
@@ -254,6 +254,7 @@ pub(super) fn finish(
     shard.replicas = running.replicas_after(shard);
     prefer(shard, running.preferred_leader);
     state.moves.remove(&shard_id);
+    state.update_replicas_reached();
     state.record(
         at,
         ClusterEventKind::MoveFinished {
@@ -278,6 +279,7 @@ pub(super) fn finish_cancel(
     }
     let shard_id = running.shard_id;
     state.moves.remove(&shard_id);
+    state.update_replicas_reached();
     state.record(
         at,
         ClusterEventKind::MoveCancelled {

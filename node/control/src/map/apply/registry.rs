@@ -176,11 +176,11 @@ pub(super) fn set_node_state(
         let others =
             node_states.filter(|(id, other)| **id != node_id && **other == NodeState::Active);
         let active = others.count() as u32;
-        if active < state.replication_factor {
+        if active < state.settings.replication_factor {
             return Err(MetaCommandError::TooFewNodes {
                 node_id,
                 active,
-                replication_factor: state.replication_factor,
+                replication_factor: state.settings.replication_factor,
             });
         }
     }

@@ -120,11 +120,15 @@ pub(super) fn finish(
         .expect("a split was checked when it was started");
     shards[index].slots = before;
     shards.insert(index + 1, new.expect("as above"));
-    let shards_now = shards.len() as u32;
-    if split.reason == SplitReason::Requested {
+    match split.reason {
         // Raise the minimum, so that the requested shard is not merged again for being small.
-        let min = &mut state.settings.shards_min;
-        *min = min.saturating_add(1).clamp(1, shards_now);
+        SplitReason::Requested if state.settings.shards_min < state.shards_counted() => {
+            let settings = &mut state.settings;
+            settings.shards_min += 1;
+            settings.shards_max = settings.shards_max.max(settings.shards_min);
+        }
+        SplitReason::Size | SplitReason::Load => state.overfull_split_at = at,
+        SplitReason::Requested | SplitReason::ShardsMin | SplitReason::Rule => {}
     }
     state.splits.remove(&shard_id);
     state.last_split_at = at;

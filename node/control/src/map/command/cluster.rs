@@ -18,7 +18,7 @@ pub struct CreateCluster {
     pub cluster_name: String,
     /// The token that further nodes need to join; empty if none may join.
     pub join_token: JoinToken,
-    /// The number of replicas of each shard.
+    /// The initial number of replicas of each shard.
     pub replication_factor: u32,
     /// The initial nodes.
     pub nodes: Vec<NodeInfo>,
@@ -42,7 +42,7 @@ pub struct RotateJoinToken {
     pub at: TimestampMs,
 }
 
-/// Changes the cluster settings.
+/// Changes the cluster settings and the placement rules.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct UpdateClusterSettings {
     /// The change.

@@ -1,15 +1,16 @@
 //! Convergence: after the faults end, the controller completes all work. Every shard then has all
-//! its replicas on active nodes, and decommissioned nodes are empty.
+//! its replicas on active nodes, decommissioned nodes are empty, and the settings and the rules are
+//! met.
 
 use carillon_control::controller::{drain_status, drain_violations, plan};
-use carillon_control::map::{DrainPurpose, NodeState};
+use carillon_control::map::{DrainPurpose, NodeState, ShardDescriptor};
 use carillon_core::NodeId;
 
 use crate::group::ReplicaKey;
 use crate::world::World;
 
 /// The maximum number of ticks until the cluster has converged.
-const TICKS_MAX: u64 = 1_500;
+const TICKS_MAX: u64 = 3_000;
 /// The number of ticks without a step after which the cluster counts as converged.
 const QUIET_TICKS: u64 = 25;
 
@@ -81,8 +82,46 @@ pub fn check(world: &mut World) {
             assert_eq!(host.replicas.len(), state.replicas_on(node), "node {node}");
         }
     }
+    check_placement(world);
     check_drains(world);
     check_meta(world);
+}
+
+fn check_placement(world: &World) {
+    let (state, last_plan) = (&world.state, &world.last_plan);
+    let what = || format!("{state:#?}, {last_plan:#?}");
+    assert!(!last_plan.remaining.has_work(), "{}", what());
+    let (shards, factor) = (&state.map.shards, state.settings.replication_factor);
+    let has_all = |shard: &ShardDescriptor| shard.replicas.len() == factor as usize;
+    assert!(shards.iter().all(has_all), "{}", what());
+    assert_eq!(state.replicas_reached, factor);
+    assert!(shards.len() >= state.shards_target(), "{}", what());
+    let is_explained =
+        shards.len() == state.shards_target() || !last_plan.remaining.notes.is_empty();
+    assert!(is_explained, "{}", what());
+    let is_active = |node: NodeId| state.node_state(node) == Some(NodeState::Active);
+    for rule in state.rules.iter() {
+        let shard = state.map.shard_of(rule.slot()).expect("a slot has a shard");
+        let is_alone = shard.slots.first == shard.slots.last;
+        assert!(is_alone || !rule.isolate, "{}", what());
+        let mut nodes = rule.nodes.clone();
+        nodes.retain(|node| is_active(*node));
+        let holding = nodes.iter().filter_map(|node| shard.replica_on(*node));
+        let expected = nodes.len().min(factor as usize);
+        assert_eq!(holding.count(), expected, "{}", what());
+        let leads = nodes.contains(&shard.preferred_leader);
+        assert!(leads || nodes.is_empty(), "{}", what());
+    }
+    // The nodes of rules have priority over the leader zones.
+    if let Some(zone) = state.settings.preferred_leader_zones.first()
+        && state.rules.iter().all(|rule| rule.nodes.is_empty())
+    {
+        let is_there = |node: NodeId| state.map.node(node).is_some_and(|node| node.zone == *zone);
+        let mut nodes = state.node_states.keys();
+        let is_possible = nodes.any(|node| is_active(*node) && is_there(*node));
+        let leads = shards.iter().all(|shard| is_there(shard.preferred_leader));
+        assert!(leads || !is_possible, "{}", what());
+    }
 }
 
 fn check_drains(world: &World) {

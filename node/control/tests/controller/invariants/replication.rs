@@ -1,11 +1,12 @@
-//! Every shard has at least as many voters as the replication factor, all on different nodes.
+//! Every shard has at least as many voters as the replication factor, all on different nodes. While
+//! the factor rises, the number that all shards have reached counts.
 
 use std::collections::BTreeSet;
 
 use crate::world::World;
 
 pub fn check(world: &World) {
-    let wanted = world.state.replication_factor as usize;
+    let wanted = world.state.replicas_reached as usize;
     for (shard, group) in &world.groups {
         for voters in std::iter::once(&group.committed.voters).chain(&group.committed.next) {
             let nodes: BTreeSet<_> = voters.iter().map(|voter| voter.node_id).collect();

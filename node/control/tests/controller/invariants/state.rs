@@ -24,6 +24,8 @@ pub fn check_invariants(state: &MetaState) {
         nodes.len(),
         "two nodes have the same identity"
     );
+    assert!((1..=state.settings.replication_factor).contains(&state.replicas_reached));
+    assert_eq!(state.settings.validate(), Ok(()));
     let mut replica_ids = BTreeSet::new();
     let mut next_slot = 0;
     for shard in &state.map.shards {
@@ -37,7 +39,7 @@ pub fn check_invariants(state: &MetaState) {
         let least = if recovered {
             1
         } else {
-            state.replication_factor as usize
+            state.replicas_reached as usize
         };
         check_replicas(&shard.replicas, &nodes, least);
         assert!(shard.replica_on(shard.preferred_leader).is_some());
@@ -149,6 +151,9 @@ pub fn check_change(before: &MetaState, after: &MetaState) {
     assert!(before.next_node_id <= after.next_node_id);
     assert!(before.next_move_id <= after.next_move_id);
     assert!(before.next_shard_id <= after.next_shard_id);
+    // Only a lower replication factor allows fewer replicas.
+    let factor = after.settings.replication_factor;
+    assert!(after.replicas_reached >= before.replicas_reached.min(factor));
     for (shard_id, split) in &before.splits {
         // A split keeps its replicas until it is finished, and is never cancelled.
         let made = after.map.shard(split.new_shard_id);

@@ -110,10 +110,10 @@ impl World {
 
     /// Returns the free space of a host's disk.
     pub fn disk_free_bytes(&self, host: &Host) -> u64 {
-        let sizes = host
-            .replicas
-            .iter()
-            .map(|(shard, _)| self.size_bytes(*shard));
+        // Until a split is finished, the old shard has the size of both.
+        let shards = host.replicas.iter().map(|(shard, _)| *shard);
+        let placed = shards.filter(|shard| self.state.map.shard(*shard).is_some());
+        let sizes = placed.map(|shard| self.size_bytes(shard));
         host.disk_bytes.saturating_sub(sizes.sum())
     }
 

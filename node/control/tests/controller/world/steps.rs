@@ -13,6 +13,10 @@ const DELAY_TICKS_MAX: u64 = 30;
 impl World {
     pub(super) fn send(&mut self, step: Step) {
         let mut due = self.now + self.rng.below(2);
+        if !self.faulty && step.is_merge_step() {
+            // A tick is a third of the time for which a shard may be prepared.
+            due = self.now;
+        }
         if self.faulty {
             if self.rng.chance(8) {
                 return;
