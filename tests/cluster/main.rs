@@ -18,6 +18,7 @@ mod merges;
 mod node_failures;
 mod overload;
 mod partitions;
+mod placement;
 mod power;
 mod recovery;
 mod scaling;

@@ -16,7 +16,9 @@ DEFAULTS = admin.ClusterSettings(
     rebalance=True,
     split_size_gib=32,
     split_load_commands_per_s=50_000,
+    replication_factor=3,
     shards_min=16,
+    shards_max=4_095,
     finalize_upgrade_after_s=86_400,
 )
 
@@ -56,6 +58,8 @@ def test_update_changes_only_the_given_settings(stub):
         ({"split_size_gib": 1_048_577}, "split_size_gib"),
         ({"split_load_commands_per_s": 99}, "split_load_commands_per_s"),
         ({"shards_min": 0}, "shards_min"),
+        ({"shards_max": 15}, "shards_max"),
+        ({"replication_factor": 8}, "replication_factor"),
     ],
 )
 def test_setting_out_of_range_is_rejected_by_name(stub, change, named):
@@ -64,14 +68,15 @@ def test_setting_out_of_range_is_rejected_by_name(stub, change, named):
     check_error(raised.value, grpc.StatusCode.INVALID_ARGUMENT, "SETTING_OUT_OF_RANGE")
 
 
-def test_preferred_leader_zone_is_set_and_cleared(stub):
-    answer = update(stub, preferred_leader_zone="east")
-    assert answer.changed and answer.settings.preferred_leader_zone == "east"
-    assert settings(stub).preferred_leader_zone == "east"
+def test_preferred_leader_zones_are_set_and_cleared(stub):
+    zones = ["west", "east"]
+    answer = update(stub, preferred_leader_zones=admin.Zones(zones=zones))
+    assert answer.changed and answer.settings.preferred_leader_zones == zones
+    assert settings(stub).preferred_leader_zones == zones
     with pytest.raises(grpc.RpcError) as raised:
-        update(stub, preferred_leader_zone="z" * 256)
+        update(stub, preferred_leader_zones=admin.Zones(zones=["z" * 256]))
     check_error(raised.value, grpc.StatusCode.INVALID_ARGUMENT, "SETTING_OUT_OF_RANGE")
-    assert update(stub, preferred_leader_zone="").settings == DEFAULTS
+    assert update(stub, preferred_leader_zones=admin.Zones()).settings == DEFAULTS
 
 
 def test_rotated_join_token_is_new(stub):

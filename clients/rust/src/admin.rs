@@ -26,6 +26,8 @@ const OFFLOAD_EXTRA: Duration = Duration::from_secs(120);
 const STORE_EXTRA: Duration = Duration::from_secs(60);
 /// Additional time to delete many files in an object store, or many lost messages.
 const DELETE_EXTRA: Duration = Duration::from_secs(600);
+/// Additional time for a dry run, which asks all nodes and calls the placement solver.
+const PLAN_EXTRA: Duration = Duration::from_secs(30);
 /// Additional time to flush or to recover a shard.
 const FLUSH_EXTRA: Duration = Duration::from_secs(60);
 
@@ -120,25 +122,33 @@ impl AdminClient {
         stubs::admin::finalize_upgrade(&self.caller, request).await
     }
 
-    /// Splits a shard at `slot`, or in the middle. Returns when the split has started.
+    /// Splits a shard at `slot`, or in the middle. Returns when the split has started. `force`
+    /// splits even if that changes a managed setting.
     pub async fn split_shard(
         &self,
         shard: u32,
         slot: Option<u32>,
+        force: bool,
     ) -> Result<admin::SplitShardResponse, ClientError> {
         let request = admin::SplitShardRequest {
             shard_id: shard,
             slot,
+            force,
         };
         stubs::admin::split_shard(&self.caller, request).await
     }
 
-    /// Merges a shard with its right neighbour. Returns when the merge has started.
+    /// Merges a shard with its right neighbour. Returns when the merge has started. `force` merges
+    /// even if that changes a managed setting.
     pub async fn merge_shards(
         &self,
         shard: u32,
+        force: bool,
     ) -> Result<admin::MergeShardsResponse, ClientError> {
-        let request = admin::MergeShardsRequest { shard_id: shard };
+        let request = admin::MergeShardsRequest {
+            shard_id: shard,
+            force,
+        };
         stubs::admin::merge_shards(&self.caller, request).await
     }
 
@@ -180,21 +190,45 @@ impl AdminClient {
         Ok(answer.await?.join_token)
     }
 
-    /// Returns the cluster settings: when nodes count as unavailable or lost, and how many replicas
-    /// move at once.
+    /// Returns the cluster settings, with the placement rules and their manager.
     pub async fn get_cluster_settings(&self) -> Result<admin::ClusterSettings, ClientError> {
         let request = admin::GetClusterSettingsRequest {};
         let answer = stubs::admin::get_cluster_settings(&self.caller, request);
         Ok(answer.await?.settings.unwrap_or_default())
     }
 
-    /// Changes the given settings, and returns all settings after the change.
+    /// Changes the given settings and rules, and returns all settings after the change.
     pub async fn update_cluster_settings(
         &self,
         change: admin::UpdateClusterSettingsRequest,
-    ) -> Result<admin::ClusterSettings, ClientError> {
-        let answer = stubs::admin::update_cluster_settings(&self.caller, change);
-        Ok(answer.await?.settings.unwrap_or_default())
+    ) -> Result<admin::UpdateClusterSettingsResponse, ClientError> {
+        let caller = self.caller.with_extra_time(PLAN_EXTRA);
+        stubs::admin::update_cluster_settings(&caller, change).await
+    }
+
+    /// Returns what the cluster would split, merge and move after a change, or why the change is
+    /// not possible. Changes nothing.
+    pub async fn plan_placement(
+        &self,
+        change: admin::PlanPlacementRequest,
+    ) -> Result<admin::PlanPlacementResponse, ClientError> {
+        let caller = self.caller.with_extra_time(PLAN_EXTRA);
+        stubs::admin::plan_placement(&caller, change).await
+    }
+
+    /// Moves a replica to another node. Returns when the move has started.
+    pub async fn move_replica(
+        &self,
+        request: admin::MoveReplicaRequest,
+    ) -> Result<admin::MoveReplicaResponse, ClientError> {
+        let caller = self.caller.with_extra_time(PLAN_EXTRA);
+        stubs::admin::move_replica(&caller, request).await
+    }
+
+    /// Cancels the move of a shard.
+    pub async fn cancel_move(&self, shard: u32) -> Result<admin::CancelMoveResponse, ClientError> {
+        let request = admin::CancelMoveRequest { shard_id: shard };
+        stubs::admin::cancel_move(&self.caller, request).await
     }
 
     /// Sets the state of a node. Returns false if the node already had this state. `force` sets the

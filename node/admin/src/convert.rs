@@ -1,12 +1,9 @@
 //! Conversions between types of `carillon-control` and `carillon.admin.v1`.
 
 use carillon_control::map::{
-    ClusterSettings, ClusterSettingsChange, Merge, MergeReason, MergeStep, MoveReason, MoveStep,
-    NodeState, Split, SplitReason,
+    Merge, MergeReason, MergeStep, MoveReason, MoveStep, NodeState, Split, SplitReason,
 };
-use carillon_control::placement::Zone;
 use carillon_proto::admin as proto;
-use carillon_proto::admin::UpdateClusterSettingsRequest;
 
 /// `None` for an unspecified state.
 pub(super) fn node_state_from_proto(state: proto::NodeState) -> Option<NodeState> {
@@ -32,24 +29,6 @@ pub(super) fn node_state_to_proto(state: Option<NodeState>) -> proto::NodeState 
     }
 }
 
-/// The cluster settings, for the admin API.
-pub(super) fn cluster_settings_to_proto(settings: &ClusterSettings) -> proto::ClusterSettings {
-    proto::ClusterSettings {
-        unavailable_after_s: settings.unavailable_after_s,
-        lost_after_s: settings.lost_after_s,
-        concurrent_moves_max: settings.concurrent_moves_max,
-        concurrent_moves_per_node_max: settings.concurrent_moves_per_node_max,
-        lost_nodes_max: settings.lost_nodes_max,
-        snapshot_kib_per_s_max: settings.snapshot_kib_per_s_max,
-        rebalance: settings.rebalance,
-        split_size_gib: settings.split_size_gib,
-        split_load_commands_per_s: settings.split_load_commands_per_s,
-        shards_min: settings.shards_min,
-        finalize_upgrade_after_s: settings.finalize_upgrade_after_s,
-        preferred_leader_zone: settings.preferred_leader_zone.0.clone(),
-    }
-}
-
 /// The phase of a move.
 pub(super) fn move_phase(step: MoveStep) -> proto::MovePhase {
     match step {
@@ -64,9 +43,23 @@ pub(super) fn move_reason(reason: MoveReason) -> proto::MoveReason {
     match reason {
         MoveReason::Repair => proto::MoveReason::Repair,
         MoveReason::Drain => proto::MoveReason::Drain,
+        MoveReason::ReplicationFactor => proto::MoveReason::ReplicationFactor,
+        MoveReason::Rule => proto::MoveReason::Rule,
+        MoveReason::LeaderZone => proto::MoveReason::LeaderZone,
         MoveReason::Rebalance => proto::MoveReason::Rebalance,
         MoveReason::Requested => proto::MoveReason::Requested,
         MoveReason::Merge => proto::MoveReason::Merge,
+    }
+}
+
+/// The reason of a split.
+pub(super) fn split_reason(reason: SplitReason) -> proto::SplitReason {
+    match reason {
+        SplitReason::Requested => proto::SplitReason::Requested,
+        SplitReason::Size => proto::SplitReason::Size,
+        SplitReason::Load => proto::SplitReason::Load,
+        SplitReason::ShardsMin => proto::SplitReason::ShardsMin,
+        SplitReason::Rule => proto::SplitReason::Rule,
     }
 }
 
@@ -76,12 +69,7 @@ pub(super) fn split_to_proto(split: &Split) -> proto::Split {
         shard_id: split.shard_id.0,
         new_shard_id: split.new_shard_id.0,
         slot: u32::from(split.slot.0),
-        reason: match split.reason {
-            SplitReason::Requested => proto::SplitReason::Requested,
-            SplitReason::Size => proto::SplitReason::Size,
-            SplitReason::Load => proto::SplitReason::Load,
-        }
-        .into(),
+        reason: split_reason(split.reason).into(),
         started_at_ms: split.started_at.0,
     }
 }
@@ -105,25 +93,5 @@ pub(super) fn merge_to_proto(merge: &Merge) -> proto::Merge {
         }
         .into(),
         started_at_ms: merge.started_at.0,
-    }
-}
-
-/// The settings that a request changes.
-pub(super) fn cluster_settings_change(
-    request: &UpdateClusterSettingsRequest,
-) -> ClusterSettingsChange {
-    ClusterSettingsChange {
-        unavailable_after_s: request.unavailable_after_s,
-        lost_after_s: request.lost_after_s,
-        concurrent_moves_max: request.concurrent_moves_max,
-        concurrent_moves_per_node_max: request.concurrent_moves_per_node_max,
-        lost_nodes_max: request.lost_nodes_max,
-        snapshot_kib_per_s_max: request.snapshot_kib_per_s_max,
-        rebalance: request.rebalance,
-        split_size_gib: request.split_size_gib,
-        split_load_commands_per_s: request.split_load_commands_per_s,
-        shards_min: request.shards_min,
-        finalize_upgrade_after_s: request.finalize_upgrade_after_s,
-        preferred_leader_zone: request.preferred_leader_zone.clone().map(Zone),
     }
 }

@@ -10,6 +10,7 @@ use carillon_peer::supported_by;
 use carillon_proto::admin::GetDrainResponse;
 use carillon_proto::internal::StatusResponse;
 use carillon_routing::calls::CallError;
+use carillon_routing::operation::OperationError;
 use tonic::{Code, Status};
 
 /// Maximum number of drain violations that an error lists.
@@ -27,6 +28,16 @@ pub(super) fn status_with_reason<const N: usize>(
         .into_status()
 }
 
+/// The error of a command that the meta group has not answered.
+pub(super) fn meta_error_to_status(error: OperationError) -> Status {
+    match error {
+        OperationError::UpgradeNotFinalized { .. } | OperationError::Internal(_) => {
+            Failure::from(error).into_status()
+        }
+        _ => status_with_reason(Reason::NoLeader, error.to_string(), []),
+    }
+}
+
 pub(super) fn command_error_to_status(error: &MetaCommandError) -> Status {
     let reason = match error {
         MetaCommandError::UnknownNode { .. } => Reason::NodeNotFound,
@@ -39,9 +50,13 @@ pub(super) fn command_error_to_status(error: &MetaCommandError) -> Status {
         MetaCommandError::ShardHasMajority { .. }
         | MetaCommandError::NotASurvivor { .. }
         | MetaCommandError::ShardIsRecovering { .. } => Reason::RecoveryNotPossible,
-        MetaCommandError::ClusterSettings(_) | MetaCommandError::TextTooLong { .. } => {
-            Reason::SettingOutOfRange
-        }
+        MetaCommandError::ClusterSettings(_)
+        | MetaCommandError::InvalidSetting { .. }
+        | MetaCommandError::TextTooLong { .. } => Reason::SettingOutOfRange,
+        MetaCommandError::InvalidRule { .. } => Reason::InvalidRule,
+        MetaCommandError::ReplicationFactorTooHigh { .. } => Reason::PlacementNotPossible,
+        MetaCommandError::Managed { .. } => Reason::SettingManaged,
+        MetaCommandError::WrongStep { .. } => Reason::MoveNotPossible,
         MetaCommandError::UnknownShard { .. } => Reason::ShardNotFound,
         MetaCommandError::Split(_) | MetaCommandError::ShardIsMoving { .. } => {
             Reason::SplitNotPossible

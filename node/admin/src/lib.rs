@@ -13,9 +13,11 @@ mod guard;
 mod meta_recovery;
 mod observation;
 mod overview;
+mod placement;
 mod problems;
 mod quorum;
 mod recovery;
+mod settings;
 mod shards;
 mod tiers;
 
@@ -28,7 +30,7 @@ use carillon_base::error::{Failure, Reason};
 use carillon_config::{Mode, newest_version};
 use carillon_control::map::{
     FinalizeUpgrade, JoinToken, META_SHARD, MetaStateUpdated, OperatorCommand, Promote, RemoveNode,
-    RotateJoinToken, SetNodeState, ShardDescriptor, TypedMetaCommand, UpdateClusterSettings,
+    RotateJoinToken, SetNodeState, ShardDescriptor, TypedMetaCommand,
 };
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::Gateway;
@@ -38,16 +40,18 @@ use carillon_proto::admin::admin_server::Admin;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
     AbandonSegmentRequest, AbandonSegmentResponse, BenchmarkReplicationRequest,
-    BenchmarkReplicationResponse, CancelMergeRequest, CancelMergeResponse, ChecksumShardRequest,
-    ChecksumShardResponse, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest,
-    DeleteBackupsResponse, EraseUserRequest, EraseUserResponse, FinalizeUpgradeRequest,
-    FinalizeUpgradeResponse, FlushShardRequest, FlushShardResponse, GetClusterRequest,
-    GetClusterResponse, GetClusterSettingsRequest, GetClusterSettingsResponse, GetDrainRequest,
-    GetDrainResponse, GetJoinTokenRequest, GetJoinTokenResponse, GetTiersRequest, GetTiersResponse,
-    ListBackupsRequest, ListBackupsResponse, ListEventsRequest, ListEventsResponse,
-    ListMovesRequest, ListMovesResponse, ListNodesRequest, ListNodesResponse, ListProblemsRequest,
+    BenchmarkReplicationResponse, CancelMergeRequest, CancelMergeResponse, CancelMoveRequest,
+    CancelMoveResponse, ChecksumShardRequest, ChecksumShardResponse, CreateBackupRequest,
+    CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse, EraseUserRequest,
+    EraseUserResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse, FlushShardRequest,
+    FlushShardResponse, GetClusterRequest, GetClusterResponse, GetClusterSettingsRequest,
+    GetClusterSettingsResponse, GetDrainRequest, GetDrainResponse, GetJoinTokenRequest,
+    GetJoinTokenResponse, GetTiersRequest, GetTiersResponse, ListBackupsRequest,
+    ListBackupsResponse, ListEventsRequest, ListEventsResponse, ListMovesRequest,
+    ListMovesResponse, ListNodesRequest, ListNodesResponse, ListProblemsRequest,
     ListProblemsResponse, ListShardsRequest, ListShardsResponse, MergeShardsRequest,
-    MergeShardsResponse, OffloadConversationRequest, OffloadConversationResponse,
+    MergeShardsResponse, MoveReplicaRequest, MoveReplicaResponse, OffloadConversationRequest,
+    OffloadConversationResponse, PlanPlacementRequest, PlanPlacementResponse,
     PlanShardRecoveryRequest, PlanShardRecoveryResponse, PromoteRequest, PromoteResponse,
     RecoverShardRequest, RecoverShardResponse, RemoveNodeRequest, RemoveNodeResponse,
     RepairSegmentsRequest, RepairSegmentsResponse, RestartNodeRequest, RestartNodeResponse,
@@ -59,17 +63,18 @@ use carillon_proto::admin::{
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_routing::calls::{CallError, Client};
 use carillon_routing::identity::random_id;
-use carillon_routing::operation::OperationError;
 use tonic::{Request, Response, Status};
 
 use crate::actor::AdminActor;
 use crate::backups::Answers;
-use crate::convert::{cluster_settings_change, cluster_settings_to_proto, node_state_from_proto};
+use crate::convert::node_state_from_proto;
 use crate::errors::{
-    blockers, check_drain_safe, command_error_to_status, map_peer_error, no_such_node,
-    status_with_reason,
+    blockers, check_drain_safe, command_error_to_status, map_peer_error, meta_error_to_status,
+    no_such_node, status_with_reason,
 };
 pub use crate::guard::{AdminTransport, GuardedAdmin};
+pub use crate::placement::{plan_placement, remaining_work};
+use crate::settings::cluster_settings_to_proto;
 
 /// Timeout for a decision of the meta group.
 const META_TIMEOUT: Duration = Duration::from_secs(5);
@@ -168,13 +173,7 @@ impl AdminService {
     ) -> Result<bool, Status> {
         let deadline = tokio::time::Instant::now() + META_TIMEOUT;
         let reply = self.jobs.router.meta(command, deadline).await;
-        let to_status = |error: OperationError| match error {
-            OperationError::UpgradeNotFinalized { .. } | OperationError::Internal(_) => {
-                Failure::from(error).into_status()
-            }
-            _ => status_with_reason(Reason::NoLeader, error.to_string(), []),
-        };
-        let reply = reply.map_err(to_status)?;
+        let reply = reply.map_err(meta_error_to_status)?;
         let MetaStateUpdated { changed, epoch } =
             reply.map_err(|error| command_error_to_status(&error))?;
         let mut known = self.jobs.cluster.watch_meta();
@@ -301,8 +300,8 @@ impl Admin for AdminService {
         request: Request<MergeShardsRequest>,
     ) -> Result<Response<MergeShardsResponse>, Status> {
         let by = AdminActor::of(&request)?;
-        let shard = ShardId(request.into_inner().shard_id);
-        self.merge(shard, by).await.map(Response::new)
+        let merged = self.merge(request.into_inner(), by).await;
+        merged.map(Response::new)
     }
 
     async fn cancel_merge(
@@ -388,7 +387,8 @@ impl Admin for AdminService {
         &self,
         _: Request<GetClusterSettingsRequest>,
     ) -> Result<Response<GetClusterSettingsResponse>, Status> {
-        let settings = cluster_settings_to_proto(&self.current().await.settings);
+        let meta = self.current().await;
+        let settings = cluster_settings_to_proto(&meta);
         Ok(Response::new(GetClusterSettingsResponse {
             settings: Some(settings),
         }))
@@ -399,15 +399,34 @@ impl Admin for AdminService {
         request: Request<UpdateClusterSettingsRequest>,
     ) -> Result<Response<UpdateClusterSettingsResponse>, Status> {
         let actor = AdminActor::of(&request)?;
-        let change = cluster_settings_change(&request.into_inner());
-        let after = change.applied_to(&self.current().await.settings);
-        let at = now();
-        let command = UpdateClusterSettings { change, at };
-        let changed = self.meta_by(actor, command).await?;
-        Ok(Response::new(UpdateClusterSettingsResponse {
-            changed,
-            settings: Some(cluster_settings_to_proto(&after)),
-        }))
+        let updated = self.update_settings(request.into_inner(), actor).await;
+        updated.map(Response::new)
+    }
+
+    async fn plan_placement(
+        &self,
+        request: Request<PlanPlacementRequest>,
+    ) -> Result<Response<PlanPlacementResponse>, Status> {
+        self.dry_run(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn move_replica(
+        &self,
+        request: Request<MoveReplicaRequest>,
+    ) -> Result<Response<MoveReplicaResponse>, Status> {
+        let actor = AdminActor::of(&request)?;
+        let started = self.start_move(request.into_inner(), actor).await;
+        started.map(Response::new)
+    }
+
+    async fn cancel_move(
+        &self,
+        request: Request<CancelMoveRequest>,
+    ) -> Result<Response<CancelMoveResponse>, Status> {
+        let actor = AdminActor::of(&request)?;
+        let shard = ShardId(request.into_inner().shard_id);
+        let changed = self.cancel_move_of(shard, actor).await?;
+        Ok(Response::new(CancelMoveResponse { changed }))
     }
 
     async fn set_node_state(

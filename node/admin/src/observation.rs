@@ -13,6 +13,7 @@ use carillon_core::ids::NodeId;
 use carillon_proto::internal::StatusResponse;
 
 use crate::AdminService;
+use crate::quorum::quorums;
 
 /// Timeout for catching up. After it the node answers with the state that it has, because operators
 /// must also see a cluster whose nodes cannot reach each other.
@@ -59,6 +60,21 @@ impl AdminService {
             }
         }
         cluster.meta()
+    }
+
+    /// Whether the meta group's leader shows a quorum, and has applied no more than this node.
+    pub(super) async fn is_current(&self) -> bool {
+        let cluster = &self.jobs.cluster;
+        let Some(leader) = cluster.leader(META_SHARD).map(|route| route.node) else {
+            return false;
+        };
+        let status = if leader == cluster.me() {
+            Some(self.node.status())
+        } else {
+            self.jobs.calls.status_of(leader).await
+        };
+        let statuses = Statuses::from([(leader, status)]);
+        quorums(&statuses).contains_key(&META_SHARD) && !self.catch_up(&statuses).await
     }
 
     /// Waits until this node has applied what the answering nodes have. Returns whether it was

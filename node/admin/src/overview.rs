@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use carillon_config::newest_version;
-use carillon_control::map::META_SHARD;
+use carillon_control::map::{META_SHARD, MetaState, ShardDescriptor};
 use carillon_core::ids::ShardId;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
     Event, GetClusterResponse, ListEventsResponse, ListMovesResponse, ListNodesResponse,
-    ListShardsResponse, Move, NodeStatus, ReplicaStatus, ShardStatus, Standby,
+    ListShardsResponse, Move, NodeStatus, PlacedReplica, ReplicaStatus, ShardState, ShardStatus,
+    Standby,
 };
 use carillon_proto::internal::SnapshotProgress;
 use tonic::Status;
@@ -18,7 +19,8 @@ use crate::convert::{
     merge_to_proto, move_phase, move_reason, node_state_to_proto, split_to_proto,
 };
 use crate::errors::blockers;
-use crate::quorum::quorums;
+use crate::placement::reported_work;
+use crate::quorum::{Quorum, quorums};
 
 /// The actor of events that the cluster caused automatically.
 const BY_ITSELF: &str = "cluster";
@@ -39,7 +41,12 @@ impl AdminService {
             nodes_up: statuses.values().flatten().count() as u32,
             shards: meta.map.shards.len() as u32,
             shards_with_leader: available.count() as u32,
-            replication_factor: meta.replication_factor,
+            replication_factor: if meta.exists() {
+                meta.settings.replication_factor
+            } else {
+                0
+            },
+            placement: reported_work(&meta, &statuses),
             meta_leader_node_id: quorums.get(&META_SHARD).map_or(0, |quorum| quorum.leader.0),
             history_generation: meta.history_generation(),
             answering_node_id: cluster.me().0,
@@ -152,12 +159,21 @@ impl AdminService {
                     .filter(|replica| replica.role() == Role::Leader)
                     .max_by_key(|replica| replica.term)
                     .map_or(0, |replica| replica.node_id);
+                let leading = replicas.iter().find(|replica| replica.node_id == leader);
+                let largest = || replicas.iter().max_by_key(|replica| replica.state_bytes);
+                let rules = slots.into_iter().flat_map(|slots| meta.rules.of(slots));
+                let quorum = quorums.get(&ShardId(shard_id));
                 ShardStatus {
+                    placed_replicas: descriptor
+                        .map_or_else(Vec::new, |shard| placed_replicas(&meta, shard)),
+                    size_bytes: leading.or_else(largest).map_or(0, |one| one.state_bytes),
+                    state: shard_state(&meta, descriptor, quorum).into(),
+                    rules: rules.map(|rule| rule.name.clone()).collect(),
                     shard_id,
                     slot_first: slots.map_or(0, |slots| u32::from(slots.first.0)),
                     slot_last: slots.map_or(0, |slots| u32::from(slots.last.0)),
                     leader_node_id: leader,
-                    available: quorums.contains_key(&ShardId(shard_id)),
+                    available: quorum.is_some(),
                     preferred_leader_node_id: descriptor
                         .map_or(0, |shard| shard.preferred_leader.0),
                     replicas,
@@ -234,5 +250,46 @@ impl AdminService {
         ListEventsResponse {
             events: events.collect(),
         }
+    }
+}
+
+fn placed_replicas(meta: &MetaState, shard: &ShardDescriptor) -> Vec<PlacedReplica> {
+    let nodes = shard.nodes().into_iter();
+    let placed = nodes.filter_map(|node| meta.map.node(node));
+    let placed = placed.map(|node| PlacedReplica {
+        node_id: node.node_id.0,
+        zone: node.zone.0.clone(),
+    });
+    placed.collect()
+}
+
+/// The state of a shard. The meta group has no descriptor.
+fn shard_state(
+    meta: &MetaState,
+    shard: Option<&ShardDescriptor>,
+    quorum: Option<&Quorum>,
+) -> ShardState {
+    if shard.is_some_and(|shard| meta.recoveries.contains_key(&shard.shard_id)) {
+        return ShardState::Recovering;
+    }
+    let Some(quorum) = quorum else {
+        return ShardState::Unavailable;
+    };
+    let Some(shard) = shard else {
+        return ShardState::Healthy;
+    };
+    let (shard_id, factor) = (shard.shard_id, meta.settings.replication_factor as usize);
+    if quorum.current.len() < quorum.voters.max(factor) {
+        ShardState::UnderReplicated
+    } else if meta.merge_of(shard_id).is_some() {
+        ShardState::Merging
+    } else if meta.splits.contains_key(&shard_id) {
+        ShardState::Splitting
+    } else if meta.moves.contains_key(&shard_id) {
+        ShardState::Moving
+    } else if shard.replicas.len() > factor {
+        ShardState::OverReplicated
+    } else {
+        ShardState::Healthy
     }
 }

@@ -12,11 +12,14 @@ use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState};
 use carillon_core::ids::{NodeId, ShardId, TimestampMs};
 use carillon_proto::admin::ProblemKind as Kind;
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
-use carillon_proto::admin::{ClockState, Health, ListProblemsResponse, NodeStatus, Problem};
+use carillon_proto::admin::{
+    ClockState, Health, ListProblemsResponse, NodeStatus, Problem, UnmetGoal,
+};
 use carillon_proto::internal::StatusResponse;
 
 use crate::AdminService;
 use crate::observation::Statuses;
+use crate::placement::reported_work;
 use crate::quorum::quorums;
 
 /// Percentage of a node's capacity from which it has a problem.
@@ -141,7 +144,10 @@ impl<'a> Diagnosis<'a> {
     }
 
     fn check_cluster(&mut self) {
-        self.check_shards();
+        let work = reported_work(self.meta, self.statuses).unwrap_or_default();
+        self.check_shards(&work.unmet);
+        let rules = work.unmet.iter().filter(|goal| !goal.rule.is_empty());
+        self.problems.extend(rules.map(unmet_rule));
         for node in &self.meta.map.nodes {
             self.check_reachability(node.node_id);
             let status = self.statuses.get(&node.node_id).and_then(Option::as_ref);
@@ -170,9 +176,17 @@ impl<'a> Diagnosis<'a> {
         }
     }
 
-    fn check_shards(&mut self) {
+    fn check_shards(&mut self, unmet: &[UnmetGoal]) {
         let (meta, quorums) = (self.meta, quorums(self.statuses));
         let (mut unavailable, mut reduced) = (AffectedShards::default(), AffectedShards::default());
+        let (mut growing, factor) = (AffectedShards::default(), meta.settings.replication_factor);
+        // Missing replicas are normal while the factor rises, unless no node can take them.
+        let is_stuck = |goal: &UnmetGoal| goal.rule.is_empty() && goal.shard_id != 0;
+        let needed = if unmet.iter().any(is_stuck) {
+            factor
+        } else {
+            meta.replicas_reached
+        };
         // A shard that is absorbed stops having a leader, and nothing waits for one.
         let merges = meta
             .merges
@@ -192,8 +206,13 @@ impl<'a> Diagnosis<'a> {
             };
             let counts = |node: &NodeId| quorum.current.contains(node) && self.works(*node);
             let count = quorum.current.iter().filter(|node| counts(node)).count();
-            if count < meta.replication_factor as usize {
+            if count >= factor as usize {
+                continue;
+            }
+            if count < quorum.voters.max(needed as usize) {
                 reduced.add(shard.shard_id, nodes.filter(|node| !counts(node)));
+            } else {
+                growing.add(shard.shard_id, std::iter::empty());
             }
         }
         let recovery = "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster";
@@ -206,8 +225,14 @@ impl<'a> Diagnosis<'a> {
         problems.extend(reduced.problem(Problem::new(
             Kind::ShardUnderReplicated,
             Warning,
-            format!("fewer than {} working replicas", meta.replication_factor),
+            format!("fewer than {factor} working replicas"),
             "start or add nodes, and follow the repair with: carillon admin moves",
+        )));
+        problems.extend(growing.problem(Problem::new(
+            Kind::ReplicationFactorRising,
+            Info,
+            format!("not yet {factor} replicas, because the replication factor was raised"),
+            "follow the progress with: carillon admin moves",
         )));
         if !quorums.contains_key(&META_SHARD) {
             let message = "the meta group has no quorum: the cluster cannot replace nodes or move replicas, and a node that restarts serves no shard";
@@ -269,7 +294,7 @@ impl<'a> Diagnosis<'a> {
         let (meta, settings) = (self.meta, &self.meta.settings);
         let is_active = |other| meta.node_state(other) == Some(NodeState::Active);
         let others = self.answers().filter(|(other, _)| is_active(*other));
-        let target = if others.count() >= meta.replication_factor as usize {
+        let target = if others.count() >= settings.replication_factor as usize {
             "on other nodes"
         } else {
             "when you add a node"
@@ -321,6 +346,15 @@ impl AffectedShards {
             node_ids: self.nodes.into_iter().collect(),
             ..problem
         })
+    }
+}
+
+fn unmet_rule(goal: &UnmetGoal) -> Problem {
+    let message = format!("placement rule {} is not met: {}", goal.rule, goal.reason);
+    let action = "change the nodes or the rule; see carillon admin rules";
+    Problem {
+        shard_ids: vec![goal.shard_id],
+        ..Problem::new(Kind::PlacementRuleUnmet, Info, message, action)
     }
 }
 

@@ -18,6 +18,8 @@ const LAG_ENTRIES_MAX: u64 = 10_000;
 /// A Raft group with a recent proof of its quorum.
 pub(super) struct Quorum {
     pub leader: NodeId,
+    /// The number of all voters.
+    pub voters: usize,
     /// The nodes of the voters that answer and have nearly all entries, the leader included.
     pub current: Vec<NodeId>,
 }
@@ -48,6 +50,7 @@ fn of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
     let current = current.filter(|voter| lag(voter).is_some_and(|lag| lag <= LAG_ENTRIES_MAX));
     (2 * answering > group.voters.len() && group.stalled_ms <= STALLED_MS_MAX).then(|| Quorum {
         leader,
+        voters: group.voters.len(),
         current: current.map(|voter| NodeId(voter.node_id)).collect(),
     })
 }

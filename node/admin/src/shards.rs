@@ -11,8 +11,8 @@ use carillon_control::map::{
 use carillon_core::command::Checksum;
 use carillon_core::ids::{NodeId, ShardId, Slot};
 use carillon_proto::admin::{
-    ChecksumShardResponse, MergeShardsResponse, SplitShardRequest, SplitShardResponse,
-    TransferLeaderRequest, TransferLeaderResponse,
+    ChecksumShardResponse, MergeShardsRequest, MergeShardsResponse, SplitShardRequest,
+    SplitShardResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
 use carillon_proto::internal::{self, ChecksumRequest};
 use futures_util::future::join_all;
@@ -21,6 +21,7 @@ use tonic::{Code, Response, Status};
 use crate::AdminService;
 use crate::actor::AdminActor;
 use crate::errors::{command_error_to_status, map_peer_error, status_with_reason};
+use crate::settings::check_managed;
 
 /// Replicas that do not return their checksum within this time are left out.
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(120);
@@ -196,7 +197,11 @@ impl AdminService {
         request: SplitShardRequest,
         by: AdminActor,
     ) -> Result<SplitShardResponse, Status> {
-        let SplitShardRequest { shard_id, slot } = request;
+        let SplitShardRequest {
+            shard_id,
+            slot,
+            force,
+        } = request;
         let shard = self.descriptor(ShardId(shard_id)).await?;
         let middle = shard.slots.middle().unwrap_or(shard.slots.first);
         let requested = slot.unwrap_or_else(|| u32::from(middle.0));
@@ -210,6 +215,7 @@ impl AdminService {
             let metadata = [("shard_id", shard_id.to_string())];
             status_with_reason(Reason::SplitNotPossible, text, metadata)
         })?;
+        let warnings = check_managed(self.current().await.check_requested_split(), force)?;
         let command = StartSplit {
             shard_id: shard.shard_id,
             slot,
@@ -226,22 +232,24 @@ impl AdminService {
         Ok(SplitShardResponse {
             new_shard_id: new_shard_id.map_or(0, |shard| shard.0),
             slot: u32::from(slot.0),
+            warnings,
         })
     }
 
     /// Merges a shard with its right neighbour.
     pub(super) async fn merge(
         &self,
-        shard: ShardId,
+        request: MergeShardsRequest,
         by: AdminActor,
     ) -> Result<MergeShardsResponse, Status> {
-        let shard_id = self.descriptor(shard).await?.shard_id;
+        let shard_id = self.descriptor(ShardId(request.shard_id)).await?.shard_id;
         let meta = self.jobs.cluster.meta();
         let Some(right) = meta.map.right_of(shard_id) else {
             let error = MergeError::NoNeighbour { shard_id };
             return Err(command_error_to_status(&error.into()));
         };
         let absorbed_shard_id = right.shard_id;
+        let warnings = check_managed(self.current().await.check_requested_merge(), request.force)?;
         let command = StartMerge {
             shard_id,
             absorbed_shard_id,
@@ -252,6 +260,7 @@ impl AdminService {
         self.meta_by(by, command).await?;
         Ok(MergeShardsResponse {
             absorbed_shard_id: absorbed_shard_id.0,
+            warnings,
         })
     }
 

@@ -62,14 +62,27 @@ impl Config {
             );
         }
         let factor = self.cluster.replication_factor;
-        if !(1..=REPLICATION_FACTOR_MAX).contains(&factor) || factor as usize > ids.len() {
+        if !(1..=REPLICATION_FACTOR_MAX).contains(&factor) {
             return invalid(
                 "cluster.replication_factor",
-                format!(
-                    "is {factor}, must be 1 to {REPLICATION_FACTOR_MAX} and at most the {} initial peers",
-                    ids.len()
-                ),
+                format!("is {factor}, must be 1 to {REPLICATION_FACTOR_MAX}"),
             );
+        }
+        Ok(())
+    }
+
+    /// Checks that the initial peers can create the cluster. A node of an existing cluster skips
+    /// this, because the cluster settings have the replication factor then.
+    ///
+    /// # Errors
+    /// [`ConfigError::Invalid`] if there are fewer initial peers than replicas.
+    pub fn validate_new_cluster(&self) -> Result<(), ConfigError> {
+        let (factor, peers) = (self.cluster.replication_factor, self.initial_peers.len());
+        if self.join.is_none() && factor as usize > peers {
+            return Err(ConfigError::Invalid {
+                field: "cluster.replication_factor",
+                problem: format!("is {factor}, must be at most the {peers} initial peers"),
+            });
         }
         Ok(())
     }

@@ -281,14 +281,15 @@ impl PlacementConfig {
     }
 }
 
-/// Shards and replicas of the cluster. The first start stores them in the cluster.
+/// Shards and replicas of a new cluster. The first start stores them in the cluster settings, and
+/// later starts ignore them.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterShape {
     /// Number of shards for the 4096 slots, 1 to 4095. Default: two for each initial peer, or half
     /// the number of its cores if that is more, up to eight ([`Config::initial_shards`]).
     pub shards: Option<u32>,
-    /// Replicas of each shard, 1 to 7, at most the number of nodes. Default: 3.
+    /// Initial replicas of each shard, 1 to 7, at most the number of initial peers. Default: 3.
     pub replication_factor: u32,
 }
 

@@ -125,6 +125,14 @@ fn environment_overrides_configuration_fields() {
 }
 
 #[test]
+fn only_a_new_cluster_needs_a_peer_for_each_replica() {
+    let text = MINIMAL.replace("replication_factor = 1", "replication_factor = 3");
+    let config = load(&text).expect("valid for an existing cluster");
+    let error = config.validate_new_cluster().expect_err("one initial peer");
+    assert!(error.to_string().contains("replication_factor"), "{error}");
+}
+
+#[test]
 fn rejects_invalid_configuration() {
     for (from, to, field) in [
         (
@@ -134,7 +142,7 @@ fn rejects_invalid_configuration() {
         ),
         (
             "replication_factor = 1",
-            "replication_factor = 3",
+            "replication_factor = 8",
             "replication_factor",
         ),
         (

@@ -3,7 +3,9 @@
 use carillon_base::error::Failure;
 use carillon_control::map::{Merge, SupportedVersions};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
-use carillon_proto::admin::{ClockState, GetDrainRequest, GetDrainResponse};
+use carillon_proto::admin::{
+    ClockState, GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse,
+};
 use carillon_proto::internal::StatusResponse;
 use carillon_proto::v1::User;
 use carillon_raft::LogEnd;
@@ -19,6 +21,12 @@ pub trait NodeControl: Send + Sync + 'static {
     /// The progress of a node's drain, and what the drain would break. `None` unless this node
     /// leads the meta group.
     fn drain(&self, request: GetDrainRequest) -> BoxFuture<'_, Option<GetDrainResponse>>;
+
+    /// The work after a change of the cluster. `None` unless this node leads the meta group.
+    fn plan_placement(
+        &self,
+        request: PlanPlacementRequest,
+    ) -> BoxFuture<'_, Option<PlanPlacementResponse>>;
 
     /// Makes the prepared right shard of a merge durable on this node, and makes sure that the left
     /// shard can absorb it.

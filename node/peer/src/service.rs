@@ -15,7 +15,9 @@ use carillon_core::command::BatchReader;
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_jobs::JobContext;
 use carillon_jobs::backup::take_part;
-use carillon_proto::admin::{GetDrainRequest, GetDrainResponse, ReplicaChecksum};
+use carillon_proto::admin::{
+    GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse, ReplicaChecksum,
+};
 use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::peer_server::Peer;
 use carillon_proto::internal::{
@@ -434,6 +436,17 @@ impl Peer for PeerService {
         let (_, request) = self.admitted(request)?;
         let drain = self.node.drain(request).await;
         drain
+            .map(Response::new)
+            .ok_or_else(|| Status::unavailable("this node does not lead the meta group"))
+    }
+
+    async fn plan_placement(
+        &self,
+        request: Request<PlanPlacementRequest>,
+    ) -> Result<Response<PlanPlacementResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        let planned = self.node.plan_placement(request).await;
+        planned
             .map(Response::new)
             .ok_or_else(|| Status::unavailable("this node does not lead the meta group"))
     }

@@ -248,6 +248,9 @@ reasons! {
             "an unknown node state";
         SettingOutOfRange = "SETTING_OUT_OF_RANGE": InvalidArgument, No,
             "the text names the cluster setting and its range";
+        InvalidRule = "INVALID_RULE": InvalidArgument, No,
+            "a placement rule is invalid, names a node that is unknown or leaving, or contradicts \
+             another rule";
         ConfirmationRequired = "CONFIRMATION_REQUIRED": InvalidArgument, No,
             "the shard's name was not repeated as confirmation";
 
@@ -273,8 +276,15 @@ reasons! {
         SplitNotPossible = "SPLIT_NOT_POSSIBLE": FailedPrecondition, No,
             "the shard is being moved or split, or does not have the slot";
         MergeNotPossible = "MERGE_NOT_POSSIBLE": FailedPrecondition, No,
-            "the shard has no right neighbour, or one of the two is being changed; when \
+            "the shard has no right neighbour, one of the two is being changed, or a rule keeps \
+             them apart; when cancelling: it is too late";
+        MoveNotPossible = "MOVE_NOT_POSSIBLE": FailedPrecondition, No,
+            "the shard or a node cannot take part in the move, or the cluster would undo it; when \
              cancelling: it is too late";
+        PlacementNotPossible = "PLACEMENT_NOT_POSSIBLE": FailedPrecondition, No,
+            "the nodes cannot hold the replicas of a higher replication factor";
+        SettingManaged = "SETTING_MANAGED": FailedPrecondition, No,
+            "the manager that the text names owns the cluster setting or the placement rule";
         RecoveryNotPossible = "RECOVERY_NOT_POSSIBLE": FailedPrecondition, No,
             "the shard cannot be recovered now; the text has the reason";
         UpgradeBlocked = "UPGRADE_BLOCKED": FailedPrecondition, No,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::admin::{
     DrainPhase, Health, MergePhase, MergeReason, MovePhase, MoveReason, NodeState, Problem,
-    ProblemKind, Severity, SplitReason,
+    ProblemKind, Severity, ShardState, SplitReason,
 };
 
 macro_rules! display_without_prefix {
@@ -30,6 +30,7 @@ display_without_prefix! {
     MoveReason: "MOVE_REASON_",
     NodeState: "NODE_STATE_",
     Severity: "SEVERITY_",
+    ShardState: "SHARD_STATE_",
     SplitReason: "SPLIT_REASON_",
 }
 

@@ -256,6 +256,11 @@ impl Replica {
         self.shared.load.per_second()
     }
 
+    /// Adds the load of an absorbed shard, which the average would show only after minutes.
+    pub fn absorb_load(&self, per_second: u64) {
+        self.shared.load.absorb(per_second);
+    }
+
     /// The leader as far as this replica knows.
     pub fn leader(&self) -> Option<Route> {
         let route = route(&self.group.leadership().borrow())?;

@@ -48,6 +48,11 @@ impl Load {
         self.applied.fetch_add(commands, Ordering::Relaxed);
     }
 
+    /// Adds the average of a shard that this one has absorbed.
+    pub fn absorb(&self, per_second: u64) {
+        self.mean.lock().per_second += per_second as f64;
+    }
+
     /// The average number of applied commands per second.
     pub fn per_second(&self) -> u64 {
         self.per_second_at(Instant::now())

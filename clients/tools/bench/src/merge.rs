@@ -53,7 +53,7 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
     let (mut merges, mut cancelled) = (0, 0);
     let began: Nanos = load.now_ns();
     for shard in pairs {
-        let merge = admin.merge_shards(shard).await;
+        let merge = admin.merge_shards(shard, false).await;
         let gone = merge.with_context(|| format!("cannot merge shard {shard}"))?;
         if ended(&admin, shard, gone.absorbed_shard_id, arguments.timeout).await? {
             merges += 1

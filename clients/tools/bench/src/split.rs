@@ -54,7 +54,7 @@ pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Resul
     say(&format!("splitting {} shards", ids.len()));
     let began: Nanos = load.now_ns();
     for shard in ids {
-        let split = admin.split_shard(*shard, None).await;
+        let split = admin.split_shard(*shard, None, false).await;
         let new = split.with_context(|| format!("cannot split shard {shard}"))?;
         let deadline = Instant::now() + arguments.timeout;
         loop {

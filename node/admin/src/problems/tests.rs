@@ -1,5 +1,6 @@
-use carillon_control::map::{NodeInfo, initial_map};
+use carillon_control::map::{ClusterSettings, NodeInfo, initial_map};
 use carillon_control::placement::Zone;
+use carillon_proto::admin::PlacementSummary;
 use carillon_proto::internal::{
     FollowerStatus, GroupStatus, RaftReplica, ShardReplica, UnreachableNode,
 };
@@ -20,7 +21,11 @@ fn cluster() -> (MetaState, Statuses) {
     });
     let meta = MetaState {
         cluster_id: "c".to_owned(),
-        replication_factor: 3,
+        replicas_reached: 3,
+        settings: ClusterSettings {
+            replication_factor: 3,
+            ..ClusterSettings::default()
+        },
         map: initial_map(&Vec::from_iter(nodes), 1, 3).expect("a map"),
         node_states: ids().map(|node| (node, NodeState::Active)).collect(),
         ..MetaState::default()
@@ -33,6 +38,7 @@ fn cluster() -> (MetaState, Statuses) {
         replica_id,
         lag_entries: 0,
         answered_ms_ago: Some(50),
+        unconfirmed: false,
     };
     let leader = |shard_id| ShardReplica {
         shard_id,
@@ -158,6 +164,45 @@ fn reduced_redundancy_names_its_cause() {
         Health::Degraded,
         &[NodePartitioned],
         "node 3 runs, but has no link to node 2",
+    );
+}
+
+fn report_unmet(statuses: &mut Statuses, rule: &str) {
+    status(statuses, 1).placement = Some(PlacementSummary {
+        unmet: vec![UnmetGoal {
+            rule: rule.to_owned(),
+            shard_id: 1,
+            reason: "node 9 was removed".to_owned(),
+        }],
+        ..PlacementSummary::default()
+    });
+}
+
+#[test]
+fn rising_replication_factor_is_a_failure_only_if_something_fails() {
+    check(
+        |meta, _| meta.settings.replication_factor = 5,
+        Health::Healthy,
+        &[Kind::ReplicationFactorRising],
+        "shard 1: not yet 5 replicas",
+    );
+    let is_reduced = |change| {
+        let kinds = [Kind::ShardUnderReplicated];
+        check(change, Health::Degraded, &kinds, "fewer than 5 working")
+    };
+    is_reduced(|meta, all| {
+        meta.settings.replication_factor = 5;
+        group(all).followers[1].lag_entries = 20_000;
+    });
+    is_reduced(|meta, all| {
+        meta.settings.replication_factor = 5;
+        report_unmet(all, "");
+    });
+    check(
+        |_, all| report_unmet(all, "town-hall"),
+        Health::Healthy,
+        &[Kind::PlacementRuleUnmet],
+        "placement rule town-hall is not met: node 9 was removed",
     );
 }
 

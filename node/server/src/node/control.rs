@@ -7,7 +7,9 @@ use carillon_control::map::{META_SHARD, Merge};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_log::GroupId;
 use carillon_peer::NodeControl;
-use carillon_proto::admin::{GetDrainRequest, GetDrainResponse};
+use carillon_proto::admin::{
+    GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse,
+};
 use carillon_proto::internal::StatusResponse;
 use carillon_proto::v1::User;
 use carillon_raft::{LogEnd, Retention};
@@ -25,6 +27,13 @@ impl NodeControl for Node {
 
     fn drain(&self, request: GetDrainRequest) -> BoxFuture<'_, Option<GetDrainResponse>> {
         Box::pin(Node::drain(self, request))
+    }
+
+    fn plan_placement(
+        &self,
+        request: PlanPlacementRequest,
+    ) -> BoxFuture<'_, Option<PlanPlacementResponse>> {
+        Box::pin(Node::plan_placement(self, request))
     }
 
     fn persist_prepared_merge<'a>(

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use carillon_admin::{plan_placement, remaining_work};
 use carillon_base::clock;
 use carillon_control::controller::{
     ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
-    NodeObservation, Plan, ShardObservation, Step, drain_status, drain_violations, plan,
+    NodeObservation, ShardObservation, Step, drain_status, drain_violations, plan,
 };
 use carillon_control::map::{
     ClusterVersion, DrainPurpose, META_SHARD, MetaCommand, MetaState, SupportedVersions,
@@ -23,7 +24,10 @@ use carillon_core::ids::{LogPosition, NodeId, ReplicaId, ShardId};
 use carillon_core::merge::MergeId;
 use carillon_log::failpoint;
 use carillon_peer::{is_clock_skewed, supported_by};
-use carillon_proto::admin::{DrainPhase, GetDrainRequest, GetDrainResponse, NodeState};
+use carillon_proto::admin::{
+    DrainPhase, GetDrainRequest, GetDrainResponse, NodeState, PlanPlacementRequest,
+    PlanPlacementResponse,
+};
 use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::{
     self, ChangeReplicasRequest, GroupStatus, MergeRequest, RaftVoters, ShardReplica,
@@ -148,6 +152,7 @@ impl Node {
                 merge_in_progress = false;
                 *self.liveness.lock().await = NodeLiveness::default();
                 self.blockers.lock().clear();
+                *self.remaining_work.lock() = None;
                 self.unreachable.lock().clear();
                 continue;
             };
@@ -160,12 +165,13 @@ impl Node {
             *self.unreachable.lock() = unreachable
                 .map(|(id, node)| (*id, node.unreachable_ms))
                 .collect();
-            let Plan { steps, blockers } = plan(&meta, &observed);
-            *self.blockers.lock() = blockers;
+            let planned = plan(&meta, &observed);
+            *self.remaining_work.lock() = Some(remaining_work(&meta, &planned));
+            *self.blockers.lock() = planned.blockers;
             if !meta.moves.is_empty() || !meta.splits.is_empty() {
                 next_check = tokio::time::Instant::now() + CHECK_INTERVAL_MOVING;
             }
-            for step in steps {
+            for step in planned.steps {
                 let what = format!("{step:?}");
                 let (before, after) = points(&step);
                 let (limit, is_merge_step) = if step.is_merge_step() {
@@ -227,6 +233,20 @@ impl Node {
             phase: drain_phase(status.step).into(),
             started_at_ms: status.started_at.map_or(0, |at| at.0),
         })
+    }
+
+    /// The work after a change of the cluster. `None` unless this node leads the meta group.
+    pub(super) async fn plan_placement(
+        &self,
+        request: PlanPlacementRequest,
+    ) -> Option<PlanPlacementResponse> {
+        let meta_group = self.meta_group_if_leader().await?;
+        let meta = self.cluster().meta();
+        let observed = self.observe(&meta, &meta_group).await;
+        // A dry run calls the solver several times.
+        let planned =
+            tokio::task::spawn_blocking(move || plan_placement(&meta, &observed, request));
+        planned.await.ok()
     }
 
     /// The meta group's replica if this node is its confirmed leader and has applied everything
@@ -570,7 +590,13 @@ fn observe_shard(leader: NodeId, replica: &ShardReplica) -> Option<(u64, ShardOb
     let within = ANSWERS_WITHIN.as_millis() as u64;
     let followers = followers.iter().map(|follower| {
         let observed = FollowerObservation {
-            lag_entries: follower.lag_entries,
+            // The log of a restored or split shard is short, however large its state is. A second
+            // voter without that state would stop all commits until it has its snapshot.
+            lag_entries: if follower.unconfirmed {
+                u64::MAX
+            } else {
+                follower.lag_entries
+            },
             reachable: follower.answered_ms_ago.is_some_and(|ago| ago <= within),
         };
         (ReplicaId(follower.replica_id), observed)

@@ -81,8 +81,13 @@ impl Node {
         if !left.group().status().learners.is_empty() {
             return Err(MergeStepError::NotReady);
         }
+        let right = self.replicas().get(merge.absorbed_shard_id);
+        let load = right.map_or(0, |right| right.load_per_second());
         left.commit_merge(merge.merge_id, merge.absorbed_shard_id, slots)
-            .await
+            .await?;
+        // The next merge may follow at once, and must not take this shard for a small one.
+        left.absorb_load(load);
+        Ok(())
     }
 
     /// Ends the replicas that were merged into their neighbours.

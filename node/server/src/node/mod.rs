@@ -59,6 +59,7 @@ use carillon_jobs::JobContext;
 use carillon_jobs::backup::{Archive, run_log_archiver};
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
 use carillon_peer::Peers;
+use carillon_proto::admin::PlacementSummary;
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
@@ -134,6 +135,8 @@ pub struct Node {
     liveness: tokio::sync::Mutex<NodeLiveness>,
     /// The blockers of the controller.
     blockers: Mutex<Vec<Blocker>>,
+    /// The remaining work of the controller's last plan, while this node leads the meta group.
+    remaining_work: Mutex<Option<PlacementSummary>>,
     /// Unreachable nodes at the controller's last check, with the time since their last answer in
     /// milliseconds.
     unreachable: Mutex<Vec<(NodeId, u64)>>,
@@ -177,6 +180,7 @@ carillon_base::shareable! {
         stopping,
         liveness,
         blockers,
+        remaining_work,
         unreachable,
         ready,
         has_served,
@@ -261,6 +265,9 @@ async fn run_until(
              it; mount its disk, or start the other nodes. If all have lost their data, restore a \
              backup"
         );
+    }
+    if data.identity.cluster_id().is_none() {
+        config.validate_new_cluster()?;
     }
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
@@ -487,6 +494,7 @@ impl Node {
             stopping: AtomicBool::new(false),
             liveness: tokio::sync::Mutex::default(),
             blockers: Mutex::default(),
+            remaining_work: Mutex::default(),
             unreachable: Mutex::default(),
             ready: watch::Sender::new(false),
             has_served: AtomicBool::new(false),

@@ -304,6 +304,7 @@ impl Node {
                 voters.map(|voter| voter.node.0).collect()
             },
             blockers: self.controller_blockers(),
+            placement: self.remaining_work.lock().clone(),
             sending: self.snapshot_sends.progress(),
             unreachable_nodes: {
                 let unreachable = self.unreachable.lock();
@@ -366,6 +367,7 @@ fn group_status(status: &carillon_raft::GroupStatus, stalled: Duration) -> Group
     let followers = status.followers.iter().map(|follower| FollowerStatus {
         replica_id: follower.member.replica.0,
         lag_entries: follower.lag_entries,
+        unconfirmed: follower.matched.is_none(),
         answered_ms_ago: follower
             .answered_ago
             .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),

@@ -16,6 +16,7 @@ impl Cluster {
         let request = SplitShardRequest {
             shard_id,
             slot: None,
+            force: false,
         };
         let answer = admin.split_shard(call(request));
         Ok(answer.await?.into_inner().new_shard_id)
@@ -34,7 +35,10 @@ impl Cluster {
     /// Starts to merge a shard with its right neighbour. Returns the id of the neighbour.
     pub async fn merge(&self, shard_id: u32) -> Result<u32> {
         let mut admin = self.admin()?;
-        let request = MergeShardsRequest { shard_id };
+        let request = MergeShardsRequest {
+            shard_id,
+            force: false,
+        };
         let answer = admin.merge_shards(call(request));
         Ok(answer.await?.into_inner().absorbed_shard_id)
     }
