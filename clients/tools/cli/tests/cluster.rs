@@ -288,12 +288,16 @@ fn commands_work(place: &Place) {
     import_and_export_work(place);
     node_states_can_be_changed(place);
     shards_are_split_and_merged(place);
+    placement_changes_are_planned_and_checked(place);
     removed_node_cannot_return(place);
     banned_user_sees_the_reason(place);
     for table in [
         &["admin", "nodes"][..],
         &["admin", "events"],
         &["admin", "moves"],
+        &["admin", "rules"],
+        &["admin", "settings"],
+        &["admin", "settings", "--shards-min", "12", "--dry-run"],
         &["admin", "join-token"],
         &["admin", "shards", "--long"],
         &["conversation", "list", "--as", "bob"],
@@ -520,6 +524,27 @@ fn shards_are_split_and_merged(place: &Place) {
     assert!(nothing["changed"].is_null(), "{nothing:#}");
     let status = place.ask(&["admin", "status"]);
     assert_eq!(status["cluster"]["shards_with_leader"], 6, "{status:#}");
+}
+
+fn placement_changes_are_planned_and_checked(place: &Place) {
+    let plan = place.ask(&["admin", "settings", "--shards-min", "12", "--dry-run"]);
+    assert_eq!(plan["summary"]["splits"], 6, "{plan:#}");
+    let rule = ["admin", "rules", "set", "vip", "--user", "alice"];
+    let plan = place.ask(&[&rule[..], &["--isolate", "--dry-run"]].concat());
+    assert_eq!(plan["summary"]["splits"], 2, "{plan:#}");
+    for (line, why) in [
+        ("admin rules set vip --user alice --nodes 99", "node 99"),
+        ("admin rules remove vip", "no rule"),
+        ("admin settings --replication-factor 7", "usable"),
+        ("admin move 1 --from 1 --to 99", "node 99"),
+    ] {
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let error = place.rejected(&arguments);
+        assert!(error.contains(why), "{error}");
+    }
+    let settings = place.ask(&["admin", "settings"]);
+    assert_eq!(settings["shards_min"], 6, "{settings:#}");
+    assert!(settings["rules"].is_null(), "{settings:#}");
 }
 
 fn node_states_can_be_changed(place: &Place) {

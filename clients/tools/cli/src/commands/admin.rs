@@ -8,9 +8,12 @@ pub mod membership;
 mod merge;
 mod observation;
 pub mod parts;
+mod placement;
 mod promote;
 mod recover;
+mod replica_move;
 pub mod rolling_restart;
+mod rules;
 mod settings;
 mod split;
 mod status;
@@ -80,6 +83,10 @@ pub enum AdminCommand {
     Split(split::SplitArguments),
     /// Merge a shard with its right neighbour
     Merge(merge::MergeArguments),
+    /// Move a replica to another node
+    Move(replica_move::MoveArguments),
+    /// List, set or remove placement rules
+    Rules(rules::RulesArguments),
     /// Move leaders and clients off a node
     ///
     /// Drain a node before you restart it. `carillon admin uncordon` returns it to service.
@@ -101,7 +108,7 @@ pub enum AdminCommand {
     /// Show or rotate the join token
     JoinToken(membership::JoinTokenArguments),
     /// Show or change cluster settings
-    Settings(settings::SettingsArguments),
+    Settings(Box<settings::SettingsArguments>),
     /// List replica moves and their blockers
     Moves,
     /// List cluster events
@@ -200,6 +207,10 @@ pub async fn run(
         }
         AdminCommand::Split(arguments) => return split::run(&admin, &arguments, output).await,
         AdminCommand::Merge(arguments) => return merge::run(&admin, &arguments, output).await,
+        AdminCommand::Move(arguments) => {
+            return replica_move::run(&admin, &arguments, output).await;
+        }
+        AdminCommand::Rules(arguments) => rules::run(&admin, arguments, output).await?,
         AdminCommand::Drain(arguments) => {
             let (selector, state) = (arguments.node.into(), proto::NodeState::Draining);
             return membership::drain(&admin, &selector, state, &arguments.options, output).await;
@@ -344,7 +355,7 @@ async fn shards(
 
 fn shard_table(shards: &[proto::ShardStatus]) -> comfy_table::Table {
     let mut table = output::table(&[
-        "shard", "slots", "leader", "replicas", "term", "applied", "lag", "size",
+        "shard", "slots", "state", "leader", "replicas", "term", "applied", "lag", "size",
     ]);
     for shard in shards {
         let leader = shard.replicas.iter().find(|r| r.role() == Role::Leader);
@@ -364,6 +375,7 @@ fn shard_table(shards: &[proto::ShardStatus]) -> comfy_table::Table {
         table.add_row([
             shard_name(shard.shard_id),
             slots(shard),
+            shard.state().to_string(),
             leader_cell(shard),
             nodes.join(" "),
             seen.map_or(0, |r| r.term).to_string(),

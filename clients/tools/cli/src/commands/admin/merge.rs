@@ -10,6 +10,7 @@ use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use super::NOT_DONE;
+use super::placement::warn;
 use crate::arguments::Output;
 use crate::duration::parse_duration;
 use crate::output;
@@ -29,6 +30,11 @@ pub struct MergeArguments {
     /// Cancel the merge of this shard
     #[arg(long)]
     cancel: bool,
+    /// Merge even if a manager owns `shards_min`
+    ///
+    /// The manager sets it back when it runs.
+    #[arg(long)]
+    force: bool,
     /// Maximum time to wait, such as 10m
     ///
     /// The operation continues after that; the exit code is 3.
@@ -53,8 +59,9 @@ pub async fn run(
         return cancel(admin, arguments.shard, output).await;
     }
     let shard = arguments.shard;
-    let merge = admin.merge_shards(shard).await;
+    let merge = admin.merge_shards(shard, arguments.force).await;
     let merge = merge.with_context(|| format!("cannot merge shard {shard}"))?;
+    warn(&merge.warnings)?;
     let gone = merge.absorbed_shard_id;
     let ended = wait(admin, shard, gone, arguments.timeout).await?;
     if output == Output::Json {

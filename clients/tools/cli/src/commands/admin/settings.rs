@@ -6,6 +6,7 @@ use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
 use clap::Args;
 
+use super::placement::{self, ChangeOptions};
 use crate::arguments::Output;
 use crate::format;
 use crate::output;
@@ -54,20 +55,48 @@ pub struct SettingsArguments {
     /// 100 to 1000000.
     #[arg(long, value_name = "COUNT")]
     split_load_commands_per_s: Option<u32>,
-    /// Minimum number of shards: merge none below it
+    /// Number of replicas of each shard
     ///
-    /// 1 to 4095.
+    /// 1 to 7, and at most the number of nodes.
+    #[arg(long, value_name = "COUNT")]
+    replication_factor: Option<u32>,
+    /// Split or merge shards until there are this many
+    ///
+    /// 1 to 4095. Shards that are large or busy are not merged.
     #[arg(long, value_name = "COUNT")]
     shards_min: Option<u32>,
-    /// Preferred zone of the shards' leaders; '' for none
-    #[arg(long, value_name = "ZONE")]
-    preferred_leader_zone: Option<String>,
+    /// Split no shard for its size or load from this number on
+    ///
+    /// `--shards-min` to 4095.
+    #[arg(long, value_name = "COUNT")]
+    shards_max: Option<u32>,
+    /// Zones of the shards' leaders, best first; '' for none
+    #[arg(long, value_name = "ZONE,...", value_delimiter = ',')]
+    preferred_leader_zones: Option<Vec<String>>,
     /// Seconds until an upgrade is finalized; 0 for never
     ///
     /// The time starts when all nodes support the next cluster version. At most 2419200, four
     /// weeks.
     #[arg(long, value_name = "SECONDS")]
     finalize_upgrade_after_s: Option<u32>,
+    /// Remove the manager, and keep all values
+    ///
+    /// Use it after the Kubernetes operator is uninstalled.
+    #[arg(long, requires = "force")]
+    remove_manager: bool,
+    /// With --dry-run: plan with this many more nodes
+    #[arg(long, value_name = "COUNT", requires = "dry_run")]
+    add_nodes: Option<u32>,
+    /// With --dry-run: plan without these nodes
+    #[arg(
+        long,
+        value_name = "NODE,...",
+        value_delimiter = ',',
+        requires = "dry_run"
+    )]
+    remove_nodes: Vec<u64>,
+    #[command(flatten)]
+    options: ChangeOptions,
 }
 
 pub async fn run(
@@ -85,16 +114,35 @@ pub async fn run(
         rebalance: arguments.rebalance,
         split_size_gib: arguments.split_size_gib,
         split_load_commands_per_s: arguments.split_load_commands_per_s,
+        replication_factor: arguments.replication_factor,
         shards_min: arguments.shards_min,
-        preferred_leader_zone: arguments.preferred_leader_zone.clone(),
+        shards_max: arguments.shards_max,
+        preferred_leader_zones: arguments.preferred_leader_zones.clone().map(|mut zones| {
+            zones.retain(|zone| !zone.is_empty());
+            proto::Zones { zones }
+        }),
         finalize_upgrade_after_s: arguments.finalize_upgrade_after_s,
+        remove_manager: arguments.remove_manager,
+        force: arguments.options.force,
+        ..proto::UpdateClusterSettingsRequest::default()
     };
+    if arguments.options.dry_run {
+        let change = proto::PlanPlacementRequest {
+            added_nodes: arguments.add_nodes.unwrap_or(0),
+            settings: Some(change),
+            removed_node_ids: arguments.remove_nodes.clone(),
+            ..proto::PlanPlacementRequest::default()
+        };
+        return placement::dry_run(admin, change, output).await;
+    }
     let settings = if change == proto::UpdateClusterSettingsRequest::default() {
         let settings = admin.get_cluster_settings().await;
         settings.context("cannot read the cluster settings")?
     } else {
-        let settings = admin.update_cluster_settings(change).await;
-        settings.context("cannot change the cluster settings")?
+        let updated = admin.update_cluster_settings(change).await;
+        let updated = updated.context("cannot change the cluster settings")?;
+        placement::warn(&updated.warnings)?;
+        updated.settings.unwrap_or_default()
     };
     show(&settings, output)
 }
@@ -103,7 +151,7 @@ fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()>
     if output == Output::Json {
         return Ok(output::json(&to_value(settings))?);
     }
-    let mut table = output::table(&["setting", "value", "description"]);
+    let mut table = output::table(&["setting", "value", "manager", "description"]);
     for (name, value, description) in [
         (
             "unavailable-after-s",
@@ -151,17 +199,27 @@ fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()>
             "shards with a higher load are split; 0: none",
         ),
         (
-            "shards-min",
-            settings.shards_min.to_string(),
-            "small shards are merged down to this number",
+            "replication-factor",
+            settings.replication_factor.to_string(),
+            "replicas of each shard",
         ),
         (
-            "preferred-leader-zone",
-            match settings.preferred_leader_zone.as_str() {
-                "" => "-".to_owned(),
-                zone => format::printable(zone),
+            "shards-min",
+            settings.shards_min.to_string(),
+            "shards are split up to this number, small ones merged down to it",
+        ),
+        (
+            "shards-max",
+            settings.shards_max.to_string(),
+            "no shard is split for its size or load from this number on",
+        ),
+        (
+            "preferred-leader-zones",
+            match settings.preferred_leader_zones.as_slice() {
+                [] => "-".to_owned(),
+                zones => format::printable(&zones.join(",")),
             },
-            "zone of the shards' leaders while it has healthy nodes",
+            "zones of the shards' leaders, best first",
         ),
         (
             "finalize-upgrade-after-s",
@@ -169,7 +227,9 @@ fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()>
             "an upgrade is finalized after this; 0: never",
         ),
     ] {
-        table.add_row([name, value.as_str(), description]);
+        let field = name.replace('-', "_");
+        let manager = placement::manager_cell(settings, |one| one.settings.contains(&field));
+        table.add_row([name, value.as_str(), manager.as_str(), description]);
     }
     Ok(output::show(&table)?)
 }

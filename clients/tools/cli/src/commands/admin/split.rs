@@ -10,6 +10,7 @@ use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use super::NOT_DONE;
+use super::placement::warn;
 use crate::arguments::Output;
 use crate::duration::parse_duration;
 use crate::output;
@@ -24,6 +25,11 @@ pub struct SplitArguments {
     /// First slot of the new shard (default: the middle)
     #[arg(long)]
     slot: Option<u32>,
+    /// Split even if a manager owns `shards_min`
+    ///
+    /// The manager sets it back when it runs.
+    #[arg(long)]
+    force: bool,
     /// Maximum time to wait, such as 10m
     ///
     /// The operation continues after that; the exit code is 3.
@@ -39,8 +45,11 @@ pub async fn run(
 ) -> anyhow::Result<ExitCode> {
     let shard = arguments.shard;
     let started = Instant::now();
-    let split = admin.split_shard(shard, arguments.slot).await;
+    let split = admin
+        .split_shard(shard, arguments.slot, arguments.force)
+        .await;
     let split = split.with_context(|| format!("cannot split shard {shard}"))?;
+    warn(&split.warnings)?;
     let done = loop {
         // The shard does not exist until the cluster map contains it.
         if let Ok(shards) = admin.list_shards(Some(split.new_shard_id)).await

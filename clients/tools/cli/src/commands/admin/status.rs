@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::membership::{merge_line, sent};
 use super::observation::{ClusterResponses, counted};
-use super::promote;
+use super::{placement, promote};
 use crate::arguments::Output;
 use crate::format;
 use crate::output::{self, Paint};
@@ -68,7 +68,8 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
                 .len()
                 .saturating_sub(seen.shards_with(ProblemKind::ShardUnavailable)),
             seen.shards.len(),
-            seen.shards_with(ProblemKind::ShardUnderReplicated),
+            seen.shards_with(ProblemKind::ShardUnderReplicated)
+                + seen.shards_with(ProblemKind::ReplicationFactorRising),
             seen.moves.moves.len()
         ),
     );
@@ -99,6 +100,10 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     }
     for merge in &seen.moves.merges {
         row("merge", merge_line(merge));
+    }
+    let work = cluster.placement.iter().flat_map(placement::status_lines);
+    for (number, line) in work.enumerate() {
+        row(if number == 0 { "placement" } else { "" }, line);
     }
     for (number, (node, drain)) in seen.drains.iter().enumerate() {
         let label = if number == 0 { "drains" } else { "" };
@@ -191,7 +196,7 @@ fn nodes_line(nodes: &[proto::NodeStatus]) -> String {
     text
 }
 
-fn move_line(running: &proto::Move) -> String {
+pub(super) fn move_line(running: &proto::Move) -> String {
     let mut text = format!("shard {}", running.shard_id);
     if running.source_node_id != 0 {
         text.push_str(&format!(" from node {}", running.source_node_id));
