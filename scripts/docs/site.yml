@@ -93,6 +93,7 @@ nav:
           - operate/restart.md
           - operate/cordon.md
           - operate/upgrade.md
+          - operate/placement.md
           - operate/split-shard.md
           - operate/merge-shards.md
       - Backups and erasure:
