@@ -14,7 +14,7 @@
 //! 3. `node_states`: lost and returned nodes.
 //! 4. `recoveries`: shards that lost quorum.
 //! 5. `moves`: running moves.
-//! 6. `splits` and `merges`.
+//! 6. `splits` and `merges`; on a standby `source_shards`.
 //! 7. `leaders`: preferred leaders and leadership transfers.
 //! 8. `new_moves`: new moves, where `disk_space` allows them.
 //!
@@ -37,6 +37,7 @@ mod new_moves;
 mod node_states;
 mod observation;
 mod recoveries;
+mod source_shards;
 mod splits;
 mod step;
 mod versions;
@@ -80,8 +81,12 @@ pub fn plan(state: &MetaState, observed: &ClusterObservation) -> Plan {
     planner.plan_orphan_learners();
     planner.plan_running_splits();
     planner.plan_running_merges();
-    planner.plan_new_split();
-    planner.plan_new_merge();
+    if state.is_read_only() {
+        planner.plan_source_shards();
+    } else {
+        planner.plan_new_split();
+        planner.plan_new_merge();
+    }
     let desired = planner.desired_placement();
     planner.plan_leaders(&desired);
     planner.plan_transfers();

@@ -15,6 +15,7 @@
 //! - `moves`: moves of replicas.
 //! - `recovery`: recovery of shards that lost quorum.
 //! - `splits` and `merges`: splits and merges of shards.
+//! - `roles`: standbys, promotions and demotions.
 //! - `settings`: the cluster settings.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
@@ -31,6 +32,7 @@ mod moves;
 mod recovery;
 mod registry;
 mod reply;
+mod roles;
 mod settings;
 mod splits;
 mod state;
@@ -49,6 +51,7 @@ pub use self::command::{
     StartMove, StartSplit, TypedMetaCommand, UpdateClusterSettings, UpdateNode, UpdateStandby,
     WithActor,
 };
+pub use self::command::{CancelDemotion, Demote, UpdateDemotion};
 pub use self::error::MetaCommandError;
 pub use self::events::{ACTOR_BYTES_MAX, Actor, ClusterEvent, ClusterEventKind, EVENTS_MAX};
 pub use self::initial::{MapError, initial_map};
@@ -59,11 +62,15 @@ pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,
 };
 pub use self::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
+pub use self::roles::{
+    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
+    StandbyStep,
+};
 pub use self::settings::{
     ClusterSetting, ClusterSettings, ClusterSettingsChange, ClusterSettingsError,
 };
 pub use self::splits::{SPLITS_MAX, Split, SplitError, SplitReason};
-pub use self::state::{MetaState, RestoredFrom, Standby};
+pub use self::state::{MetaState, RestoredFrom};
 pub use self::upgrades::{VersionedRequest, upgrade_blockers};
 pub use self::versions::{ClusterVersion, SupportedVersions};
 use crate::placement::{PROBLEM_SHARDS_MAX, Zone};

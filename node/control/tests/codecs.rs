@@ -7,7 +7,7 @@ use carillon_control::map::{
     MetaCommandError, MetaReply, MetaState, MoveId, MoveReason, NodeInfo, NodeState, Promote,
     RecoverShard, RemoveNode, RestartVoterChange, RestoredFrom, RotateJoinToken, SetNodeState,
     SetPreferredLeaders, ShardDescriptor, ShardMap, StartMove, UpdateClusterSettings, UpdateNode,
-    UpdateStandby, WithActor, apply_meta, initial_map,
+    WithActor, apply_meta, initial_map,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, TimestampMs};
@@ -50,6 +50,7 @@ fn map_values_round_trip() {
         Some(RestoredFrom {
             store: "s3://backups/chat".to_owned(),
             backup: "c0/2026-12-21T08-00-00Z".to_owned(),
+            is_standby: false,
         })
     };
     let create = |shards: Vec<ShardDescriptor>, replication_factor, nodes| {
@@ -111,22 +112,8 @@ fn map_values_round_trip() {
     };
     let three = || vec![node(1), node(2), node(3)];
     let move_id = MoveId(1);
-    let stand_by = |through| {
-        MetaCommand::UpdateStandby(UpdateStandby {
-            cluster_id: "c0".to_owned(),
-            through: TimestampMs(through),
-        })
-    };
     let commands = [
         MetaCommand::UpdateNode(UpdateNode { node: node(1) }),
-        MetaCommand::Promote(Promote),
-        stand_by(7),
-        stand_by(7),
-        MetaCommand::WithActor(WithActor {
-            actor: Actor("ann".to_owned()),
-            command: Box::new(MetaCommand::Promote(Promote)),
-        }),
-        stand_by(9),
         create(vec![], 3, three()),
         create(placed(1), 3, vec![node(1)]),
         create(placed(1), 1, three()),
@@ -135,8 +122,7 @@ fn map_values_round_trip() {
         create(placed(1), 3, (0..2000).map(node).collect()),
         create(placed(16), 3, three()),
         create(placed(16), 3, three()),
-        stand_by(9),
-        MetaCommand::Promote(Promote),
+        MetaCommand::Promote(Promote { mode: None, at }),
         MetaCommand::UpdateNode(UpdateNode { node: node(9) }),
         MetaCommand::UpdateNode(UpdateNode { node: node(3) }),
         join(7, JoinToken::default()),

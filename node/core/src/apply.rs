@@ -30,6 +30,7 @@ mod readers;
 mod retention;
 mod revisions;
 mod rewind;
+mod roles;
 mod schedule;
 mod sending;
 mod shards;
@@ -51,9 +52,11 @@ use crate::error::CommandError;
 use crate::ids::{
     ConversationId, DeviceId, InboxSeq, Replica, Seq, ShardId, Slot, SlotRange, TimestampMs, UserId,
 };
-use crate::keys::Key;
+use crate::keys::{Key, SlotKeys};
 use crate::merge::{MergeId, MergeState};
-use crate::records::{ContactRecord, MessageRecord, Record, ShardClock, UserRecord};
+use crate::records::{
+    ContactRecord, MessageRecord, Record, RoleRecord, ShardClock, ShardRole, UserRecord,
+};
 use crate::reply::Reply;
 use crate::settings::GroupSize;
 use crate::view::View;
@@ -93,6 +96,10 @@ pub struct ApplyContext<'a> {
     at: TimestampMs,
     clock: &'a mut ShardClock,
     merge_state: MergeState,
+    /// The shard's role, once it was read.
+    role: Option<RoleRecord>,
+    /// Whether a standby replays the batch for a shard of its source.
+    is_replayed: bool,
     with_deliveries: bool,
     batch: BatchContext,
     timer_set: Option<TimestampMs>,
@@ -116,6 +123,8 @@ impl<'a> ApplyContext<'a> {
             at,
             clock,
             merge_state: MergeState::default(),
+            role: None,
+            is_replayed: false,
             with_deliveries: true,
             batch: BatchContext::default(),
             timer_set: None,
@@ -154,6 +163,25 @@ impl<'a> ApplyContext<'a> {
     /// The earliest timer that was set in this context.
     pub fn timer_set(&self) -> Option<TimestampMs> {
         self.timer_set
+    }
+
+    /// The key of the role of the shard that begins with `first`.
+    fn role_key(&self, first: Slot) -> Key<RoleRecord> {
+        if self.is_replayed {
+            SlotKeys(first).source_role()
+        } else {
+            SlotKeys(first).role()
+        }
+    }
+
+    /// The shard's role.
+    #[inline]
+    fn role(&mut self, view: &impl View) -> RoleRecord {
+        if let Some(role) = self.role {
+            return role;
+        }
+        let stored = self.role_key(self.slots.first).get(view);
+        *self.role.insert(stored.unwrap_or_default())
     }
 
     /// Sets a timer: writes `key`, which contains the time `at`.
@@ -339,6 +367,28 @@ pub enum SideEffect {
         /// The slots of the neighbour.
         slots: SlotRange,
     },
+    /// A standby has replayed entries of its source. Every replica updates its derived data.
+    Replayed {
+        /// New timeline entries, each with its conversation.
+        stored: Vec<(ConversationId, Seq)>,
+        /// The whole state was replaced before.
+        is_loaded: bool,
+    },
+}
+
+impl SideEffect {
+    /// The position of the first timeline entry that the command has stored.
+    pub fn first_stored(&self) -> Option<(ConversationId, Seq)> {
+        match self {
+            SideEffect::Stored {
+                conversation, seq, ..
+            } => Some((conversation.clone(), *seq)),
+            SideEffect::StoredAfterSystemMessage {
+                conversation, seq, ..
+            } => Some((conversation.clone(), seq.previous())),
+            _ => None,
+        }
+    }
 }
 
 /// A new inbox entry.
@@ -365,6 +415,10 @@ pub fn apply<V: View>(view: &mut V, context: &mut ApplyContext<'_>, command: Com
     }
     if context.merge_state.prepared_by.is_some() && !command.allowed_during_merge() {
         return Effects::reply(Reply::MergePending);
+    }
+    // The only place that keeps standbys and demoted clusters read-only. All other checks save work.
+    if !command.allowed_while_read_only() && context.role(view).role != ShardRole::Primary {
+        return Effects::reply(Reply::ReadOnly);
     }
     with_command!(command, command => command.effects(view, context))
 }

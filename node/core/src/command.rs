@@ -11,6 +11,7 @@ mod batch;
 mod borrowed;
 mod groups;
 mod messages;
+mod roles;
 mod shards;
 mod users;
 
@@ -30,6 +31,7 @@ pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
     UpdateReceipt,
 };
+pub use self::roles::{RoleStep, RunRoleStep};
 pub use self::shards::{
     AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver, NextVersion,
     Noop, Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer, Split,
@@ -45,7 +47,7 @@ use crate::ids::{Slot, SlotRange};
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
     GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden, ReadMarked,
-    RelationChanged, Reply,
+    RelationChanged, Reply, RoleProgress,
 };
 use crate::user_settings::UserSettings;
 use crate::version::ClusterVersion;
@@ -62,6 +64,8 @@ pub trait TypedCommand: Encode {
     /// Whether a shard that is prepared for a merge accepts the command. All such commands are
     /// exclusive.
     const ALLOWED_DURING_MERGE: bool = false;
+    /// Whether a shard that is not primary accepts the command.
+    const ALLOWED_WHILE_READ_ONLY: bool = false;
 
     /// Appends the encoded command to `out`.
     #[inline]
@@ -136,6 +140,13 @@ macro_rules! commands {
                     $($(Command::$command(_) => $command::ALLOWED_DURING_MERGE,)+)+
                 }
             }
+
+            /// Whether a shard that is not primary accepts the command.
+            pub(crate) fn allowed_while_read_only(&self) -> bool {
+                match self {
+                    $($(Command::$command(_) => $command::ALLOWED_WHILE_READ_ONLY,)+)+
+                }
+            }
         }
 
         /// Evaluates an expression with the struct of a command, whatever its kind.
@@ -207,12 +218,12 @@ commands! {
         29 UpdateReceipt(conversation) -> ();
         30 HideMessages(conversation) -> MessagesHidden;
         31 AckCursor(user) -> ();
-        32 Checksum() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE;
-        33 Noop() -> ();
-        34 Split() -> (), IS_EXCLUSIVE;
-        35 PrepareMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE;
-        36 RollbackMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE;
-        37 CommitMerge() -> (), IS_EXCLUSIVE;
+        32 Checksum() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
+        33 Noop() -> (), ALLOWED_WHILE_READ_ONLY;
+        34 Split() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
+        35 PrepareMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
+        36 RollbackMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
+        37 CommitMerge() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
         38 MarkRead(user) -> ReadMarked;
         39 ChangeUserSettings(user) -> UserSettings;
         50 SetInviteCode(conversation) -> ();
@@ -223,6 +234,7 @@ commands! {
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
         57 RewindInbox(user) -> ();
+        60 RunRoleStep() -> RoleProgress, ALLOWED_WHILE_READ_ONLY;
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();
@@ -253,6 +265,7 @@ impl Command {
                 let mut users = deliver.users.iter();
                 users.all(|user| slots.contains(user.slot()))
             }
+            Command::RunRoleStep(run) => slots.contains(run.slots.first),
             other => other.slot().is_none_or(|slot| slots.contains(slot)),
         }
     }

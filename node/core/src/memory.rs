@@ -41,11 +41,6 @@ impl MemoryView {
         self.entries.len()
     }
 
-    /// Evicts all cached values, as a store may do at any time.
-    pub fn clear_cache(&mut self) {
-        self.cached.clear();
-    }
-
     /// True when there are no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -91,5 +86,9 @@ impl View for MemoryView {
 
     fn cached_value(&self, key: &[u8]) -> Option<u64> {
         self.cached.get(key).copied()
+    }
+
+    fn clear_cache(&mut self) {
+        self.cached.clear();
     }
 }

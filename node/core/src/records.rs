@@ -15,6 +15,7 @@ mod inbox;
 mod invitations;
 mod joining;
 mod offloading;
+mod roles;
 mod schedule;
 mod support;
 mod users;
@@ -41,6 +42,7 @@ pub use self::inbox::{
 pub use self::invitations::{DepartureRecord, InvitationRecord, Offer, RecentInviter};
 pub use self::joining::JoinRecord;
 pub use self::offloading::OffloadedRangeRecord;
+pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
 pub use self::users::UserRecord;
@@ -97,9 +99,11 @@ records! {
     ReaderRecord: "reader", plain: true;
     Relation: "relation", plain: true;
     RevisionRecord: "revision";
+    RoleRecord: "shard role", plain: true;
     ScheduledRecord: "scheduled message";
     SeqBlock: "message block", plain: true;
     ShardClock: "shard clock";
+    SourceShard: "source shard", plain: true;
     SupportRecord: "support";
     UploadBudgetRecord: "budget of uploads", plain: true;
     UserRecord: "user";

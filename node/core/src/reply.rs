@@ -10,7 +10,7 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, ConversationName, MessageId, Seq, TimestampMs, UserId};
 use crate::records::{
     BlockedUsers, ContactRecord, ConversationHead, ConversationInfo, ConversationKind,
-    ScheduledRecord, SupportRecord, UserRecord,
+    ScheduledRecord, ShardClock, SupportRecord, UserRecord,
 };
 use crate::settings::{GroupRules, Profile};
 use crate::user_settings::UserSettings;
@@ -147,6 +147,29 @@ pub struct RelationChanged {
     pub system_message_seq: Option<Seq>,
 }
 
+/// How far a [`RunRoleStep`](crate::command::RunRoleStep) has come.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum RoleProgress {
+    /// The step is complete.
+    #[codec(tag = 1)]
+    Done {
+        /// The shard's clock, which is after all message ids in its state.
+        clock: ShardClock,
+    },
+    /// One command does a limited amount of work. Send the step again.
+    #[codec(tag = 2)]
+    Partial {
+        /// The key at which a deletion continues.
+        from: Bytes,
+    },
+    /// Nothing changed: the shard has other slots, a later epoch, or a role that excludes the step.
+    #[codec(tag = 3)]
+    Outdated,
+    /// The keys or log entries of the source do not fit the state. Only a base backup helps.
+    #[codec(tag = 4)]
+    Diverged,
+}
+
 /// The reply to one command. [`TypedCommand::Reply`](crate::command::TypedCommand::Reply) is the
 /// type of the reply to an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -211,6 +234,13 @@ pub enum Reply {
     /// The user's settings after the change.
     #[codec(tag = 19)]
     UserSettings(UserSettings),
+    /// Nothing changed: the shard is part of a standby, or demoted. This is no rejection, because
+    /// the command can succeed later or in the other cluster.
+    #[codec(tag = 20)]
+    ReadOnly,
+    /// See [`RoleProgress`].
+    #[codec(tag = 21)]
+    RoleProgress(RoleProgress),
 }
 
 impl Record for Reply {
@@ -256,6 +286,7 @@ conversions! {
     MessageChanged(MessageChanged),
     ReadMarked(ReadMarked),
     UserSettings(UserSettings),
+    RoleProgress(RoleProgress),
 }
 
 impl From<()> for Reply {

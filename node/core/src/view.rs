@@ -41,6 +41,9 @@ pub trait View: ReadView {
 
     /// The cached value under `key`.
     fn cached_value(&self, key: &[u8]) -> Option<u64>;
+
+    /// Evicts all cached values, as a store may do at any time.
+    fn clear_cache(&mut self);
 }
 
 /// The decoded record or id. Panics when decoding failed.

@@ -302,4 +302,8 @@ impl View for ShardBatch<'_> {
     fn cached_value(&self, key: &[u8]) -> Option<u64> {
         self.pending.derived_cache.get(self.hash(key), key)
     }
+
+    fn clear_cache(&mut self) {
+        self.pending.derived_cache.clear();
+    }
 }

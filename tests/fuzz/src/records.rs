@@ -34,6 +34,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
+    RoleRecord SourceShard
 };
 
 fn parser_of(name: &str) -> Option<Parser> {

@@ -249,7 +249,7 @@ impl Planner<'_> {
     }
 
     /// Why a merge should be cancelled, if that is still possible; none if it should continue.
-    fn abort_reason(
+    pub(super) fn abort_reason(
         &self,
         surviving: &ShardDescriptor,
         absorbed: &ShardDescriptor,

@@ -8,17 +8,19 @@ mod merges;
 mod moves;
 mod recovery;
 mod registry;
+mod roles;
 mod splits;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, TimestampMs};
 use carillon_core::merge::MergeId;
+use carillon_core::records::RoleEpoch;
 
 use self::registry::{check_node, check_text};
 use super::command::{
-    CreateCluster, FinalizeUpgrade, MetaCommand, Promote, RotateJoinToken, TypedMetaCommand,
-    UpdateClusterSettings, UpdateStandby, WithActor,
+    CreateCluster, FinalizeUpgrade, MetaCommand, RotateJoinToken, TypedMetaCommand,
+    UpdateClusterSettings, WithActor,
 };
 use super::error::MetaCommandError;
 use super::events::{self, ACTOR_BYTES_MAX, ClusterEvent, ClusterEventKind};
@@ -27,7 +29,7 @@ use super::moves::MoveId;
 use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
 use super::settings::ClusterSettings;
-use super::state::{MetaState, Standby};
+use super::state::MetaState;
 
 impl MetaState {
     fn next_epoch(&mut self) -> Epoch {
@@ -56,10 +58,7 @@ impl MetaState {
 
 /// Applies one command. Deterministic. A rejected command changes nothing.
 pub fn apply_meta(state: &mut MetaState, command: MetaCommand) -> MetaReply {
-    let is_first = match &command {
-        MetaCommand::WithActor(with_actor) => with_actor.command.is_allowed_before_creation(),
-        command => command.is_allowed_before_creation(),
-    };
+    let is_first = matches!(command, MetaCommand::CreateCluster(_));
     if !is_first && !state.exists() {
         return MetaReply::Rejected(MetaCommandError::NoCluster);
     }
@@ -101,8 +100,11 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::RecoverShard(command) => execute(state, command, recovery::recover),
         MetaCommand::FinishRecovery(command) => execute(state, command, recovery::finish),
         MetaCommand::RecordRewind(command) => execute(state, command, recovery::record_rewind),
-        MetaCommand::UpdateStandby(command) => execute(state, command, update_standby),
-        MetaCommand::Promote(command) => execute(state, command, promote),
+        MetaCommand::UpdateStandby(command) => execute(state, command, roles::update_standby),
+        MetaCommand::Promote(command) => execute(state, command, roles::promote),
+        MetaCommand::Demote(command) => execute(state, command, roles::demote),
+        MetaCommand::CancelDemotion(command) => execute(state, command, roles::cancel_demotion),
+        MetaCommand::UpdateDemotion(command) => execute(state, command, roles::update_demotion),
         MetaCommand::FinalizeUpgrade(command) => execute(state, command, finalize_upgrade),
         MetaCommand::WithActor(command) => apply_with_actor(state, command),
     }
@@ -116,36 +118,6 @@ fn execute<C: TypedMetaCommand<Reply: Into<MetaReply>>>(
     function: impl FnOnce(&mut MetaState, C) -> Result<C::Reply, MetaCommandError>,
 ) -> Result<MetaReply, MetaCommandError> {
     function(state, command).map(Into::into)
-}
-
-fn update_standby(
-    state: &mut MetaState,
-    command: UpdateStandby,
-) -> Result<MetaStateUpdated, MetaCommandError> {
-    if state.exists() {
-        return Err(MetaCommandError::ClusterExists {
-            cluster_id: state.cluster_id.clone(),
-        });
-    }
-    check_text(&command.cluster_id, NODE_TEXT_BYTES_MAX)?;
-    let known = state.standby.get_or_insert_default();
-    let now = Standby {
-        cluster_id: command.cluster_id,
-        through: command.through,
-        is_promoted: known.is_promoted,
-    };
-    let changed = *known != now;
-    *known = now;
-    Ok(state.updated(changed))
-}
-
-fn promote(state: &mut MetaState, _: Promote) -> Result<MetaStateUpdated, MetaCommandError> {
-    if state.exists() {
-        return Ok(state.updated(false));
-    }
-    let standby = state.standby.as_mut().ok_or(MetaCommandError::NoCluster)?;
-    let changed = !std::mem::replace(&mut standby.is_promoted, true);
-    Ok(state.updated(changed))
 }
 
 /// Applies a command, and records the actor in its events.
@@ -220,6 +192,10 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         .nodes
         .iter()
         .map(|node| (node.node_id, NodeState::Active));
+    let source = command
+        .restored_from
+        .as_ref()
+        .filter(|from| from.is_standby);
     Ok(MetaState {
         cluster_version: command.version,
         cluster_id: command.cluster_id,
@@ -235,8 +211,11 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
             shards_min: (map.shards.len() as u32).max(1),
             ..ClusterSettings::default()
         },
-        restored_from: command.restored_from,
-        standby: None,
+        standby: source.map(roles::new_standby),
+        restored_from: command.restored_from.filter(|from| !from.is_standby),
+        promotion: None,
+        demotion: None,
+        role_epoch: RoleEpoch::default(),
         node_states: active.collect(),
         drains: BTreeMap::new(),
         map,
@@ -301,9 +280,7 @@ fn finalize_upgrade(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::map::{
-        Actor, ClusterVersion, JoinToken, MapError, NodeInfo, UpdateNode, initial_map,
-    };
+    use crate::map::{ClusterVersion, JoinToken, MapError, NodeInfo, UpdateNode, initial_map};
     use crate::placement::Zone;
 
     fn node(id: u64) -> NodeInfo {
@@ -356,50 +333,6 @@ mod tests {
             MetaReply::Rejected(MetaCommandError::ClusterExists { cluster_id })
         );
         assert_eq!(state.next_replica_id, ReplicaId(13));
-    }
-
-    #[test]
-    fn standby_is_recorded_until_the_cluster_is_created() {
-        let mut state = MetaState::default();
-        let stand_by = |through| {
-            MetaCommand::UpdateStandby(UpdateStandby {
-                cluster_id: "other".to_owned(),
-                through: TimestampMs(through),
-            })
-        };
-        let updated = |changed, epoch| {
-            MetaReply::Updated(MetaStateUpdated {
-                changed,
-                epoch: Epoch(epoch),
-            })
-        };
-        let rejected = apply_meta(&mut state, Promote.into());
-        assert_eq!(rejected, MetaReply::Rejected(MetaCommandError::NoCluster));
-        let by_ann = MetaCommand::WithActor(WithActor {
-            actor: Actor("ann".to_owned()),
-            command: Box::new(Promote.into()),
-        });
-        for (command, changed) in [
-            (stand_by(7), true),
-            (by_ann, true),
-            (Promote.into(), false),
-            (stand_by(9), true),
-        ] {
-            assert_eq!(apply_meta(&mut state, command), updated(changed, 0));
-        }
-        let standby = state.standby.clone().expect("the nodes stand by");
-        assert_eq!(
-            (standby.through, standby.is_promoted),
-            (TimestampMs(9), true)
-        );
-        apply_meta(&mut state, create_command("one"));
-        assert_eq!(state.standby, None);
-        let late = apply_meta(&mut state, stand_by(10));
-        assert!(matches!(
-            late,
-            MetaReply::Rejected(MetaCommandError::ClusterExists { .. })
-        ));
-        assert_eq!(apply_meta(&mut state, Promote.into()), updated(false, 1));
     }
 
     #[test]

@@ -2,15 +2,16 @@
 
 mod cluster;
 mod nodes;
+mod roles;
 mod shards;
 
 use carillon_codec::{Decode, Encode, Record};
 
 pub use self::cluster::{
-    CreateCluster, FinalizeUpgrade, Promote, RecordRewind, RotateJoinToken, UpdateClusterSettings,
-    UpdateStandby,
+    CreateCluster, FinalizeUpgrade, RecordRewind, RotateJoinToken, UpdateClusterSettings,
 };
 pub use self::nodes::{JoinNode, RemoveNode, SetNodeState, UpdateNode};
+pub use self::roles::{CancelDemotion, Demote, Promote, UpdateDemotion, UpdateStandby};
 pub use self::shards::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, FinishMerge, FinishMergeCancel,
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, PrepareMerge, RecoverShard,
@@ -108,6 +109,15 @@ pub enum MetaCommand {
     /// See [`Promote`].
     #[codec(tag = 26)]
     Promote(Promote),
+    /// See [`Demote`].
+    #[codec(tag = 40)]
+    Demote(Demote),
+    /// See [`CancelDemotion`].
+    #[codec(tag = 41)]
+    CancelDemotion(CancelDemotion),
+    /// See [`UpdateDemotion`].
+    #[codec(tag = 42)]
+    UpdateDemotion(UpdateDemotion),
     /// See [`FinalizeUpgrade`].
     #[codec(tag = 27)]
     FinalizeUpgrade(FinalizeUpgrade),
@@ -196,6 +206,9 @@ replies! {
     FinishRecovery -> MetaStateUpdated;
     UpdateStandby -> MetaStateUpdated;
     Promote -> MetaStateUpdated;
+    Demote -> MetaStateUpdated;
+    CancelDemotion -> MetaStateUpdated;
+    UpdateDemotion -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
     RecordRewind -> MetaStateUpdated;
 }
@@ -214,13 +227,5 @@ impl MetaCommand {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Whether the command is allowed before the cluster is created.
-    pub(super) fn is_allowed_before_creation(&self) -> bool {
-        matches!(
-            self,
-            MetaCommand::CreateCluster(_) | MetaCommand::UpdateStandby(_) | MetaCommand::Promote(_)
-        )
     }
 }

@@ -8,6 +8,7 @@ use super::initial::MapError;
 use super::merges::MergeError;
 use super::moves::{MoveId, MoveStep};
 use super::registry::NodeState;
+use super::roles::RoleError;
 use super::settings::ClusterSettingsError;
 use super::splits::SplitError;
 use super::versions::ClusterVersion;
@@ -251,6 +252,10 @@ pub enum MetaCommandError {
     #[error(transparent)]
     #[codec(tag = 30)]
     Merge(#[from] MergeError),
+    /// The role of the cluster does not allow the command.
+    #[error(transparent)]
+    #[codec(tag = 50)]
+    Role(#[from] RoleError),
     /// The shard does not need a recovery.
     #[error(
         "shard {shard_id} still has a majority on nodes that are not lost; restart those nodes, or mark them lost"

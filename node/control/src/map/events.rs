@@ -11,6 +11,7 @@ use carillon_core::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, Slot,
 use super::merges::MergeReason;
 use super::moves::{Move, MoveId, MoveReason};
 use super::registry::NodeState;
+use super::roles::PromotionMode;
 use super::splits::SplitReason;
 use super::versions::ClusterVersion;
 
@@ -164,6 +165,27 @@ pub enum ClusterEventKind {
         /// The new version.
         to: ClusterVersion,
     },
+    /// The promotion of the standby was requested, or the request was cancelled.
+    #[codec(tag = 30)]
+    PromotionRequested {
+        /// The mode; none if the request was cancelled.
+        mode: Option<PromotionMode>,
+    },
+    /// The standby was promoted.
+    #[codec(tag = 31)]
+    Promoted {
+        /// It has everything that its source has acknowledged.
+        is_lossless: bool,
+    },
+    /// A demotion started.
+    #[codec(tag = 32)]
+    DemotionStarted,
+    /// The cancellation of the demotion was requested.
+    #[codec(tag = 33)]
+    DemotionCancelled {
+        /// The operator forced it.
+        forced: bool,
+    },
     /// The cluster settings changed.
     #[codec(tag = 14)]
     ClusterSettingsChanged,
@@ -307,6 +329,23 @@ impl fmt::Display for ClusterEventKind {
             ),
             ClusterEventKind::UpgradeFinalized { to } => {
                 write!(f, "the cluster was upgraded to version {to}")
+            }
+            ClusterEventKind::PromotionRequested { mode: Some(mode) } => {
+                write!(f, "a {mode} was requested")
+            }
+            ClusterEventKind::PromotionRequested { mode: None } => {
+                f.write_str("the promotion was cancelled")
+            }
+            ClusterEventKind::Promoted { is_lossless: true } => {
+                f.write_str("the standby was promoted, and has lost nothing")
+            }
+            ClusterEventKind::Promoted { is_lossless: false } => {
+                f.write_str("the standby was promoted without a final checkpoint")
+            }
+            ClusterEventKind::DemotionStarted => f.write_str("the demotion started"),
+            ClusterEventKind::DemotionCancelled { forced } => {
+                let forced = if *forced { ", forced" } else { "" };
+                write!(f, "the cancellation of the demotion was requested{forced}")
             }
             ClusterEventKind::ClusterSettingsChanged => f.write_str("the cluster settings changed"),
             ClusterEventKind::JoinTokenRotated => f.write_str("the join token was changed"),

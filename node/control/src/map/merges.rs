@@ -60,6 +60,8 @@ pub enum MergeReason {
     Requested = 1,
     /// Both shards are small.
     Small = 2,
+    /// The source of this standby has merged them.
+    Source = 9,
 }
 
 impl fmt::Display for MergeStep {
@@ -78,6 +80,7 @@ impl fmt::Display for MergeReason {
         f.write_str(match self {
             MergeReason::Requested => "requested",
             MergeReason::Small => "small",
+            MergeReason::Source => "as in the source",
         })
     }
 }

@@ -46,6 +46,8 @@ pub enum SplitReason {
     Size = 2,
     /// The shard has too many commands per second.
     Load = 3,
+    /// The source of this standby has split it.
+    Source = 9,
 }
 
 impl fmt::Display for SplitReason {
@@ -54,6 +56,7 @@ impl fmt::Display for SplitReason {
             SplitReason::Requested => "requested",
             SplitReason::Size => "size",
             SplitReason::Load => "load",
+            SplitReason::Source => "as in the source",
         })
     }
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_codec::{Decode, Encode, Record};
-use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, TimestampMs};
+use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
 use carillon_core::merge::MergeId;
+use carillon_core::records::RoleEpoch;
 
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
@@ -12,6 +13,7 @@ use super::merges::Merge;
 use super::moves::{Move, MoveId, MoveStep};
 use super::recovery::Recovery;
 use super::registry::{DrainStart, JoinToken, NodeState};
+use super::roles::{Demotion, Promotion, Standby};
 use super::settings::ClusterSettings;
 use super::splits::Split;
 use super::versions::ClusterVersion;
@@ -29,17 +31,9 @@ pub struct RestoredFrom {
     /// The name of the backup there: the id of the original cluster, a slash, and the backup's
     /// name.
     pub backup: String,
-}
-
-/// A standby cluster. Its nodes replicate another cluster until they are promoted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
-pub struct Standby {
-    /// The id of the other cluster.
-    pub cluster_id: String,
-    /// The standby has all changes that the other cluster made until this time.
-    pub through: TimestampMs,
-    /// The standby was told to take over.
-    pub is_promoted: bool,
+    /// The cluster is a standby of the original one. Its shards begin empty, and load a backup
+    /// through their logs.
+    pub is_standby: bool,
 }
 
 /// The state of the meta group.
@@ -54,8 +48,14 @@ pub struct MetaState {
     pub cluster_name: String,
     /// The backup with which the shards began; none if they began empty.
     pub restored_from: Option<RestoredFrom>,
-    /// The cluster for which the nodes stand by; none once their own cluster is created.
+    /// Set while the cluster is a standby.
     pub standby: Option<Standby>,
+    /// Set if the cluster was a standby.
+    pub promotion: Option<Promotion>,
+    /// Set from the start of a demotion until it is cancelled.
+    pub demotion: Option<Demotion>,
+    /// The epoch of the current step of the standby or the demotion.
+    pub role_epoch: RoleEpoch,
     /// The token that nodes need to join.
     pub join_token: JoinToken,
     /// The number of replicas of each shard.
@@ -107,14 +107,41 @@ impl MetaState {
         !self.cluster_id.is_empty()
     }
 
+    /// Whether the cluster is a standby.
+    pub fn is_standby(&self) -> bool {
+        self.standby.is_some()
+    }
+
+    /// Whether the cluster is a standby or demoted. It then starts no change of data, and does not
+    /// choose its own splits and merges.
+    pub fn is_read_only(&self) -> bool {
+        self.is_standby() || self.demotion.is_some()
+    }
+
+    /// The slots at which shards begin, including those of running splits.
+    pub fn first_slots(&self) -> impl Iterator<Item = Slot> {
+        let placed = self.map.shards.iter().map(|shard| shard.slots.first);
+        placed.chain(self.splits.values().map(|split| split.slot))
+    }
+
+    /// Whether no shard of a standby has to be merged, or is being merged.
+    pub fn fits_source(&self) -> bool {
+        let wanted = self.standby.as_ref().and_then(Standby::first_slots);
+        let fits = |wanted: BTreeSet<Slot>| self.first_slots().all(|slot| wanted.contains(&slot));
+        self.merges.is_empty() && wanted.is_some_and(fits)
+    }
+
     /// An opaque value that differs after each event that can rewind history: a restore, a
-    /// promotion, a recovery, or accepted data loss. Empty before the cluster is created.
+    /// failover, a recovery, or accepted data loss. A switchover keeps that of the source. Empty
+    /// before the cluster is created, and on a standby.
     pub fn history_generation(&self) -> String {
-        if self.exists() {
-            format!("{:.16}-{}", self.cluster_id, self.rewound_at.0)
-        } else {
-            String::new()
+        if !self.exists() || self.is_standby() {
+            return String::new();
         }
+        let promotion = self.promotion.as_ref();
+        let promotion = promotion.filter(|promotion| promotion.rewound_at == self.rewound_at);
+        let inherited = promotion.and_then(|promotion| promotion.history_generation.clone());
+        inherited.unwrap_or_else(|| format!("{:.16}-{}", self.cluster_id, self.rewound_at.0))
     }
 
     fn check(&self) -> Result<(), &'static str> {

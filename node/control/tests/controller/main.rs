@@ -14,6 +14,7 @@ mod merge_cases;
 mod merging;
 mod recovery;
 mod rng;
+mod role_cases;
 mod version_cases;
 mod world;
 

@@ -9,11 +9,16 @@ use carillon_control::map::{
     RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, SplitReason,
     StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
+use carillon_control::map::{
+    CancelDemotion, Demote, DemotionStep, PromotionMode, StandbyStep, UpdateDemotion,
+};
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
 use carillon_core::merge::MergeId;
+use carillon_core::records::RoleEpoch;
 
 use crate::fixture::Forms;
+use crate::roles::source_checkpoint;
 use crate::state::{node, restored_from, shard};
 
 /// A position in the log of a shard.
@@ -154,10 +159,22 @@ fn commands() -> Vec<MetaCommand> {
             at,
         }),
         MetaCommand::UpdateStandby(UpdateStandby {
-            cluster_id: "c1".to_owned(),
-            through: at,
+            epoch: RoleEpoch(300),
+            step: Some(StandbyStep::Replaying),
+            position: Some(source_checkpoint()),
+            at,
         }),
-        MetaCommand::Promote(Promote),
+        MetaCommand::Promote(Promote {
+            mode: Some(PromotionMode::Failover),
+            at,
+        }),
+        MetaCommand::Demote(Demote { at }),
+        MetaCommand::CancelDemotion(CancelDemotion { forced: true, at }),
+        MetaCommand::UpdateDemotion(UpdateDemotion {
+            epoch: RoleEpoch(300),
+            step: Some(DemotionStep::Demoted),
+            at,
+        }),
         MetaCommand::FinalizeUpgrade(FinalizeUpgrade {
             to: ClusterVersion(2),
             at,
@@ -169,7 +186,7 @@ fn commands() -> Vec<MetaCommand> {
         }),
         MetaCommand::WithActor(WithActor {
             actor: Actor("ann".to_owned()),
-            command: Box::new(MetaCommand::Promote(Promote)),
+            command: Box::new(MetaCommand::Demote(Demote { at })),
         }),
     ]
 }

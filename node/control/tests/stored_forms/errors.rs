@@ -2,7 +2,7 @@
 
 use carillon_control::map::{
     ClusterSetting, ClusterSettingsError, ClusterVersion, MapError, MergeError, MergeStep,
-    MetaCommandError, MoveId, MoveStep, NodeState, SplitError,
+    MetaCommandError, MoveId, MoveStep, NodeState, RoleError, SplitError,
 };
 use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeId;
@@ -125,6 +125,7 @@ fn errors() -> Vec<MetaCommandError> {
             replica_id,
         },
         MetaCommandError::ShardIsRecovering { shard_id, node_id },
+        MetaCommandError::Role(RoleError::NotStandby),
         MetaCommandError::VersionSkipped {
             from: ClusterVersion(1),
             to: ClusterVersion(3),

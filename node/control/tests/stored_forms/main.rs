@@ -7,6 +7,7 @@ mod commands;
 mod errors;
 #[path = "../../../core/tests/stored_forms/fixture.rs"]
 mod fixture;
+mod roles;
 mod state;
 
 use self::fixture::Forms;
@@ -17,5 +18,6 @@ fn binary_forms_are_unchanged() {
     commands::add(&mut forms);
     errors::add(&mut forms);
     state::add(&mut forms);
+    roles::add(&mut forms);
     forms.compare();
 }

@@ -3,16 +3,18 @@
 use carillon_control::map::{
     Actor, ClusterEvent, ClusterEventKind, ClusterSettings, ClusterVersion, DrainStart, JoinToken,
     Merge, MergeReason, MergeStep, MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo,
-    NodeState, Recovery, RestoredFrom, ShardDescriptor, ShardMap, Split, SplitReason, Standby,
+    NodeState, Recovery, RestoredFrom, ShardDescriptor, ShardMap, Split, SplitReason,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{
     Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
 };
 use carillon_core::merge::MergeId;
+use carillon_core::records::RoleEpoch;
 
 use crate::commands::POSITION;
 use crate::fixture::Forms;
+use crate::roles;
 
 const NODE: NodeId = NodeId(5);
 const SHARD: ShardId = ShardId(6);
@@ -53,6 +55,7 @@ pub fn restored_from() -> RestoredFrom {
     RestoredFrom {
         store: "s3://backups".to_owned(),
         backup: "c0/monday".to_owned(),
+        is_standby: false,
     }
 }
 
@@ -77,8 +80,17 @@ pub fn add(forms: &mut Forms) {
         MoveReason::Requested,
         MoveReason::Merge,
     ]);
-    forms.add_variants(&[SplitReason::Requested, SplitReason::Size, SplitReason::Load]);
-    forms.add_variants(&[MergeReason::Requested, MergeReason::Small]);
+    forms.add_variants(&[
+        SplitReason::Requested,
+        SplitReason::Size,
+        SplitReason::Load,
+        SplitReason::Source,
+    ]);
+    forms.add_variants(&[
+        MergeReason::Requested,
+        MergeReason::Small,
+        MergeReason::Source,
+    ]);
     forms.add_variants(&[
         MergeStep::Colocating,
         MergeStep::Preparing,
@@ -141,11 +153,10 @@ fn state(map: ShardMap) -> MetaState {
         cluster_id: "c1".to_owned(),
         cluster_name: "demo".to_owned(),
         restored_from: Some(restored_from()),
-        standby: Some(Standby {
-            cluster_id: "c2".to_owned(),
-            through: TimestampMs(400),
-            is_promoted: true,
-        }),
+        standby: Some(roles::standby()),
+        promotion: Some(roles::promotion()),
+        demotion: Some(roles::demotion()),
+        role_epoch: RoleEpoch(778),
         join_token: JoinToken("secret".to_owned()),
         replication_factor: 3,
         next_replica_id: ReplicaId(300),
@@ -252,6 +263,10 @@ fn events() -> Vec<ClusterEventKind> {
         ClusterEventKind::UpgradeFinalized {
             to: ClusterVersion(2),
         },
+        ClusterEventKind::PromotionRequested { mode: None },
+        ClusterEventKind::Promoted { is_lossless: true },
+        ClusterEventKind::DemotionStarted,
+        ClusterEventKind::DemotionCancelled { forced: true },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
         ClusterEventKind::RecoveryStarted {

@@ -5,16 +5,22 @@ use crate::command::{
     Checksum, CommitMerge, NextVersion, Noop, PrepareMerge, RollbackMerge, Split,
 };
 use crate::error::CommandError;
+use crate::records::RoleRecord;
 use crate::view::View;
 
 impl Apply for Split {
-    fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let Split {
             new_shard,
             at,
             replicas,
         } = self;
         if let Some((before, _)) = cx.slots.split(at) {
+            let role = cx.role(view);
+            if role != RoleRecord::default() {
+                let key = cx.role_key(at);
+                cx.save(view, &key, &role);
+            }
             cx.slots = before;
             cx.side_effect = Some(SideEffect::Split {
                 new_shard,

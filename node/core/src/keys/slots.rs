@@ -1,8 +1,11 @@
-//! The keys that belong to a whole slot. They begin with a time instead of an owner's id.
+//! The keys that belong to a whole slot, or to the shard that begins with it. They have no owner's
+//! id.
 
-use super::{KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
+use bytes::Bytes;
+
+use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::ids::{Slot, TimestampMs};
-use crate::records::DeadLetterRecord;
+use crate::records::{DeadLetterRecord, RoleRecord, SourceShard};
 use crate::timers::Timer;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
 
@@ -17,11 +20,24 @@ crate::kinds! {
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
+    /// The role of the shard.
+    ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
+    /// On a standby: the role that the shard of the source has there.
+    SOURCE_ROLE = 61: source_role() -> Key<RoleRecord>, erase: Keep;
+    /// On a standby: the shard of the source.
+    SOURCE_SHARD = 62: source_shard() -> Key<SourceShard>, erase: Keep;
+    /// On a standby: the log entries of a shard of the source that wait to be replayed, by index.
+    STAGED = 63: staged(shard: u32) -> Table<u64, Bytes>, erase: Keep;
 }
 
 impl SlotKeys {
     fn prefix(&self, kind: u8) -> RawKey {
         RawKey::new(self.0, kind)
+    }
+
+    /// The first key and the end of the keys that only a standby has.
+    pub fn of_standby(&self) -> (RawKey, RawKey) {
+        (self.prefix(SOURCE_ROLE), self.prefix(STAGED + 1))
     }
 
     /// The dead letters that were rejected at this time or later.

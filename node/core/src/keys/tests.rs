@@ -132,6 +132,16 @@ fn user_keys_keep_their_stored_bytes() {
 }
 
 #[test]
+fn shard_keys_keep_their_stored_bytes() {
+    let keys = SlotKeys(Slot(300));
+    let check = |key: &[u8], kind, rest| assert_layout(key, Slot(300), kind, rest);
+    check(&keys.role(), 60, "");
+    check(&keys.source_role(), 61, "");
+    check(&keys.source_shard(), 62, "");
+    check(&keys.staged(5).key(7_u64), 63, "\0\0\0\x05#\x07");
+}
+
+#[test]
 fn longest_keys_fit() {
     let (a, b) = (user(&"a".repeat(128)), user(&"b".repeat(128)));
     let direct = ConversationId::direct(&a, &b);
@@ -228,6 +238,7 @@ fn only_small_and_often_read_kinds_are_cached() {
         READER,
         CONVERSATION_ROW,
         CURSOR,
+        ROLE,
     ];
     assert_eq!(cached, expected);
     assert!(!is_cached(&[0, 0]));

@@ -161,6 +161,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
         Just(Reply::Done),
         Just(Reply::Moved),
         Just(Reply::MergePending),
+        Just(Reply::ReadOnly),
         error.prop_map(Reply::Rejected),
         any_bytes().prop_map(Reply::Meta),
     ]

@@ -6,7 +6,7 @@ use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, Direction, Membership, MessagesQuery, inbox_page, messages_page};
 use carillon_core::records::{InboxEntry, Record, ShardClock};
 use carillon_core::settings::Role;
-use carillon_core::{ApplyContext, BatchReader, InboxSeq, Seq, SlotRange, apply};
+use carillon_core::{ApplyContext, BatchReader, InboxSeq, Seq, SlotRange, View as _, apply};
 
 use crate::driver::{Driver, SHARD, user};
 use crate::oracle::ExpectedEntry;

@@ -71,4 +71,8 @@ impl View for CountingView<'_> {
     fn cached_value(&self, key: &[u8]) -> Option<u64> {
         self.view.cached_value(key)
     }
+
+    fn clear_cache(&mut self) {
+        self.view.clear_cache();
+    }
 }

@@ -25,6 +25,7 @@ mod revisions;
 mod rewind;
 mod rooms;
 mod splits;
+mod standby;
 mod support;
 mod timeline;
 mod timers;

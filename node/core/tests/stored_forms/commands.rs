@@ -12,7 +12,9 @@ use carillon_core::ids::{
 };
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
-use carillon_core::records::{BlockerRecord, ConversationKind, Draft, LastMessage};
+use carillon_core::records::{
+    BlockerRecord, ConversationKind, Draft, LastMessage, RoleEpoch, SourcePosition,
+};
 use carillon_core::settings::{GroupChange, GroupSize};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{Expiry, ScheduleChange, Timer};
@@ -33,6 +35,26 @@ pub fn add(forms: &mut Forms) {
         shard_commands(),
     ];
     forms.add_variants(&commands.concat());
+    let from = || "key".into();
+    let target = SourcePosition {
+        shard: ShardId(5),
+        slots: SlotRange::ALL,
+        index: 300,
+    };
+    forms.add_variants(&[
+        RoleStep::Demote,
+        RoleStep::Activate {
+            clock: Default::default(),
+        },
+        RoleStep::Clear { from: from() },
+        RoleStep::Put {
+            pairs: vec![(from(), "hi".into())],
+        },
+        RoleStep::Replay {
+            targets: vec![target],
+        },
+        RoleStep::Discard { from: from() },
+    ]);
 }
 
 fn message_commands() -> Vec<Command> {
@@ -374,6 +396,11 @@ fn shard_commands() -> Vec<Command> {
                 first: Slot(300),
                 last: Slot(4_095),
             },
+        }),
+        Command::from(RunRoleStep {
+            slots: SlotRange::ALL,
+            epoch: RoleEpoch(300),
+            step: RoleStep::Demote,
         }),
         Command::from(NextVersion),
     ]

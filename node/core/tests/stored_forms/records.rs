@@ -3,7 +3,7 @@
 use carillon_core::annotations::{Reaction, Revision};
 use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::error::CommandError;
-use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
+use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, ShardId, SlotRange, TimestampMs};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::offloading::{BlockSize, SegmentId, SegmentLocation};
 use carillon_core::records::OwnReactions;
@@ -381,6 +381,28 @@ fn add_shard_records(forms: &mut Forms) {
         prepared_by: Some(MergeId(300)),
         seen: MergeId(301),
         absorbed: MergeId(299),
+    });
+    forms.add(&RoleRecord {
+        epoch: RoleEpoch(300),
+        role: ShardRole::Standby,
+    });
+    forms.add_variants(&[
+        ShardRole::Primary,
+        ShardRole::Demoted,
+        ShardRole::Standby,
+        ShardRole::Loading,
+    ]);
+    forms.add(&SourceShard {
+        position: SourcePosition {
+            shard: ShardId(5),
+            slots: SlotRange::ALL,
+            index: 300,
+        },
+        clock: ShardClock {
+            last_ms: TimestampMs(400),
+            counter: 301,
+        },
+        merges: MergeState::default(),
     });
     forms.add(&WebhookRecord { sent_through: 300 });
     forms.add(&DeadLetterRecord { status: 404 });

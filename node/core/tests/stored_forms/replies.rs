@@ -9,7 +9,7 @@ use carillon_core::offloading::SegmentId;
 use carillon_core::records::{ConversationKind, ConversationRow};
 use carillon_core::reply::{
     ConversationSummary, GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden,
-    ReadMarked, RelationChanged, Reply,
+    ReadMarked, RelationChanged, Reply, RoleProgress,
 };
 use carillon_core::user_settings::UserSettings;
 
@@ -21,6 +21,14 @@ use crate::{id, name, text};
 pub fn add(forms: &mut Forms) {
     forms.add_variants(&replies());
     forms.add_variants(&errors());
+    forms.add_variants(&[
+        RoleProgress::Done {
+            clock: Default::default(),
+        },
+        RoleProgress::Partial { from: "key".into() },
+        RoleProgress::Outdated,
+        RoleProgress::Diverged,
+    ]);
 }
 
 fn replies() -> Vec<Reply> {
@@ -90,6 +98,8 @@ fn replies() -> Vec<Reply> {
         Reply::Meta("hi".into()),
         Reply::Moved,
         Reply::MergePending,
+        Reply::ReadOnly,
+        Reply::RoleProgress(RoleProgress::Outdated),
     ]
 }
 

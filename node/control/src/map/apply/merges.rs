@@ -3,6 +3,7 @@
 use carillon_core::ids::{ShardId, SlotRange, TimestampMs};
 use carillon_core::merge::MergeId;
 
+use super::roles::check_first_slot;
 use crate::map::SHARDS_MAX;
 use crate::map::command::{
     CancelMerge, CommitMerge, FinishMerge, FinishMergeCancel, PrepareMerge, StartMerge,
@@ -47,6 +48,9 @@ pub(super) fn start(
             absorbed_shard_id,
         }
         .into());
+    }
+    if let Some(absorbed) = state.map.shard(absorbed_shard_id) {
+        check_first_slot(state, absorbed.slots.first, false)?;
     }
     for shard_id in [shard_id, absorbed_shard_id] {
         check_is_at_rest(state, shard_id)?;

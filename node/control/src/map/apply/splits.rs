@@ -2,6 +2,7 @@
 
 use carillon_core::ids::{Replica, ReplicaId, ShardId};
 
+use super::roles::check_first_slot;
 use crate::map::SHARDS_MAX;
 use crate::map::command::{FinishSplit, StartSplit};
 use crate::map::error::MetaCommandError;
@@ -57,6 +58,7 @@ pub(super) fn start(
         }
         .into());
     }
+    check_first_slot(state, command.slot, true)?;
     if state.splits.len() >= SPLITS_MAX {
         return Err(SplitError::TooMany { max: SPLITS_MAX }.into());
     }

@@ -51,20 +51,6 @@ pub struct UpdateClusterSettings {
     pub at: TimestampMs,
 }
 
-/// Makes the bootstrap nodes stand by for another cluster, and records how far they have replicated
-/// it. Only before they create their own.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct UpdateStandby {
-    /// The id of the other cluster.
-    pub cluster_id: String,
-    /// The standby has all changes that the other cluster made until this time.
-    pub through: TimestampMs,
-}
-
-/// Promotes the standby. Has no effect once the cluster is created.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct Promote;
-
 /// Upgrades the cluster to its next version. The proposer has checked that all nodes that are not
 /// lost support it.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

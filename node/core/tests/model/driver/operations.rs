@@ -1,7 +1,7 @@
 //! The operations of a test, and their execution.
 
 use carillon_core::settings::{GroupPermission, Role};
-use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
+use carillon_core::{ConversationId, InboxSeq, Seq, UserId, View as _};
 
 use super::{Driver, conversation, user, users, words};
 use crate::contacts::Relate;

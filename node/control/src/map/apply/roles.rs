@@ -1,0 +1,220 @@
+//! Commands about standbys, promotions and demotions.
+
+use carillon_core::ids::{Slot, TimestampMs};
+use carillon_core::records::RoleEpoch;
+
+use crate::map::command::{CancelDemotion, Demote, Promote, UpdateDemotion, UpdateStandby};
+use crate::map::error::MetaCommandError;
+use crate::map::events::ClusterEventKind;
+use crate::map::reply::MetaStateUpdated;
+use crate::map::roles::{
+    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
+    StandbyStep,
+};
+use crate::map::state::{MetaState, RestoredFrom};
+
+type Updated = Result<MetaStateUpdated, MetaCommandError>;
+
+/// A new standby of the cluster that has made a backup.
+pub(super) fn new_standby(from: &RestoredFrom) -> Standby {
+    let source = from.backup.split('/').next().unwrap_or_default();
+    Standby {
+        store: from.store.clone(),
+        source_cluster_id: source.to_owned(),
+        step: StandbyStep::AwaitingBackup {
+            after: TimestampMs(0),
+        },
+        position: SourceCheckpoint::default(),
+        replayed_through: None,
+        rewound_at: TimestampMs(0),
+        promotion: None,
+    }
+}
+
+/// Begins a new epoch. It follows the time, so that it also grows if the meta group is recovered
+/// from an older state.
+fn next_role_epoch(state: &mut MetaState, at: TimestampMs) -> RoleEpoch {
+    let next = state.role_epoch.0.saturating_add(1);
+    state.role_epoch = RoleEpoch(next.max(u64::try_from(at.0).unwrap_or(0)));
+    state.role_epoch
+}
+
+/// Returns an error unless the cluster's role allows that a shard begins at `slot`, or with
+/// `begins` false that none does.
+pub(super) fn check_first_slot(
+    state: &MetaState,
+    slot: Slot,
+    begins: bool,
+) -> Result<(), RoleError> {
+    let wanted = state.standby.as_ref().and_then(Standby::first_slots);
+    if !state.is_read_only() || wanted.is_some_and(|wanted| wanted.contains(&slot) == begins) {
+        return Ok(());
+    }
+    Err(RoleError::ShardsFixed)
+}
+
+pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> Updated {
+    use StandbyStep::{AwaitingBackup, Claiming, Clearing, Loading, Promoting, Replaying, Staging};
+    let is_current = command.epoch == state.role_epoch;
+    let standby = state.standby.clone().filter(|_| is_current);
+    let mut standby = standby.ok_or(RoleError::OtherStep)?;
+    let Some(step) = command.step else {
+        return finish_promotion(state, standby, command.at);
+    };
+    let is_failover = standby.promotion == Some(PromotionMode::Failover);
+    let is_allowed = match (&standby.step, &step, &command.position) {
+        (Promoting { .. }, ..) => false,
+        (_, AwaitingBackup { .. }, None) => true,
+        (AwaitingBackup { .. } | Staging { .. }, Clearing { .. }, Some(_)) => true,
+        (Clearing { .. }, Loading { .. }, None) => state.fits_source(),
+        (Loading { parts, .. }, Loading { parts: now, .. }, None) => parts <= now,
+        (Loading { .. }, Replaying, None) => true,
+        (Replaying | Staging { .. } | Claiming, Staging { .. }, None) => true,
+        (Staging { .. }, Replaying, Some(next)) => {
+            let merged = standby.position.merged_at(next);
+            !state.first_slots().any(|slot| merged.contains(&slot))
+        }
+        (Staging { .. }, Claiming, None) => {
+            standby.promotion.is_some() && standby.position.demotion.is_some()
+        }
+        (Claiming, Promoting { is_lossless }, None) => *is_lossless || is_failover,
+        (AwaitingBackup { .. } | Staging { .. }, Promoting { is_lossless }, None) => {
+            is_failover && !is_lossless && standby.replayed_through.is_some()
+        }
+        _ => false,
+    };
+    if !is_allowed {
+        return Err(RoleError::OtherStep.into());
+    }
+    match (&standby.step, &step) {
+        (_, Clearing { .. }) => {
+            standby.replayed_through = None;
+            standby.rewound_at = state.rewound_at;
+        }
+        (Replaying, Staging { .. }) => standby.replayed_through = Some(standby.position.at),
+        // Another cluster has claimed the checkpoint.
+        (Claiming, Staging { .. }) => standby.position.demotion = None,
+        _ => {}
+    }
+    // Other parts are being loaded with the same epoch.
+    if !matches!((&standby.step, &step), (Loading { .. }, Loading { .. })) {
+        next_role_epoch(state, command.at);
+    }
+    // A node must not serve reads from a state that is cleared, also after a restart.
+    if matches!(step, Clearing { .. }) {
+        state.next_epoch();
+    }
+    standby.step = step;
+    if let Some(position) = command.position {
+        standby.position = position;
+    }
+    state.standby = Some(standby);
+    Ok(state.updated(true))
+}
+
+fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) -> Updated {
+    let (StandbyStep::Promoting { is_lossless }, Some(replayed_through)) =
+        (standby.step, standby.replayed_through)
+    else {
+        return Err(RoleError::OtherStep.into());
+    };
+    let is_lossless = is_lossless && standby.rewound_at == state.rewound_at;
+    state.standby = None;
+    state.promotion = Some(Promotion {
+        source_cluster_id: standby.source_cluster_id,
+        replayed_through,
+        history_generation: is_lossless.then_some(standby.position.history_generation),
+        rewound_at: state.rewound_at,
+    });
+    state.record(at, ClusterEventKind::Promoted { is_lossless });
+    next_role_epoch(state, at);
+    state.next_epoch();
+    Ok(state.updated(true))
+}
+
+pub(super) fn promote(state: &mut MetaState, Promote { mode, at }: Promote) -> Updated {
+    let Some(standby) = &mut state.standby else {
+        if mode.is_some() && state.promotion.is_some() {
+            return Ok(state.updated(false));
+        }
+        return Err(RoleError::NotStandby.into());
+    };
+    let is_promoting = matches!(standby.step, StandbyStep::Promoting { .. });
+    // After a claim the source cannot resume, so the promotion must complete.
+    if mode.is_none() && (is_promoting || standby.step == StandbyStep::Claiming) {
+        return Err(RoleError::AlreadyPromoting.into());
+    }
+    if is_promoting || standby.promotion == mode {
+        return Ok(state.updated(false));
+    }
+    standby.promotion = mode;
+    state.record(at, ClusterEventKind::PromotionRequested { mode });
+    state.next_epoch();
+    Ok(state.updated(true))
+}
+
+pub(super) fn demote(state: &mut MetaState, Demote { at }: Demote) -> Updated {
+    if state.is_standby() {
+        return Err(RoleError::IsStandby.into());
+    }
+    match state.demotion.as_ref().map(|demotion| &demotion.step) {
+        Some(DemotionStep::Cancelling | DemotionStep::Resuming) => {
+            return Err(RoleError::Resuming.into());
+        }
+        Some(_) => return Ok(state.updated(false)),
+        None => {}
+    }
+    let (id, step) = (next_role_epoch(state, at), DemotionStep::Stopping);
+    state.demotion = Some(Demotion { id, step });
+    state.record(at, ClusterEventKind::DemotionStarted);
+    state.next_epoch();
+    Ok(state.updated(true))
+}
+
+pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) -> Updated {
+    let CancelDemotion { forced, at } = command;
+    let step = match state.demotion.as_ref().map(|demotion| &demotion.step) {
+        None | Some(DemotionStep::Resuming) => return Ok(state.updated(false)),
+        // There is no final checkpoint yet that a standby could claim.
+        Some(DemotionStep::Stopping) => DemotionStep::Resuming,
+        Some(_) if forced => DemotionStep::Resuming,
+        Some(DemotionStep::Archiving | DemotionStep::Demoted) => DemotionStep::Cancelling,
+        Some(DemotionStep::Cancelling) => return Ok(state.updated(false)),
+        Some(DemotionStep::Replaced { cluster_id }) => {
+            let cluster_id = cluster_id.clone();
+            return Err(RoleError::Replaced { cluster_id }.into());
+        }
+    };
+    state.record(at, ClusterEventKind::DemotionCancelled { forced });
+    Ok(set_demotion_step(state, Some(step), at))
+}
+
+pub(super) fn update_demotion(state: &mut MetaState, command: UpdateDemotion) -> Updated {
+    use DemotionStep::{Archiving, Cancelling, Demoted, Replaced, Resuming, Stopping};
+    let current = state.demotion.as_ref().map(|demotion| &demotion.step);
+    let is_allowed = matches!(
+        (current, &command.step),
+        (Some(Stopping), Some(Archiving))
+            | (Some(Archiving), Some(Demoted))
+            | (Some(Demoted | Cancelling), Some(Replaced { .. }))
+            | (Some(Cancelling), Some(Resuming))
+            | (Some(Resuming), None)
+    );
+    if !is_allowed || command.epoch != state.role_epoch {
+        return Err(RoleError::OtherStep.into());
+    }
+    Ok(set_demotion_step(state, command.step, command.at))
+}
+
+/// Advances the demotion, or ends it.
+fn set_demotion_step(
+    state: &mut MetaState,
+    step: Option<DemotionStep>,
+    at: TimestampMs,
+) -> MetaStateUpdated {
+    let next = state.demotion.take().zip(step);
+    state.demotion = next.map(|(Demotion { id, .. }, step)| Demotion { id, step });
+    next_role_epoch(state, at);
+    state.next_epoch();
+    state.updated(true)
+}

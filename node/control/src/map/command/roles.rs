@@ -1,0 +1,56 @@
+//! The commands about standbys, promotions and demotions.
+
+use carillon_codec::{Decode, Encode};
+use carillon_core::ids::TimestampMs;
+use carillon_core::records::RoleEpoch;
+
+use crate::map::roles::{DemotionStep, PromotionMode, SourceCheckpoint, StandbyStep};
+
+/// Advances a standby, because its step is done.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct UpdateStandby {
+    /// The epoch of the step that is done.
+    pub epoch: RoleEpoch,
+    /// The next step; none completes the promotion.
+    pub step: Option<StandbyStep>,
+    /// The position to which the next step brings the shards; none: unchanged.
+    pub position: Option<SourceCheckpoint>,
+    /// The proposer's clock.
+    pub at: TimestampMs,
+}
+
+/// Requests the promotion of a standby. Has no effect once it is promoted.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Promote {
+    /// The mode; none cancels the request.
+    pub mode: Option<PromotionMode>,
+    /// The proposer's clock.
+    pub at: TimestampMs,
+}
+
+/// Starts a demotion.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Demote {
+    /// The proposer's clock.
+    pub at: TimestampMs,
+}
+
+/// Cancels the demotion, unless a standby has claimed its final checkpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct CancelDemotion {
+    /// Ignores the claim. Two clusters may then accept writes.
+    pub forced: bool,
+    /// The proposer's clock.
+    pub at: TimestampMs,
+}
+
+/// Advances a demotion, because its step is done.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct UpdateDemotion {
+    /// The epoch of the step that is done.
+    pub epoch: RoleEpoch,
+    /// The next step; none ends a cancelled demotion.
+    pub step: Option<DemotionStep>,
+    /// The proposer's clock.
+    pub at: TimestampMs,
+}

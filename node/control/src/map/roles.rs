@@ -1,0 +1,228 @@
+//! The role of a cluster: a standby of another one, primary, or demoted for a switchover.
+//!
+//! The meta group stores the current step, and its leader executes it (`carillon-jobs`). Every step
+//! may be repeated, and has its own [`RoleEpoch`], so shards ignore the commands of earlier steps.
+//!
+//! Invariants: one shard of a standby has all slots of a shard of its source; shards replay towards
+//! a checkpoint only when all of them have staged its entries, so they reach it without the archive.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use carillon_codec::{Decode, Encode};
+use carillon_core::ids::{Slot, TimestampMs};
+use carillon_core::records::{RoleEpoch, SourcePosition};
+use thiserror::Error;
+
+/// A cluster that replays the log archive of another one, its source.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Standby {
+    /// The URL of the object store with the archive.
+    pub store: String,
+    /// The id of the source.
+    pub source_cluster_id: String,
+    /// The current step.
+    pub step: StandbyStep,
+    /// The checkpoint or base backup at which the shards are, or which the step brings them to.
+    pub position: SourceCheckpoint,
+    /// All shards have the source's changes through this time; none while they load a base backup.
+    pub replayed_through: Option<TimestampMs>,
+    /// The cluster's `rewound_at` when it began to load. After a later rewind, shards may lack
+    /// entries.
+    pub rewound_at: TimestampMs,
+    /// The requested promotion.
+    pub promotion: Option<PromotionMode>,
+}
+
+/// The step of a standby.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum StandbyStep {
+    /// The standby cannot replay, and waits for a base backup.
+    #[codec(tag = 1)]
+    AwaitingBackup {
+        /// The backup must be later than this.
+        after: TimestampMs,
+    },
+    /// The shards take on the slots of a base backup, and delete their state.
+    #[codec(tag = 2)]
+    Clearing {
+        /// The name of the backup.
+        backup: String,
+    },
+    /// The shards load the base backup.
+    #[codec(tag = 3)]
+    Loading {
+        /// The name of the backup.
+        backup: String,
+        /// The number of its parts that are loaded.
+        parts: u32,
+    },
+    /// The shards have staged all entries through the position, and apply them.
+    #[codec(tag = 4)]
+    Replaying,
+    /// All shards are at the position, and stage the entries of later checkpoints.
+    #[codec(tag = 5)]
+    Staging {
+        /// The first slots of the shards that the source has absorbed since. The standby must merge
+        /// its own shards there first.
+        merged: Vec<Slot>,
+    },
+    /// The position is a final checkpoint, and the standby claims it in the archive's store.
+    #[codec(tag = 6)]
+    Claiming,
+    /// The shards become primary.
+    #[codec(tag = 7)]
+    Promoting {
+        /// Whether the standby has claimed a final checkpoint.
+        is_lossless: bool,
+    },
+}
+
+/// A consistent state of all shards of the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct SourceCheckpoint {
+    /// Its time.
+    pub at: TimestampMs,
+    /// The shards, in the order of their slots.
+    pub shards: Vec<SourcePosition>,
+    /// The source's history generation.
+    pub history_generation: String,
+    /// For a final checkpoint: the demotion that has stopped all writes.
+    pub demotion: Option<RoleEpoch>,
+}
+
+impl SourceCheckpoint {
+    /// The first slots of the shards that no longer exist at a later checkpoint.
+    pub fn merged_at(&self, later: &SourceCheckpoint) -> Vec<Slot> {
+        let remaining = BTreeSet::from_iter(later.shards.iter().map(|shard| shard.shard));
+        let shards = self.shards.iter();
+        let gone = shards.filter(|shard| !remaining.contains(&shard.shard));
+        gone.map(|shard| shard.slots.first).collect()
+    }
+}
+
+impl Standby {
+    /// The slots at which the standby's shards should begin; none while they must not change.
+    pub fn first_slots(&self) -> Option<BTreeSet<Slot>> {
+        let merged: &[Slot] = match &self.step {
+            StandbyStep::Clearing { .. } => &[],
+            StandbyStep::Staging { merged } => merged,
+            _ => return None,
+        };
+        let all = self.position.shards.iter().map(|shard| shard.slots.first);
+        Some(all.filter(|slot| !merged.contains(slot)).collect())
+    }
+}
+
+/// How a standby is promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum PromotionMode {
+    /// At the final checkpoint of the demoted source. Nothing is lost.
+    Switchover = 1,
+    /// At the last checkpoint that the standby can get. Later changes of the source are lost.
+    Failover = 2,
+}
+
+impl fmt::Display for PromotionMode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            PromotionMode::Switchover => "switchover",
+            PromotionMode::Failover => "failover",
+        })
+    }
+}
+
+/// The completed promotion of a former standby.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Promotion {
+    /// The id of the source.
+    pub source_cluster_id: String,
+    /// The cluster has the source's changes through this time.
+    pub replayed_through: TimestampMs,
+    /// The source's history generation, if nothing was lost.
+    pub history_generation: Option<String>,
+    /// The cluster's `rewound_at` then. The source's generation applies until that changes.
+    pub rewound_at: TimestampMs,
+}
+
+/// A cluster stops its writes, so that a standby can take over without a loss.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct Demotion {
+    /// The epoch in which it began. Its final checkpoints name it.
+    pub id: RoleEpoch,
+    /// The current step.
+    pub step: DemotionStep,
+}
+
+/// The step of a demotion.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum DemotionStep {
+    /// The shards stop accepting writes.
+    #[codec(tag = 1)]
+    Stopping,
+    /// No shard accepts writes, so each further checkpoint is final.
+    #[codec(tag = 2)]
+    Archiving,
+    /// The archive has a final checkpoint.
+    #[codec(tag = 3)]
+    Demoted,
+    /// A standby has claimed the final checkpoint.
+    #[codec(tag = 4)]
+    Replaced {
+        /// The id of that cluster.
+        cluster_id: String,
+    },
+    /// The cluster claims its own final checkpoint, so that no standby can.
+    #[codec(tag = 5)]
+    Cancelling,
+    /// The shards accept writes again.
+    #[codec(tag = 6)]
+    Resuming,
+}
+
+impl Demotion {
+    /// Whether a checkpoint that begins now is final.
+    pub fn is_final(&self) -> bool {
+        matches!(self.step, DemotionStep::Archiving | DemotionStep::Demoted)
+    }
+}
+
+/// Why the role of the cluster does not allow a command.
+#[derive(Clone, Debug, PartialEq, Eq, Error, Decode, Encode)]
+pub enum RoleError {
+    /// Only a standby can be promoted.
+    #[error("this cluster is not a standby; run the command on the standby")]
+    #[codec(tag = 1)]
+    NotStandby,
+    /// A standby cannot be demoted.
+    #[error("this cluster is a standby; demote its source instead")]
+    #[codec(tag = 2)]
+    IsStandby,
+    /// The promotion can no longer be cancelled.
+    #[error("the promotion can no longer be cancelled; wait until it is done")]
+    #[codec(tag = 3)]
+    AlreadyPromoting,
+    /// A demotion is being cancelled.
+    #[error("an earlier demotion is being cancelled; wait until the cluster accepts writes again")]
+    #[codec(tag = 4)]
+    Resuming,
+    /// A standby has taken over.
+    #[error(
+        "cluster {cluster_id} has replaced this one, so both would accept writes; recreate this cluster as its standby"
+    )]
+    #[codec(tag = 5)]
+    Replaced {
+        /// The id of the promoted cluster.
+        cluster_id: String,
+    },
+    /// The shards cannot be split or merged on request.
+    #[error(
+        "a standby has the shards of its source, and a demoted cluster keeps its shards; split or merge in the primary cluster"
+    )]
+    #[codec(tag = 6)]
+    ShardsFixed,
+    /// The step does not follow from the current one.
+    #[error("the standby or the demotion is at another step; read the state again")]
+    #[codec(tag = 7)]
+    OtherStep,
+}

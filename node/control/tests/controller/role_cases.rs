@@ -1,0 +1,185 @@
+//! Cases of standbys, promotions and demotions.
+
+use carillon_control::controller::{Step, plan};
+use carillon_control::map::{
+    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, Promote,
+    PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit,
+    UpdateDemotion, UpdateStandby, apply_meta,
+};
+use carillon_core::records::{RoleEpoch, SourcePosition};
+use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
+
+use crate::cases::{AT, cluster, healthy};
+
+const STAGING: StandbyStep = StandbyStep::Staging { merged: Vec::new() };
+const LOSSY: StandbyStep = StandbyStep::Promoting { is_lossless: false };
+
+fn accepts(state: &mut MetaState, command: impl Into<MetaCommand>) -> bool {
+    !matches!(apply_meta(state, command.into()), MetaReply::Rejected(_))
+}
+
+/// A final checkpoint of shards with these ids and first slots.
+fn checkpoint(shards: &[(u32, u16)]) -> SourceCheckpoint {
+    let shards = shards.iter().map(|&(shard, first)| SourcePosition {
+        shard: ShardId(shard),
+        slots: SlotRange {
+            first: Slot(first),
+            ..SlotRange::ALL
+        },
+        index: 1,
+    });
+    SourceCheckpoint {
+        at: AT,
+        shards: shards.collect(),
+        history_generation: "source-0".to_owned(),
+        demotion: Some(RoleEpoch(1)),
+    }
+}
+
+/// A standby with two shards, which begin at slots 0 and 2048.
+fn standby(source_shards: &[(u32, u16)]) -> MetaState {
+    let mut state = cluster(3, 2, 3);
+    state.standby = Some(Standby {
+        store: "s3://archive".to_owned(),
+        source_cluster_id: "source".to_owned(),
+        step: STAGING,
+        position: checkpoint(source_shards),
+        replayed_through: Some(AT),
+        rewound_at: TimestampMs(0),
+        promotion: None,
+    });
+    state
+}
+
+fn advances(
+    state: &mut MetaState,
+    step: Option<StandbyStep>,
+    position: Option<SourceCheckpoint>,
+) -> bool {
+    let command = UpdateStandby {
+        epoch: state.role_epoch,
+        step,
+        position,
+        at: AT,
+    };
+    accepts(state, command)
+}
+
+fn requests(state: &mut MetaState, mode: Option<PromotionMode>) -> bool {
+    accepts(state, Promote { mode, at: AT })
+}
+
+/// The split or merge that the controller starts.
+fn started(state: &MetaState) -> Option<MetaCommand> {
+    let steps = plan(state, &healthy(state)).steps;
+    steps.into_iter().find_map(|step| match step {
+        Step::Propose(command @ (MetaCommand::StartSplit(_) | MetaCommand::StartMerge(_))) => {
+            Some(command)
+        }
+        _ => None,
+    })
+}
+
+#[test]
+fn standby_splits_only_as_its_source() {
+    assert_eq!(started(&standby(&[(1, 0), (2, 2_048)])), None);
+    let mut state = standby(&[(1, 0), (3, 700), (2, 2_048)]);
+    let requested = StartSplit {
+        shard_id: ShardId(1),
+        slot: Slot(1_024),
+        reason: SplitReason::Requested,
+        epoch: None,
+        at: AT,
+    };
+    assert!(!accepts(&mut state, requested));
+    let split = started(&state).expect("a split");
+    assert!(accepts(&mut state, split));
+    assert_eq!(state.splits[&ShardId(1)].slot, Slot(700));
+    // The running split counts as a shard.
+    let merged = checkpoint(&[(1, 0), (2, 2_048)]);
+    assert!(!advances(
+        &mut state,
+        Some(StandbyStep::Replaying),
+        Some(merged)
+    ));
+}
+
+#[test]
+fn standby_merges_before_it_replays_a_merge() {
+    let mut state = standby(&[(1, 0), (2, 2_048)]);
+    // The source has merged its shards, and split them again at the same slot.
+    let next = checkpoint(&[(1, 0), (3, 2_048)]);
+    assert!(!advances(
+        &mut state,
+        Some(StandbyStep::Replaying),
+        Some(next)
+    ));
+    let merged = vec![Slot(2_048)];
+    assert!(advances(
+        &mut state,
+        Some(StandbyStep::Staging { merged }),
+        None
+    ));
+    let merge = started(&state).expect("a merge");
+    assert!(accepts(&mut state, merge));
+    assert_eq!(state.merges[&ShardId(1)].absorbed_shard_id, ShardId(2));
+}
+
+#[test]
+fn only_a_switchover_keeps_the_history_generation() {
+    let mut state = standby(&[(1, 0), (2, 2_048)]);
+    assert_eq!(state.history_generation(), "");
+    assert!(!advances(&mut state, Some(StandbyStep::Claiming), None));
+    assert!(requests(&mut state, Some(PromotionMode::Switchover)));
+    assert!(!advances(&mut state, Some(LOSSY), None));
+
+    let mut failed_over = state.clone();
+    assert!(requests(&mut failed_over, Some(PromotionMode::Failover)));
+    assert!(advances(&mut failed_over, Some(LOSSY), None));
+    assert!(advances(&mut failed_over, None, None));
+    assert_eq!(failed_over.history_generation(), "c1-0");
+
+    assert!(advances(&mut state, Some(StandbyStep::Claiming), None));
+    assert!(!requests(&mut state, None), "the claim may be written");
+    let lossless = StandbyStep::Promoting { is_lossless: true };
+    assert!(advances(&mut state, Some(lossless), None));
+    assert!(advances(&mut state, None, None));
+    assert!(!state.is_read_only());
+    assert_eq!(state.history_generation(), "source-0");
+    let rewind = RecordRewind {
+        node_id: NodeId(1),
+        lost: Vec::new(),
+        at: AT,
+    };
+    assert!(accepts(&mut state, rewind));
+    assert_eq!(state.history_generation(), "c1-1000");
+}
+
+#[test]
+fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
+    let step = |state: &MetaState| state.demotion.clone().map(|demotion| demotion.step);
+    let update = |state: &MetaState, step| UpdateDemotion {
+        epoch: state.role_epoch,
+        step: Some(step),
+        at: AT,
+    };
+    let cancel = |forced| CancelDemotion { forced, at: AT };
+    let mut state = cluster(3, 2, 3);
+    assert!(accepts(&mut state, Demote { at: AT }));
+    let stopped = update(&state, DemotionStep::Archiving);
+
+    let mut early = state.clone();
+    assert!(accepts(&mut early, cancel(false)));
+    assert_eq!(step(&early), Some(DemotionStep::Resuming));
+    assert!(!accepts(&mut early, stopped.clone()));
+
+    assert!(accepts(&mut state, stopped));
+    assert!(accepts(&mut state, cancel(false)));
+    assert_eq!(step(&state), Some(DemotionStep::Cancelling));
+    let cluster_id = "standby".to_owned();
+    let replaced = update(&state, DemotionStep::Replaced { cluster_id });
+    assert!(accepts(&mut state, replaced));
+    assert!(!accepts(&mut state, cancel(false)));
+    assert!(accepts(&mut state, cancel(true)));
+    assert_eq!(step(&state), Some(DemotionStep::Resuming));
+}
