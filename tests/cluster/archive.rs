@@ -1,6 +1,6 @@
 //! Point-in-time recovery: the log archive of a lost cluster restores it to any archived time.
-//! Messages acknowledged before that time are there, later ones are not, despite crashes and
-//! splits.
+//! Messages acknowledged before that time are there, later ones are not, despite crashes, splits
+//! and merges.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto as proto;
 use carillon_client::{AdminClient, Api, text};
 use carillon_tests::eventually;
-use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -166,6 +166,10 @@ async fn point_in_time_recovery() -> Result<()> {
     for shard in 1..=3 {
         cluster.split(shard).await?;
     }
+    cluster.wait_split(9, ARCHIVE_LIMIT).await?;
+    let absorbed = cluster.merge(1).await?;
+    let end = cluster.wait_merge(1, absorbed, ARCHIVE_LIMIT).await?;
+    ensure!(end == MergeEnd::Merged, "{end:?}");
     let ann = api(&cluster, "ann")?;
     // This fails until Bea has sent two messages.
     let mark_read = async || Ok(ann.mark_read(group("bea"), 3).await?);

@@ -1,23 +1,39 @@
 //! A standby cluster replicates another cluster from its log archive within seconds, and serves
-//! reads. It can be promoted, even after all of its nodes were killed.
+//! reads. A switchover loses nothing, and a failover only what came after its last checkpoint.
+//!
+//! Both tests print the time to recover and the lost interval. `CARILLON_REAL_TIME=1` gives real
+//! figures.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_client::admin_proto::Standby;
-use carillon_client::{AdminClient, Client, text};
-use carillon_tests::harness::{Cluster, MergeEnd};
+use carillon_client::admin_proto::{DemotionPhase, Promotion, PromotionMode, Standby};
+use carillon_client::{AdminClient, Client};
+use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
+use carillon_tests::load::Load;
+use carillon_tests::scenario::Scenario;
+use carillon_tests::verify::verify_again;
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
 
 use super::archive::{Writers, archived, archived_since, are_there, now_ms, restored, window};
-use super::backup::{USERS, address, check_unread_counts, create_groups, group, timeline};
+use super::backup::{
+    USERS, address, check_unread_counts, create_groups, files_in, group, timeline, try_backup,
+};
 use super::tiers::{self, GROUP, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
-/// Time limit until the standby has what the archive has, including the restore of the last backup.
+/// Time limit until the standby has what the archive has, including the load of a base backup.
 const FOLLOW_LIMIT: Duration = Duration::from_secs(40);
-/// Time limit from the promotion until all nodes are ready.
-const READY_LIMIT: Duration = Duration::from_secs(60);
+/// Time limit of a promotion or a demotion.
+const ROLE_LIMIT: Duration = Duration::from_secs(60);
+/// In virtual time, a client without pauses would send thousands of messages a second.
+const SEND_INTERVAL: Duration = Duration::from_millis(40);
+/// How long a client sends before the demotion.
+const SEND_BEFORE_DEMOTION: Duration = Duration::from_secs(1);
+/// The first shards of the source in the switchover.
+const SHARDS: usize = 4;
 
 /// Waits until the standby has everything up to this time.
 pub(super) async fn has(admin: &AdminClient, archived_ms: i64) -> Result<Standby> {
@@ -30,173 +46,264 @@ pub(super) async fn has(admin: &AdminClient, archived_ms: i64) -> Result<Standby
     .await
 }
 
-/// Starts a standby of the cluster that archives to `store`.
-fn start_standby(store: &TempDir, cold: &TempDir) -> Result<Cluster> {
-    let mut standby = Cluster::unstarted(restored(store, cold, "standby = true"))?;
-    standby.spawn_all()?;
-    Ok(standby)
+/// Waits until the standby has everything that the source has now.
+async fn catch_up(source: &Cluster, standby: &Cluster, store: &TempDir) -> Result<()> {
+    let archived_ms = archived_since(&admin(source)?, store, now_ms()).await?;
+    has(&admin(standby)?, archived_ms).await.map(drop)
 }
 
-/// Promotes a standby, and waits until the promotion is complete.
-pub(super) async fn promote_standby(standby: &Cluster) -> Result<()> {
+/// Promotes a standby by a failover, and waits until that is complete.
+pub(super) async fn promote_standby(standby: &Cluster) -> Result<Promotion> {
     let admin = admin(standby)?;
-    ensure!(admin.promote().await?.changed);
-    wait_promoted(standby).await?;
-    ensure!(!admin.promote().await?.changed);
-    Ok(())
+    ensure!(admin.promote(PromotionMode::Failover).await?.changed);
+    let promotion = wait_promoted(standby).await?;
+    ensure!(!admin.promote(PromotionMode::Failover).await?.changed);
+    Ok(promotion)
 }
 
-/// Waits until the promotion of a standby is complete.
-pub(super) async fn wait_promoted(standby: &Cluster) -> Result<()> {
-    let admin = admin(standby)?;
-    eventually(READY_LIMIT, async || {
-        let standby = admin.get_cluster().await?.standby;
-        ensure!(standby.is_none(), "the cluster is a standby: {standby:?}");
-        Ok(())
+/// Waits until all nodes of a standby know that it is promoted, and are ready.
+pub(super) async fn wait_promoted(standby: &Cluster) -> Result<Promotion> {
+    let promotion = eventually(ROLE_LIMIT, async || {
+        let mut promotion = None;
+        for node in standby.node_ids() {
+            let cluster = standby.overview(node).await?;
+            ensure!(cluster.standby.is_none(), "{:?}", cluster.standby);
+            promotion = Some(cluster.promotion.context("no promotion")?);
+        }
+        promotion.context("no node")
     })
     .await?;
-    standby.wait_all_ready(READY_LIMIT).await
+    standby.wait_all_ready(ROLE_LIMIT).await?;
+    Ok(promotion)
+}
+
+/// Waits until the demotion is in this phase, or has ended.
+async fn wait_demotion(admin: &AdminClient, phase: Option<DemotionPhase>) -> Result<()> {
+    eventually(ROLE_LIMIT, async || {
+        let demotion = admin.get_cluster().await?.demotion;
+        let now = demotion.as_ref().map(|demotion| demotion.phase());
+        ensure!(now == phase, "{demotion:?} is not {phase:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Sends a message to Ann's group through a node, without a retry. Returns false if the cluster is
+/// a standby or demoted.
+async fn send(address: &str, id: &str) -> Result<bool> {
+    let request = rpc::send_request(&group("ann"), id, rpc::text("hello"));
+    let sent = rpc::chat(address)?
+        .send_message(rpc::as_user("ann", request))
+        .await;
+    if sent.is_ok() {
+        return Ok(true);
+    }
+    rpc::assert_rejected(sent, Code::Unavailable, "STANDBY");
+    Ok(false)
 }
 
 /// Checks that each node of a standby serves reads, also of old messages, and rejects writes.
-async fn is_read_only(standby: &Cluster) -> Result<()> {
-    for (node, address) in (1..).zip(standby.client_addresses()) {
-        standby.wait_ready(node, READY_LIMIT).await?;
+async fn check_read_only(standby: &Cluster) -> Result<()> {
+    for address in standby.client_addresses() {
         let bo = Client::builder([address.clone()]).user("bo").api()?;
-        tiers::check(&bo, &[]).await?;
-        let mut chat = rpc::chat(&address)?;
-        let said = rpc::send_request(GROUP, "late", rpc::text("is anybody there?"));
-        let rejected = chat.send_message(rpc::as_user("bo", said)).await;
-        rpc::assert_rejected(rejected, tonic::Code::Unavailable, "STANDBY");
+        let page = bo
+            .list_messages(GROUP, carillon_client::Range::seqs([2]))
+            .await?;
+        tiers::is_right(2, page.messages.first().context("no message")?, &[])?;
+        ensure!(
+            !send(&address, "rejected").await?,
+            "{address} accepts writes"
+        );
     }
     check_unread_counts(standby).await
 }
 
-/// Starts a cluster whose log archive has a backup.
-async fn archived_cluster(store: &TempDir, cold: &TempDir) -> Result<Cluster> {
-    let cluster = Cluster::start(archived(store, cold)).await?;
-    archived_since(&admin(&cluster)?, store, 0).await?;
-    Ok(cluster)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn standby_serves_reads_and_can_be_promoted() -> Result<()> {
-    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let first = archived_cluster(&store, &cold).await?;
-    let first_admin = admin(&first)?;
-
-    let other_cold = tempfile::tempdir()?;
-    let mut second = start_standby(&store, &other_cold)?;
-    let second_admin = admin(&second)?;
-    has(&second_admin, 1).await?;
-
-    // The standby gets everything from here on by log replay.
-    tiers::import(&first).await?;
-    wait_offloaded(&first).await?;
-    create_groups(&first).await?;
-    let quiet = archived_since(&first_admin, &store, now_ms()).await?;
-    has(&second_admin, quiet).await?;
-    is_read_only(&second).await?;
-
-    let writers = Writers::start(&first)?;
-    first.split(1).await?;
-    api(&first, "ann")?.mark_read(group("bea"), 1).await?;
-    let standby = has(
-        &second_admin,
-        archived_since(&first_admin, &store, now_ms()).await?,
-    )
-    .await?;
-    ensure!(standby.cluster_id == first_admin.get_cluster().await?.cluster_id);
-    ensure!(!standby.promoted, "{standby:?}");
-    let seen = timeline(&api(&second, "bea")?, &group("ann")).await?;
-    ensure!(seen.len() > 1, "the standby has no new messages: {seen:?}");
-
-    // The standby must resume after a restart.
-    second.kill_all().await?;
-    let archived_ms = archived_since(&first_admin, &store, now_ms()).await?;
-    let written = writers.stop().await?;
-    drop(first);
-    second.spawn_all()?;
-    has(&second_admin, 1).await?;
-    promote_standby(&second).await?;
-    let now = second_admin.get_cluster().await?;
-    ensure!(now.cluster_id != standby.cluster_id, "{now:?}");
-    for user in USERS {
-        let all = &written[user];
-        for (one, is_there) in all.iter().zip(are_there(&second, user, all).await?) {
-            ensure!(
-                is_there || one.acknowledged_ms >= archived_ms,
-                "{user}'s {} is lost",
-                one.says
-            );
-        }
+/// The source offloads, splits and merges under load, while nodes of the standby are killed.
+async fn follow(source: &Cluster, standby: &mut Cluster, store: &TempDir) -> Result<()> {
+    let source_admin = admin(source)?;
+    archived_since(&source_admin, store, 0).await?;
+    let from_ms = window(&source_admin, &address(store)).await?.from_ms;
+    standby.spawn_all()?;
+    has(&admin(standby)?, 1).await?;
+    let shards = standby.data_shards().await?;
+    for node in standby.node_ids() {
+        let replicas = shards.iter().flat_map(|shard| &shard.replicas);
+        let here = replicas.filter(|replica| replica.node_id == node).count();
+        ensure!(here < SHARDS, "node {node} has all data: {shards:?}");
     }
-    check_unread_counts(&second).await?;
-    tiers::check(&api(&second, "bo")?, &[]).await?;
-    second.check_checksums(OFFLOAD_LIMIT).await
+
+    tiers::import(source).await?;
+    wait_offloaded(source).await?;
+    create_groups(source).await?;
+    source.split(1).await?;
+    let leader = standby.overview(1).await?.meta_leader_node_id.max(1);
+    standby.kill9(leader).await?;
+    source.wait_split(SHARDS + 1, FOLLOW_LIMIT).await?;
+    catch_up(source, standby, store).await?;
+    standby.spawn(leader)?;
+    standby.wait_split(SHARDS + 1, FOLLOW_LIMIT).await?;
+
+    let absorbed = source.merge(3).await?;
+    let end = source.wait_merge(3, absorbed, FOLLOW_LIMIT).await?;
+    ensure!(end == MergeEnd::Merged, "{end:?}");
+    standby.kill_and_restart_all().await?;
+    catch_up(source, standby, store).await?;
+    standby.wait_split(SHARDS, FOLLOW_LIMIT).await?;
+    let archive = window(&source_admin, &address(store)).await?;
+    ensure!(archive.from_ms == from_ms, "the merge has left a gap");
+    check_read_only(standby).await
 }
 
-/// The last log entries of a merged shard are not archived, so the archive restarts with a new
-/// backup. A standby that is promoted at that time has the later messages, too.
-#[tokio::test(flavor = "multi_thread")]
-async fn promoted_standby_has_messages_sent_after_archive_restart() -> Result<()> {
-    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let first = archived_cluster(&store, &cold).await?;
-    let first_admin = admin(&first)?;
-    let other_cold = tempfile::tempdir()?;
-    let second = start_standby(&store, &other_cold)?;
-    has(&admin(&second)?, 1).await?;
+/// Demotes a cluster under load, with a crash of the node that does it, and cancels that.
+async fn demote_and_resume(source: &mut Cluster, load: &Load) -> Result<()> {
+    let admin = admin(source)?;
+    source.arm(&source.node_ids(), "demotion.step")?;
+    // The node may crash before it answers.
+    let _ = admin.demote().await;
+    source.wait_crash(ROLE_LIMIT).await?;
+    source.restart_crashed().await?;
+    wait_demotion(&admin, Some(DemotionPhase::Demoted)).await?;
+    admin.cancel_demotion(false).await?;
+    wait_demotion(&admin, None).await?;
+    load.wait_progress().await
+}
 
-    let ann = api(&first, "ann")?;
-    ann.create_group(Some(group("ann").into()), "Before and after", &["bea"])
-        .await?;
-    let begun = now_ms();
-    let gone = first.merge(1).await?;
-    let merged = first.wait_merge(1, gone, OFFLOAD_LIMIT).await?;
-    ensure!(merged == MergeEnd::Merged, "{merged:?}");
-    ann.send_with_id(group("ann"), "after".to_owned(), text("after"))
-        .await?;
-    // Wait for the new backup: the archive from before the merge does not reach this time.
-    let sent = now_ms();
-    eventually(FOLLOW_LIMIT, async || {
-        let archive = window(&first_admin, &address(&store)).await?;
-        let is_new = archive.from_ms > begun && archive.through_ms > sent;
-        ensure!(is_new, "the archive has no new backup");
+/// Sends until the cluster is demoted. Returns the ids of the acknowledged messages.
+async fn send_until_demoted(address: &str) -> Result<Vec<String>> {
+    let mut acknowledged = Vec::new();
+    loop {
+        let id = format!("m{}", acknowledged.len());
+        if !send(address, &id).await? {
+            return Ok(acknowledged);
+        }
+        acknowledged.push(id);
+        sleep(SEND_INTERVAL).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn switchover_loses_nothing() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let other_cold = tempfile::tempdir()?;
+    let mut standby = Cluster::unstarted(ClusterOptions {
+        nodes: 4,
+        ..restored(&store, &other_cold, "standby = true")
+    })?;
+    let mut scenario = Scenario::standard();
+    scenario.limit = Duration::from_secs(300);
+    scenario.cluster = archived(&store, &cold);
+    scenario.cluster.shards = SHARDS as u32;
+    let run = scenario.run_and_keep(async |source, load| {
+        follow(source, &mut standby, &store).await?;
+        demote_and_resume(source, load).await
+    });
+    let (source, history) = run.await;
+    let switched = switch_over(&source, &standby).await;
+    // The clusters print their logs when they are dropped by a panic.
+    switched.expect("the switchover failed");
+    verify_again(&standby, &history).await?;
+    check_unread_counts(&standby).await?;
+    tiers::check(&api(&standby, "bo")?, &[]).await
+}
+
+async fn switch_over(source: &Cluster, standby: &Cluster) -> Result<()> {
+    let (source_admin, standby_admin) = (admin(source)?, admin(standby)?);
+    let generation = source_admin.get_cluster().await?.history_generation;
+    standby_admin.promote(PromotionMode::Switchover).await?;
+    let demote = async {
+        sleep(SEND_BEFORE_DEMOTION).await;
+        let began = Instant::now();
+        source_admin.demote().await.map(|_| began)
+    };
+    let (old, new) = (source.client_addresses(), standby.client_addresses());
+    let (acknowledged, began) = tokio::join!(send_until_demoted(&old[0]), demote);
+    let (acknowledged, began) = (acknowledged?, began?);
+    eventually(ROLE_LIMIT, async || {
+        ensure!(send(&new[0], "first").await?, "the standby is not promoted");
         Ok(())
     })
     .await?;
-    promote_standby(&second).await?;
-    let seen = timeline(&api(&second, "bea")?, &group("ann")).await?;
-    ensure!(
-        seen.last()
-            .is_some_and(|last| last.client_message_id == "after"),
-        "{seen:?}"
+    println!(
+        "switchover: time to recover {:?}, lost interval 0 ms",
+        began.elapsed()
     );
+
+    let promotion = wait_promoted(standby).await?;
+    ensure!(promotion.lossless, "{promotion:?}");
+    let promoted = standby_admin.get_cluster().await?;
+    ensure!(promoted.history_generation == generation, "{promoted:?}");
+    let messages = timeline(&api(standby, "bea")?, &group("ann")).await?;
+    // The group begins with a system message.
+    let ids = messages
+        .iter()
+        .skip(1)
+        .map(|message| &*message.client_message_id);
+    let (ids, expected) = (Vec::from_iter(ids), acknowledged.iter().map(String::as_str));
+    let expected = Vec::from_iter(expected.chain(["first"]));
+    ensure!(ids == expected, "{ids:?} are not {expected:?}");
+
+    // The source either knows of the promotion and rejects this, or finds the standby's claim.
+    let _ = source_admin.cancel_demotion(false).await;
+    wait_demotion(&source_admin, Some(DemotionPhase::Replaced)).await?;
+    ensure!(!send(&old[0], "late").await?, "both clusters accept writes");
     Ok(())
 }
 
-/// The archive restarts, and the cluster is lost before the new backup is complete. Everything
-/// archived before can still be restored.
 #[tokio::test(flavor = "multi_thread")]
-async fn promoted_standby_has_data_when_restarted_archive_has_no_backup() -> Result<()> {
+async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let first = archived_cluster(&store, &cold).await?;
-    let first_admin = admin(&first)?;
-    let ann = api(&first, "ann")?;
-    ann.create_group(Some(group("ann").into()), "Before", &["bea"])
-        .await?;
-    ann.send(group("ann"), text("before")).await?;
-    let archived_ms = archived_since(&first_admin, &store, now_ms()).await?;
-    first.arm(&first.node_ids(), "backup.chunk")?;
-    first.merge(1).await?;
-    first.wait_crash(FOLLOW_LIMIT).await?;
-    drop(first);
-
+    let source = Cluster::start(archived(&store, &cold)).await?;
+    let source_admin = admin(&source)?;
+    archived_since(&source_admin, &store, 0).await?;
     let other_cold = tempfile::tempdir()?;
-    let second = start_standby(&store, &other_cold)?;
-    has(&admin(&second)?, archived_ms).await?;
-    promote_standby(&second).await?;
-    let seen = timeline(&api(&second, "bea")?, &group("ann")).await?;
-    ensure!(seen.len() == 2, "{seen:?}");
-    Ok(())
+    let mut standby = Cluster::unstarted(restored(&store, &other_cold, "standby = true"))?;
+    standby.spawn_all()?;
+    create_groups(&source).await?;
+    let writers = Writers::start(&source)?;
+    catch_up(&source, &standby, &store).await?;
+
+    // The archive loses a checkpoint that the standby needs.
+    standby.kill_all().await?;
+    let lost_ms = archived_since(&source_admin, &store, now_ms()).await?;
+    let mut files = files_in(store.path())?.into_iter();
+    let lost = files.find(|path| path.ends_with(format!("{lost_ms}/checkpoint.json")));
+    std::fs::remove_file(lost.context("the checkpoint has no file")?)?;
+    standby.spawn_all()?;
+    standby.wait_all_ready(ROLE_LIMIT).await?;
+    standby
+        .wait_problem(|problem| problem.message.contains("has a gap"))
+        .await?;
+    try_backup(&source_admin, &address(&store), "after-the-gap").await?;
+    catch_up(&source, &standby, &store).await?;
+
+    let generation = source_admin.get_cluster().await?.history_generation;
+    let archived_ms = archived_since(&source_admin, &store, now_ms()).await?;
+    let written = writers.stop().await?;
+    drop(source);
+    let (died_ms, began) = (now_ms(), Instant::now());
+    let promotion = promote_standby(&standby).await?;
+    ensure!(send(&standby.client_addresses()[0], "first").await?);
+    let through_ms = promotion.replicated_through_ms;
+    println!(
+        "failover: time to recover {:?}, lost interval {} ms",
+        began.elapsed(),
+        died_ms - through_ms
+    );
+    ensure!(
+        !promotion.lossless && through_ms >= archived_ms,
+        "{promotion:?}"
+    );
+    let promoted = standby.overview(1).await?;
+    ensure!(promoted.history_generation != generation, "{promoted:?}");
+    for user in USERS {
+        let all = &written[user];
+        for (one, is_there) in all.iter().zip(are_there(&standby, user, all).await?) {
+            let (is_before, is_after) =
+                (one.acknowledged_ms < through_ms, one.began_ms > through_ms);
+            ensure!(is_there || !is_before, "{user}'s {} is lost", one.says);
+            ensure!(!is_there || !is_after, "{user}'s {} is too late", one.says);
+        }
+    }
+    check_unread_counts(&standby).await?;
+    standby.check_checksums(OFFLOAD_LIMIT).await
 }

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_client::admin_proto::PromotionMode;
 use carillon_tests::harness::{Cluster, is_simulated};
 use carillon_tests::history::History;
 use carillon_tests::scenario::Scenario;
@@ -90,17 +91,22 @@ async fn data_survives_crashes_during_offload_backup_and_restore() -> Result<()>
 
     let cold = tempfile::tempdir()?;
     let mut standby = Cluster::unstarted(restored(&store, &cold, "standby = true"))?;
-    crash(&mut standby, &["replay.begun"]).await?;
+    crash(&mut standby, &["standby.loaded", "standby.replayed"]).await?;
     standby.spawn_all()?;
     let standby_admin = admin(&standby)?;
     has(&standby_admin, archived_ms).await?;
-    standby.arm(&standby.node_ids(), "replay.ended")?;
+    // A failover needs no archive.
+    for directory in std::fs::read_dir(store.path())?.collect::<Result<Vec<_>, _>>()? {
+        std::fs::remove_dir_all(directory.path())?;
+        std::fs::File::create(directory.path())?;
+    }
+    standby.arm(&standby.node_ids(), "standby.discarded")?;
     // The node may crash before it answers.
-    let _ = standby_admin.promote().await;
+    let _ = standby_admin.promote(PromotionMode::Failover).await;
     standby.wait_crash(OPERATION_LIMIT).await?;
     standby.kill_all().await?;
     standby.disarm()?;
-    crash(&mut standby, &["restore.fetched", "restore.installed"]).await?;
+    crash(&mut standby, &["standby.activated"]).await?;
     standby.spawn_all()?;
     wait_promoted(&standby).await?;
     has_all(&standby, &history).await

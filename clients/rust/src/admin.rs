@@ -108,10 +108,33 @@ impl AdminClient {
         stubs::admin::checksum_shard(&caller, request).await
     }
 
-    /// Promotes a standby cluster. [`AdminClient::get_cluster`] reports when this is complete.
-    pub async fn promote(&self) -> Result<admin::PromoteResponse, ClientError> {
-        let request = admin::PromoteRequest {};
+    /// Requests the promotion of a standby. [`AdminClient::get_cluster`] reports when it is done.
+    pub async fn promote(
+        &self,
+        mode: admin::PromotionMode,
+    ) -> Result<admin::PromoteResponse, ClientError> {
+        let request = admin::PromoteRequest { mode: mode.into() };
         stubs::admin::promote(&self.caller, request).await
+    }
+
+    /// Cancels a promotion that still waits.
+    pub async fn cancel_promotion(&self) -> Result<admin::CancelPromotionResponse, ClientError> {
+        let request = admin::CancelPromotionRequest {};
+        stubs::admin::cancel_promotion(&self.caller, request).await
+    }
+
+    /// Stops all writes for a switchover. [`AdminClient::get_cluster`] reports when that is done.
+    pub async fn demote(&self) -> Result<admin::DemoteResponse, ClientError> {
+        stubs::admin::demote(&self.caller, admin::DemoteRequest {}).await
+    }
+
+    /// Cancels the demotion. With `force`, even if a standby may have taken over.
+    pub async fn cancel_demotion(
+        &self,
+        force: bool,
+    ) -> Result<admin::CancelDemotionResponse, ClientError> {
+        let request = admin::CancelDemotionRequest { force };
+        stubs::admin::cancel_demotion(&self.caller, request).await
     }
 
     /// Raises the cluster version if all nodes support the next one.

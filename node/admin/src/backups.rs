@@ -23,6 +23,7 @@ use tonic::Status;
 
 use crate::AdminService;
 use crate::errors::check_cluster_exists;
+use crate::roles::check_primary;
 use crate::tiers::COUNT_LIMIT;
 
 /// Maximum length of a backup's name, in bytes.
@@ -113,6 +114,10 @@ impl AdminService {
         };
         check_name(&name)?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
+        // The shards of a standby reach a checkpoint one after the other.
+        if self.jobs.cluster.meta().is_standby() {
+            check_primary(&self.jobs.cluster.meta())?;
+        }
         let cluster = self.cluster_of(String::new())?;
         let known = backup_store.is_name_used(&cluster, &name).await;
         if known.map_err(|error| interrupted(&error))? {

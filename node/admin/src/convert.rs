@@ -80,6 +80,7 @@ pub(super) fn split_to_proto(split: &Split) -> proto::Split {
             SplitReason::Requested => proto::SplitReason::Requested,
             SplitReason::Size => proto::SplitReason::Size,
             SplitReason::Load => proto::SplitReason::Load,
+            SplitReason::Source => proto::SplitReason::Source,
         }
         .into(),
         started_at_ms: split.started_at.0,
@@ -102,6 +103,7 @@ pub(super) fn merge_to_proto(merge: &Merge) -> proto::Merge {
         reason: match merge.reason {
             MergeReason::Requested => proto::MergeReason::Requested,
             MergeReason::Small => proto::MergeReason::Size,
+            MergeReason::Source => proto::MergeReason::Source,
         }
         .into(),
         started_at_ms: merge.started_at.0,

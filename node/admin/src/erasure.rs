@@ -31,6 +31,7 @@ use tonic::Status;
 use crate::AdminService;
 use crate::backups::Answers;
 use crate::errors::check_cluster_exists;
+use crate::roles::check_primary;
 
 /// Timeout for one page, including reads from the cold tier.
 const PAGE_LIMIT: Duration = Duration::from_secs(30);
@@ -67,6 +68,7 @@ impl AdminService {
         request: EraseUserRequest,
     ) -> Result<Answers<EraseUserResponse>, Status> {
         check_cluster_exists(&self.jobs.cluster.meta())?;
+        check_primary(&self.jobs.cluster.meta())?;
         let erasure = Erasure {
             gateway: self.gateway.clone(),
             router: self.jobs.router.clone(),

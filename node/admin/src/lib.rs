@@ -16,6 +16,7 @@ mod overview;
 mod problems;
 mod quorum;
 mod recovery;
+mod roles;
 mod shards;
 mod tiers;
 
@@ -26,6 +27,7 @@ use std::time::Duration;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_config::{Mode, newest_version};
+use carillon_control::map::{CancelDemotion, Demote};
 use carillon_control::map::{
     FinalizeUpgrade, JoinToken, META_SHARD, MetaStateUpdated, OperatorCommand, Promote, RemoveNode,
     RotateJoinToken, SetNodeState, ShardDescriptor, TypedMetaCommand, UpdateClusterSettings,
@@ -55,6 +57,10 @@ use carillon_proto::admin::{
     SplitShardRequest, SplitShardResponse, TransferLeaderRequest, TransferLeaderResponse,
     UpdateClusterSettingsRequest, UpdateClusterSettingsResponse, VerifyBackupRequest,
     VerifyBackupResponse,
+};
+use carillon_proto::admin::{
+    CancelDemotionRequest, CancelDemotionResponse, CancelPromotionRequest, CancelPromotionResponse,
+    DemoteRequest, DemoteResponse,
 };
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_routing::calls::{CallError, Client};
@@ -359,8 +365,43 @@ impl Admin for AdminService {
         request: Request<PromoteRequest>,
     ) -> Result<Response<PromoteResponse>, Status> {
         let actor = AdminActor::of(&request)?;
-        let changed = self.meta_by(actor, Promote).await?;
+        let mode = Some(roles::mode_from_proto(request.get_ref().mode()));
+        let changed = self.meta_by(actor, Promote { mode, at: now() }).await?;
         Ok(Response::new(PromoteResponse { changed }))
+    }
+
+    async fn cancel_promotion(
+        &self,
+        request: Request<CancelPromotionRequest>,
+    ) -> Result<Response<CancelPromotionResponse>, Status> {
+        let (actor, at) = (AdminActor::of(&request)?, now());
+        let changed = self.meta_by(actor, Promote { mode: None, at }).await?;
+        Ok(Response::new(CancelPromotionResponse { changed }))
+    }
+
+    async fn demote(
+        &self,
+        request: Request<DemoteRequest>,
+    ) -> Result<Response<DemoteResponse>, Status> {
+        let actor = AdminActor::of(&request)?;
+        // The meta group rejects a standby with its own text.
+        if !self.jobs.archive.is_on() && !self.jobs.cluster.meta().is_standby() {
+            let text = "the cluster has no log archive, so no standby could take over; \
+                        configure [log_archive] on all nodes";
+            return Err(Failure::new(Reason::PreconditionFailed, text).into_status());
+        }
+        let changed = self.meta_by(actor, Demote { at: now() }).await?;
+        Ok(Response::new(DemoteResponse { changed }))
+    }
+
+    async fn cancel_demotion(
+        &self,
+        request: Request<CancelDemotionRequest>,
+    ) -> Result<Response<CancelDemotionResponse>, Status> {
+        let (actor, at) = (AdminActor::of(&request)?, now());
+        let forced = request.get_ref().force;
+        let changed = self.meta_by(actor, CancelDemotion { forced, at }).await?;
+        Ok(Response::new(CancelDemotionResponse { changed }))
     }
 
     async fn get_join_token(

@@ -8,7 +8,7 @@ use carillon_core::ids::ShardId;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
     Event, GetClusterResponse, ListEventsResponse, ListMovesResponse, ListNodesResponse,
-    ListShardsResponse, Move, NodeStatus, ReplicaStatus, ShardStatus, Standby,
+    ListShardsResponse, Move, NodeStatus, ReplicaStatus, ShardStatus,
 };
 use carillon_proto::internal::SnapshotProgress;
 use tonic::Status;
@@ -19,6 +19,7 @@ use crate::convert::{
 };
 use crate::errors::blockers;
 use crate::quorum::quorums;
+use crate::roles::{demotion_to_proto, promotion_to_proto, standby_to_proto};
 
 /// The actor of events that the cluster caused automatically.
 const BY_ITSELF: &str = "cluster";
@@ -51,11 +52,9 @@ impl AdminService {
             } else {
                 Vec::new()
             },
-            standby: meta.standby.as_ref().map(|standby| Standby {
-                cluster_id: standby.cluster_id.clone(),
-                replicated_through_ms: standby.through.0,
-                promoted: standby.is_promoted,
-            }),
+            standby: meta.standby.as_ref().map(standby_to_proto),
+            promotion: meta.promotion.as_ref().map(promotion_to_proto),
+            demotion: meta.demotion.as_ref().map(demotion_to_proto),
         }
     }
 

@@ -50,9 +50,10 @@ fn diagnose(meta: &MetaState, statuses: &Statuses, now: TimestampMs) -> ListProb
     };
     diagnosis.add_reported();
     if meta.exists() {
-        diagnosis.check_cluster()
+        diagnosis.check_cluster();
+        diagnosis.check_standby(now);
     } else {
-        diagnosis.check_start(now)
+        diagnosis.add_not_started();
     }
     let mut problems = diagnosis.problems;
     problems.sort_by_key(|problem| (Reverse(problem.severity), problem.kind));
@@ -118,26 +119,33 @@ impl<'a> Diagnosis<'a> {
         }
     }
 
-    fn check_start(&mut self, now: TimestampMs) {
-        let problem = match &self.meta.standby {
-            Some(standby) if now.0 - standby.through.0 <= STANDBY_LAG_MS_MAX => return,
-            Some(standby) => Problem::new(
-                Kind::StandbyLagging,
-                Warning,
-                format!(
-                    "the standby is {} behind",
-                    span((now.0 - standby.through.0) as u64)
-                ),
-                "check that the other cluster runs, and writes its log archive",
+    fn add_not_started(&mut self) {
+        self.problems.push(Problem::new(
+            Kind::ClusterNotStarted,
+            Critical,
+            "the nodes have not created the cluster yet".to_owned(),
+            "start all initial peers; a restore takes time, and the log of the first node shows it",
+        ));
+    }
+
+    fn check_standby(&mut self, now: TimestampMs) {
+        let Some(standby) = &self.meta.standby else {
+            return;
+        };
+        let (message, action) = match standby.replayed_through.map(|at| now.0 - at.0) {
+            Some(lag_ms) if lag_ms <= STANDBY_LAG_MS_MAX => return,
+            Some(lag_ms) => (
+                format!("the standby is {} behind", span(lag_ms as u64)),
+                "check that the source runs and writes its log archive, and: carillon admin moves",
             ),
-            None => Problem::new(
-                Kind::ClusterNotStarted,
-                Critical,
-                "the nodes have not created the cluster yet".to_owned(),
-                "start all initial peers; a restore takes time, and the log of the first node shows it",
+            None => (
+                "the standby loads a base backup; until then it cannot be read or promoted"
+                    .to_owned(),
+                "wait; `carillon admin status` shows the progress",
             ),
         };
-        self.problems.push(problem);
+        self.problems
+            .push(Problem::new(Kind::StandbyLagging, Warning, message, action));
     }
 
     fn check_cluster(&mut self) {

@@ -19,6 +19,7 @@ use tonic::Status;
 
 use crate::AdminService;
 use crate::errors::check_cluster_exists;
+use crate::roles::check_primary;
 
 /// Timeout for the sizes of all shards.
 pub(super) const COUNT_LIMIT: Duration = Duration::from_secs(30);
@@ -73,6 +74,7 @@ impl AdminService {
         let conversation = ConversationId::copied(&conversation_id).map_err(Failure::from)?;
         self.cold_tier()?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
+        check_primary(&self.jobs.cluster.meta())?;
         let router = &self.jobs.router;
         let query = OffloadQuery { conversation_id };
         let deadline = Instant::now() + OFFLOAD_LIMIT;
@@ -94,6 +96,7 @@ impl AdminService {
         })?;
         self.cold_tier()?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
+        check_primary(&self.jobs.cluster.meta())?;
         let router = &self.jobs.router;
         let shards = offload::shards(router, Some(segment), Instant::now() + COUNT_LIMIT).await?;
         let ranges: Vec<_> = shards

@@ -109,11 +109,19 @@ impl Failure {
         )
     }
 
-    /// UNAVAILABLE: this cluster is a standby and accepts no writes.
+    /// UNAVAILABLE: this cluster is a standby or demoted, and accepts no writes.
     pub fn standby() -> Self {
         Self::new(
             Reason::Standby,
-            "this cluster is a standby: it accepts no writes until it is promoted",
+            "this cluster is a standby or demoted, and accepts no writes; use the primary cluster",
+        )
+    }
+
+    /// UNAVAILABLE: this cluster is a standby that lacks the data for a read.
+    pub fn standby_behind() -> Self {
+        Self::new(
+            Reason::Standby,
+            "this standby is still replicating the data for the read; try again later",
         )
     }
 

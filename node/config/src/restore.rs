@@ -19,7 +19,7 @@ pub struct RestoreConfig {
     /// checkpoint of the log archive before it. Default: the time of the backup.
     #[serde(default, with = "humantime_serde")]
     pub target_time: Option<SystemTime>,
-    /// Whether the nodes replicate the log archive as a standby until an operator promotes them.
+    /// Whether the cluster is a standby, which replays the log archive until it is promoted.
     /// Default: false.
     #[serde(default)]
     pub standby: bool,

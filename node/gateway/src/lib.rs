@@ -230,12 +230,16 @@ impl Gateway {
         })
     }
 
-    /// Rejects the calls that a standby cannot answer while this cluster is one.
+    /// Rejects the calls that this cluster cannot answer while it is a standby or demoted.
     fn check_standby(&self, method: Option<&Method>) -> Result<(), Failure> {
-        if self.router.is_standby() && !method.is_some_and(Method::works_on_standby) {
+        let meta = self.cluster.meta();
+        if meta.is_read_only() && !method.is_some_and(Method::works_on_standby) {
             return Err(Failure::standby());
         }
-        Ok(())
+        match &meta.standby {
+            Some(standby) if standby.replayed_through.is_none() => Err(Failure::standby_behind()),
+            _ => Ok(()),
+        }
     }
 
     /// The names of the features that clients can use now.
@@ -303,11 +307,17 @@ impl Gateway {
         self.cluster.meta().history_generation()
     }
 
-    /// Wakes streams to send pushed messages, and ends them when the history generation changes,
-    /// until the node stops.
+    /// Wakes streams to send pushed messages, and ends them when the history generation changes or
+    /// the cluster is demoted, until the node stops.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
-        futures_util::future::join(rounds, self.streams.disconnect_on_history_change()).await;
+        let demotions = self.streams.disconnect_on_demotion();
+        futures_util::future::join3(
+            rounds,
+            self.streams.disconnect_on_history_change(),
+            demotions,
+        )
+        .await;
     }
 
     /// Closes streams whose credentials have become invalid, until the node stops.

@@ -1,7 +1,8 @@
 //! The background jobs of a node over its shards:
 //!
 //! - [`offload`] moves old messages to the cold tier, and compacts and deletes segments.
-//! - [`backup`] creates and restores backups, writes the log archive, and runs a standby.
+//! - [`backup`] creates and restores backups, writes the log archive, and runs standbys and
+//!   demotions.
 //! - [`webhooks`] sends events to the application backend.
 //!
 //! The node's program starts the jobs. `carillon-peer` and `carillon-admin` call some of them for

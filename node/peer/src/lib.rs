@@ -24,7 +24,7 @@ use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::ids::NodeId;
 use carillon_raft::{GroupRegistry, Link, LinkEpoch, Links, OutStream, next_frame, run_link};
 use carillon_routing::calls::peer_client;
-use carillon_routing::cluster::{Cluster, STANDBY_SHARD};
+use carillon_routing::cluster::Cluster;
 use carillon_routing::frames::{self, read_attempt_result, send_attempt_result};
 use carillon_routing::identity::Identity;
 use carillon_routing::local::RequestSource;
@@ -291,9 +291,6 @@ impl Peers {
                 frames::send_leadership(link, replica.shard(), epoch);
             }
         }
-        if self.cluster.shows_standby() {
-            frames::send_leadership(link, STANDBY_SHARD, LeaderEpoch::ANY);
-        }
     }
 
     /// Subscribes again at the peer, which may have lost the subscriptions or missed updates while
@@ -370,9 +367,6 @@ impl Peers {
                     return;
                 };
                 let node = link.peer();
-                if epoch == LeaderEpoch::NEVER {
-                    return self.cluster.withdrawn(frame.shard, node);
-                }
                 if self.cluster.announced(frame.shard, Route { node, epoch }) {
                     self.router.on_leader_changed(frame.shard);
                     self.sessions.on_leader_changed(frame.shard);

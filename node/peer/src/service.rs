@@ -14,16 +14,16 @@ use carillon_control::placement::Zone;
 use carillon_core::command::BatchReader;
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_jobs::JobContext;
-use carillon_jobs::backup::take_part;
+use carillon_jobs::backup::{copy_source_file, take_part};
 use carillon_proto::admin::{GetDrainRequest, GetDrainResponse, ReplicaChecksum};
 use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::peer_server::Peer;
 use carillon_proto::internal::{
     BackupCommand, BackupEvent, ChangeReplicasRequest, ChangeReplicasResponse, ChecksumRequest,
-    ChecksumResponse, FlushRequest, FlushResponse, GetLastLogPositionRequest,
-    GetLastLogPositionResponse, IdentifyRequest, IdentifyResponse, InstallSnapshotResponse,
-    JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse, Packet,
-    RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
+    ChecksumResponse, CopySourceFileRequest, CopySourceFileResponse, FlushRequest, FlushResponse,
+    GetLastLogPositionRequest, GetLastLogPositionResponse, IdentifyRequest, IdentifyResponse,
+    InstallSnapshotResponse, JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse,
+    Packet, RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
     SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
     TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
@@ -202,6 +202,16 @@ impl Peer for PeerService {
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+
+    async fn copy_source_file(
+        &self,
+        request: Request<CopySourceFileRequest>,
+    ) -> Result<Response<CopySourceFileResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        let copied = copy_source_file(&self.jobs, request).await;
+        let copied = copied.map_err(|error| Status::unavailable(format!("{error:#}")))?;
+        Ok(Response::new(copied))
     }
 
     async fn identify(

@@ -81,11 +81,10 @@ impl Method {
         options.is_some_and(|all| all.idempotency_level() == IdempotencyLevel::NoSideEffects)
     }
 
-    /// Whether a standby answers calls of the method. It changes nothing, does not push new
-    /// entries, and has no search index.
+    /// Whether a standby or a demoted cluster answers calls of the method. It changes nothing, and
+    /// does not push new entries.
     pub fn works_on_standby(&self) -> bool {
-        let needs_index = self.0.input().name() == "SearchRequest";
-        self.is_read() && !self.0.is_server_streaming() && !needs_index
+        self.is_read() && !self.0.is_server_streaming()
     }
 
     /// The rate limits that a call counts against.
@@ -117,15 +116,15 @@ mod tests {
     }
 
     #[test]
-    fn standby_answers_reads_without_search() {
+    fn standby_answers_only_reads() {
         let works = |name| {
             let method = Method::at(&format!("/carillon.v1.Chat/{name}"));
             method.expect("a method").works_on_standby()
         };
-        for name in ["ListMessages", "SearchConversations", "Sync"] {
+        for name in ["ListMessages", "Search", "Sync"] {
             assert!(works(name), "{name}");
         }
-        for name in ["Connect", "SendMessage", "Search"] {
+        for name in ["Connect", "SendMessage"] {
             assert!(!works(name), "{name}");
         }
     }

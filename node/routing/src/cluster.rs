@@ -9,7 +9,6 @@
 //! hands over waiting operations. So the operations of one caller for a slot keep their order.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::BufMut;
@@ -24,9 +23,6 @@ use crate::frames;
 use crate::local::{LocalShards, RequestSource};
 use crate::operation::{AttemptError, Payload, Route};
 use carillon_base::leader_epoch::LeaderEpoch;
-
-/// The shard that clients of a standby see. It has all slots, since a standby has no shards yet.
-pub const STANDBY_SHARD: ShardId = ShardId(1);
 
 /// Cluster state that all modules of a node share.
 pub struct Cluster {
@@ -44,8 +40,6 @@ pub struct Cluster {
     relays: RwLock<HashMap<NodeId, Arc<Link>>>,
     /// Leaders that linked nodes have announced.
     announced: RwLock<HashMap<ShardId, Route>>,
-    /// Whether this node serves the view that clients read on a standby.
-    standby_shown: AtomicBool,
 }
 
 carillon_base::shareable! {
@@ -60,7 +54,6 @@ carillon_base::shareable! {
         local,
         relays,
         announced,
-        standby_shown,
     }
 }
 
@@ -81,7 +74,6 @@ impl Cluster {
             local: OnceLock::new(),
             relays: RwLock::new(HashMap::new()),
             announced: RwLock::new(HashMap::new()),
-            standby_shown: AtomicBool::new(false),
         })
     }
 
@@ -244,40 +236,18 @@ impl Cluster {
             .unwrap_or(ShardId(1))
     }
 
-    /// Whether this node has a replica of a shard. A standby's view does not count.
+    /// Whether this node has a replica of a shard.
     pub fn has_replica(&self, shard: ShardId) -> bool {
         self.local().is_some_and(|local| local.has_replica(shard))
     }
 
-    /// Announces to all nodes that clients can read a standby's view on this node, or withdraws
-    /// the announcement.
-    pub fn show_standby(&self, shown: bool) {
-        let before = self.standby_shown.swap(shown, Ordering::AcqRel);
-        let route = Route {
-            node: self.me,
-            epoch: LeaderEpoch::ANY,
-        };
-        match (before, shown) {
-            (false, true) => {
-                self.announced(STANDBY_SHARD, route);
-                self.announce(STANDBY_SHARD, LeaderEpoch::ANY);
-            }
-            (true, false) => {
-                self.withdrawn(STANDBY_SHARD, self.me);
-                self.announce(STANDBY_SHARD, LeaderEpoch::NEVER);
-            }
-            _ => {}
-        }
-    }
-
-    /// Whether clients read from a standby's view on this node.
-    pub fn shows_standby(&self) -> bool {
-        self.standby_shown.load(Ordering::Acquire)
-    }
-
-    /// Whether this cluster is a standby that replicates another cluster.
-    pub fn is_standby(&self) -> bool {
-        self.meta.borrow().standby.is_some()
+    /// Waits until the cluster is a standby or demoted, or with `is_read_only` false until it is
+    /// neither. Cancel-safe.
+    pub async fn until_read_only(&self, is_read_only: bool) {
+        let mut meta = self.watch_meta();
+        let reached = meta.wait_for(|meta| meta.is_read_only() == is_read_only);
+        // This fails only without a sender, and `self` has it.
+        let _ = reached.await;
     }
 
     /// The relay link to a node.
@@ -363,18 +333,7 @@ impl Cluster {
             || known.is_none_or(|known| known.epoch.term() < route.epoch.term())
     }
 
-    /// Records a node's announcement that it no longer leads a shard.
-    pub fn withdrawn(&self, shard: ShardId, node: NodeId) {
-        let mut announced = self.announced.write();
-        if announced
-            .get(&shard)
-            .is_some_and(|known| known.node == node)
-        {
-            announced.remove(&shard);
-        }
-    }
-
-    /// Removes the announcements of a node whose link is down: it cannot withdraw them.
+    /// Removes the announcements of a node whose link is down.
     pub fn remove_announced(&self, node: NodeId) {
         self.announced.write().retain(|_, route| route.node != node);
     }
@@ -400,7 +359,7 @@ impl Cluster {
         })
     }
 
-    /// Passes an operation to the replica or the standby's view on this node.
+    /// Passes an operation to the replica on this node.
     fn accept_here(
         &self,
         shard: ShardId,
@@ -414,8 +373,8 @@ impl Cluster {
         }
     }
 
-    /// Passes an operation of another node to the replica or the standby's view on this node. On an
-    /// error, it was not accepted.
+    /// Passes an operation of another node to the replica on this node. On an error, it was not
+    /// accepted.
     pub fn accept(
         &self,
         shard: ShardId,
@@ -469,10 +428,7 @@ impl Cluster {
 fn slot_table(meta: &MetaState) -> Vec<ShardId> {
     let map = &meta.map;
     let Some(last) = map.shards.last() else {
-        return match meta.standby {
-            Some(_) => vec![STANDBY_SHARD; usize::from(carillon_core::ids::SLOTS)],
-            None => Vec::new(),
-        };
+        return Vec::new();
     };
     let mut table = vec![last.shard_id; usize::from(carillon_core::ids::SLOTS)];
     for descriptor in &map.shards {

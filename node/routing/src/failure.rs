@@ -26,6 +26,7 @@ impl From<OperationError> for Failure {
                 Self::new(Reason::NoLeader, message).with("shard", shard)
             }
             OperationError::ShuttingDown => Self::draining(),
+            OperationError::ReadOnly => Self::standby(),
             OperationError::Moved => {
                 let message = format!("{message}; try again");
                 Self::new(Reason::RoutingChanged, message)

@@ -33,7 +33,7 @@ pub const DELIVER: FrameKind = FrameKind(FrameKind::USER_FIRST + 2);
 pub const ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 3);
 /// News of a topic to which the receiving node subscribes.
 pub const PUSH: FrameKind = FrameKind(FrameKind::USER_FIRST + 4);
-/// The sending node leads the shard, or no longer does if the epoch is [`LeaderEpoch::NEVER`].
+/// The sending node leads the shard.
 pub const LEADERSHIP: FrameKind = FrameKind(FrameKind::USER_FIRST + 5);
 
 /// An ephemeral event for a conversation whose leader is on the receiving node: an encoded

@@ -150,23 +150,6 @@ impl Identity {
         *self.initial_version.read()
     }
 
-    /// The newest cluster version that all bootstrap nodes support now. If one does not answer, the
-    /// version that they supported when they created the cluster.
-    pub async fn supported_by_bootstrap_nodes(&self) -> ClusterVersion {
-        let mut version = self.supported.max;
-        for peer in self.bootstrap_nodes() {
-            if peer.node_id == self.own.node_id {
-                continue;
-            }
-            let Some(answer) = self.identify_peer(&peer.peer_address).await else {
-                return self.initial_version();
-            };
-            let (min, max) = (answer.cluster_version_min, answer.cluster_version_max);
-            version = version.min(SupportedVersions::new(min, max).max);
-        }
-        version
-    }
-
     /// The addresses of the nodes that are known before there is a map.
     pub fn peers(&self) -> &BTreeMap<NodeId, String> {
         &self.peers

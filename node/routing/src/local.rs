@@ -29,18 +29,17 @@ pub enum RequestSource {
 
 /// The shards that this node has, as the router reaches them.
 pub trait LocalShards: Send + Sync {
-    /// Whether the node has a replica of the shard. A standby's view does not count.
+    /// Whether the node has a replica of the shard.
     fn has_replica(&self, shard: ShardId) -> bool;
 
     /// The leader as the local replica knows it.
     fn leader(&self, shard: ShardId) -> Option<Route>;
 
-    /// Passes an operation to the local replica, or to the standby's view. Its result goes to
-    /// `source`.
+    /// Passes an operation to the local replica. Its result goes to `source`.
     ///
     /// # Errors
-    /// When the operation was not accepted. Then `source` gets no result. Without a replica or a
-    /// view: [`AttemptError::Retry`].
+    /// When the operation was not accepted. Then `source` gets no result. Without a replica:
+    /// [`AttemptError::Retry`].
     fn accept(
         &self,
         shard: ShardId,

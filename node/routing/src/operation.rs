@@ -67,6 +67,9 @@ pub enum OperationError {
         /// The current cluster version.
         version: ClusterVersion,
     },
+    /// The shard is part of a standby, or demoted. The operation was not executed.
+    #[error("the cluster is a standby or demoted, and accepts no writes")]
+    ReadOnly,
     /// A bug or a damaged frame.
     #[error("internal error: {0}")]
     Internal(String),

@@ -217,11 +217,6 @@ impl Router {
         response.await?.into_reply()
     }
 
-    /// Whether this cluster is a standby that replicates another cluster.
-    pub fn is_standby(&self) -> bool {
-        self.cluster.is_standby()
-    }
-
     /// Rejects an operation that the cluster version does not support: other nodes may not know it.
     fn check_version(&self, outgoing: VersionedRequest<'_>) -> Result<(), OperationError> {
         let needs = outgoing.required_version();

@@ -35,7 +35,7 @@ fn failed(error: impl std::fmt::Display) -> AttemptError {
 ///
 /// # Errors
 /// When the query cannot be answered at all, which is a bug.
-pub async fn tiered_answer(
+async fn tiered_answer(
     reader: &ShardReader,
     lists: &Arc<ConversationListCache>,
     cold: Option<&Arc<ColdTier>>,

@@ -60,7 +60,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::checksums::Checksums;
-pub use crate::cold::tiered_answer;
 use crate::conversation_list_cache::ConversationListCache;
 use crate::events::ShardObserver;
 use crate::fanout::Fanout;
@@ -130,8 +129,8 @@ pub struct Services {
 /// The state that a replica shares with its state machine.
 #[derive(Clone, Default)]
 pub struct Shared {
-    /// Whether the replica leads. Then stored messages are fanned out from here.
-    pub is_leader: Arc<AtomicBool>,
+    /// See [`Replica::is_active`].
+    pub is_active: Arc<AtomicBool>,
     /// The checksums that were computed here.
     pub checksums: Arc<Checksums>,
     /// The load of the replica.
@@ -276,6 +275,12 @@ impl Replica {
         self.queue.lock().is_ready()
     }
 
+    /// Whether this replica does the shard's background work: fan-out, webhooks, timers and
+    /// offloading. It leads, and the cluster is neither a standby nor demoted.
+    pub fn is_active(&self) -> bool {
+        self.shared.is_active.load(Ordering::Acquire)
+    }
+
     /// The epoch in which this replica leads.
     pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
         let queue = self.queue.lock();
@@ -295,17 +300,20 @@ impl Replica {
             if was_prepared && !is_prepared {
                 self.on_merge_rolled_back();
             }
-            self.on_leadership(&now);
+            let cluster = &self.services.cluster;
+            let is_read_only = cluster.meta().is_read_only();
+            self.on_leadership(&now, is_read_only);
             let route = route(&now);
             if route != routed && route.is_some() {
                 routed = route;
                 self.services.router.on_leader_changed(self.shard);
                 self.services.sessions.on_leader_changed(self.shard);
             }
-            // Both branches are cancel-safe: the loop reads the current values.
+            // All branches are cancel-safe: the loop reads the current values.
             let alive = tokio::select! {
                 changed = leadership.changed() => changed.is_ok(),
                 changed = merges.changed() => changed.is_ok(),
+                () = cluster.until_read_only(!is_read_only) => true,
             };
             if !alive {
                 return;
@@ -313,7 +321,7 @@ impl Replica {
         }
     }
 
-    fn on_leadership(self: &Arc<Self>, now: &Leadership) {
+    fn on_leadership(self: &Arc<Self>, now: &Leadership, is_read_only: bool) {
         let here = now
             .leader
             .is_some_and(|member| member.node == self.services.cluster.me());
@@ -327,25 +335,35 @@ impl Replica {
         let stale = stale.into_iter().map(|proposal| proposal.origin);
         self.reject(stale, self.leader());
         if before.ready && (!leadership.ready || before.epoch != leadership.epoch) {
-            self.shared.is_leader.store(false, Ordering::Release);
-            self.services.fanout.on_leadership_change(self.shard, false);
+            self.set_active(false);
             self.subscribers.clear();
-            self.shared.wakeup.end();
         }
+        self.set_active(leadership.ready && !is_read_only && !self.is_retired());
         if leadership.ready && (!before.ready || before.epoch != leadership.epoch) {
             tracing::info!(shard = self.shard.0, term = now.term, "became leader");
-            // Set the flag first: the fan-out gets everything applied from now on, and reads
-            // earlier entries from the outbox.
-            self.shared.is_leader.store(true, Ordering::Release);
-            self.services.fanout.on_leadership_change(self.shard, true);
             self.services.cluster.announce(self.shard, leadership.epoch);
-            if self.shard != META_SHARD {
-                let (timers, wakeup) = (self.services.timers.clone(), self.shared.wakeup.clone());
-                let run = wakeup.begin();
-                tokio::spawn(timers.run(self.me.clone(), wakeup, run));
-            }
         }
         self.arm();
+    }
+
+    /// Starts or stops the background work, unless that is done. It starts from the state, so it
+    /// continues where the last leader or the source of a promoted standby has stopped.
+    fn set_active(&self, is_active: bool) {
+        // Set the flag first: the fan-out gets everything applied from now on, and reads earlier
+        // entries from the outbox.
+        if self.shared.is_active.swap(is_active, Ordering::AcqRel) == is_active {
+            return;
+        }
+        self.services
+            .fanout
+            .on_leadership_change(self.shard, is_active);
+        if !is_active {
+            self.shared.wakeup.end();
+        } else if self.shard != META_SHARD {
+            let (timers, wakeup) = (self.services.timers.clone(), self.shared.wakeup.clone());
+            let run = wakeup.begin();
+            tokio::spawn(timers.run(self.me.clone(), wakeup, run));
+        }
     }
 
     /// Handles the loss of a node's link: its sessions are gone, or it will subscribe again.
@@ -412,7 +430,7 @@ impl Replica {
     pub async fn retire(&self) {
         self.retired.store(true, Ordering::Release);
         self.stop();
-        self.shared.is_leader.store(false, Ordering::Release);
+        self.shared.is_active.store(false, Ordering::Release);
         self.shared.wakeup.end();
         self.services.fanout.on_leadership_change(self.shard, false);
         watched(self.shard, "its group", self.group.shutdown()).await;

@@ -78,13 +78,21 @@ impl ShardMachine {
 }
 
 impl ShardMachine {
+    /// Invalidates what is derived from the state, after a snapshot or a standby's base backup.
+    fn on_state_replaced(&self) {
+        self.shared.lists.end();
+        if let Some(changes) = &self.shared.searched {
+            changes.note_missed();
+        }
+    }
+
     /// Handles the merge of the right neighbour into this shard.
     fn on_merge_committed(&self, right: ShardId) {
         self.shared.lists.end();
         // Use the current flag: a replica that becomes leader after this reads the outbox later
         // anyway.
-        let is_leader = self.shared.is_leader.load(Ordering::Acquire);
-        self.fanout.on_absorbed(self.shard, right, is_leader);
+        let is_active = self.shared.is_active.load(Ordering::Acquire);
+        self.fanout.on_absorbed(self.shard, right, is_active);
         // The timers of the absorbed shard are new here.
         self.shared.wakeup.set(TimestampMs(0));
         self.shared.slots_changed.notify_one();
@@ -119,11 +127,12 @@ impl Machine for ShardMachine {
     }
 
     fn apply(&mut self, entries: &[CommittedEntry], applied: Bytes) -> Vec<Vec<Effects>> {
-        let is_leader = self.shared.is_leader.load(Ordering::Acquire);
+        let is_active = self.shared.is_active.load(Ordering::Acquire);
         let mut all = Vec::with_capacity(entries.len());
         let mut checksum = None;
         let mut split = None;
         let mut merged = None;
+        let mut is_replaced = false;
         let slots = self.state.slots();
         let before = self.state.merges();
         let mut merges = before;
@@ -158,15 +167,19 @@ impl Machine for ShardMachine {
                 };
                 let mut effect = apply(&mut batch, &mut context, command);
                 if self.shared.searched.is_some() {
-                    self.searched
-                        .extend(effect.side_effect.as_ref().and_then(stored_in));
+                    self.searched.extend(
+                        effect
+                            .side_effect
+                            .as_ref()
+                            .and_then(SideEffect::first_stored),
+                    );
                 }
                 match effect.side_effect.take() {
                     Some(SideEffect::Stored {
                         conversation,
                         seq,
                         message,
-                    }) if is_leader => {
+                    }) if is_active => {
                         self.stored.push((conversation, seq, message));
                     }
                     Some(SideEffect::StoredAfterSystemMessage {
@@ -174,9 +187,15 @@ impl Machine for ShardMachine {
                         seq,
                         system_message,
                         message,
-                    }) if is_leader => {
+                    }) if is_active => {
                         let before = (conversation.clone(), seq.previous(), *system_message);
                         self.stored.extend([before, (conversation, seq, message)]);
+                    }
+                    Some(SideEffect::Replayed { stored, is_loaded }) => {
+                        is_replaced |= is_loaded;
+                        if self.shared.searched.is_some() {
+                            self.searched.extend(stored);
+                        }
                     }
                     Some(SideEffect::ChecksumRequested { nonce }) => {
                         checksum = Some((nonce, entry.index))
@@ -237,6 +256,9 @@ impl Machine for ShardMachine {
         {
             changes.note(self.searched.drain(..));
         }
+        if is_replaced {
+            self.on_state_replaced();
+        }
         if let Some(at) = timer {
             // Later scans will find the timer.
             self.shared.wakeup.set(at);
@@ -266,7 +288,7 @@ impl Machine for ShardMachine {
                 Err(error) => fatal(self.shard, "snapshot for a checksum", &error),
             }
         }
-        if !is_leader && self.shared.is_leader.load(Ordering::Acquire) {
+        if !is_active && self.shared.is_active.load(Ordering::Acquire) {
             // The replica became leader meanwhile, and may have read the outbox before this write.
             self.fanout.on_leadership_change(self.shard, true);
         }
@@ -330,10 +352,7 @@ impl Machine for ShardMachine {
             .map_err(io::Error::other)?;
         self.clock = clock;
         self.shared.checksums.skip_waiting();
-        self.shared.lists.end();
-        if let Some(changes) = &self.shared.searched {
-            changes.note_missed();
-        }
+        self.on_state_replaced();
         if let Some(absorbed) = absorbed {
             tracing::info!(
                 shard = self.shard.0,
@@ -349,19 +368,6 @@ impl Machine for ShardMachine {
             self.shared.slots_changed.notify_one();
         }
         Ok(())
-    }
-}
-
-/// The position of the first message that a side effect reports as stored.
-fn stored_in(event: &SideEffect) -> Option<(ConversationId, Seq)> {
-    match event {
-        SideEffect::Stored {
-            conversation, seq, ..
-        } => Some((conversation.clone(), *seq)),
-        SideEffect::StoredAfterSystemMessage {
-            conversation, seq, ..
-        } => Some((conversation.clone(), seq.previous())),
-        _ => None,
     }
 }
 

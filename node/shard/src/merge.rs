@@ -170,7 +170,7 @@ impl Replica {
     /// Restarts the fan-out after a rollback: its updates of the outbox were dropped while the
     /// shard was prepared.
     pub(super) fn on_merge_rolled_back(&self) {
-        if self.is_leader() {
+        if self.is_active() {
             self.services.fanout.on_leadership_change(self.shard, true);
         }
     }

@@ -124,7 +124,7 @@ impl Machine for MetaMachine {
                 let Ok(command) = MetaCommand::decode(&command) else {
                     undecodable(entry.index)
                 };
-                // Standbys send this command all the time, so it is not logged.
+                // A standby sends this command for each checkpoint, so it is not logged.
                 let is_news = !matches!(command, MetaCommand::UpdateStandby(_));
                 let reply = apply_meta(&mut state, command);
                 if is_news {

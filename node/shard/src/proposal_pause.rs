@@ -55,6 +55,8 @@ pub struct ReplicaCheckpoint {
     pub slots: SlotRange,
     /// The index of the last applied log entry.
     pub index: u64,
+    /// Whether the shard is prepared for a merge.
+    pub is_prepared: bool,
 }
 
 impl ProposalPause {
@@ -72,6 +74,7 @@ impl ProposalPause {
             replica: self.replica.clone(),
             slots: self.replica.reader.slots(),
             index: self.replica.group.applied_index(),
+            is_prepared: self.replica.merges().prepared_by.is_some(),
         })
     }
 

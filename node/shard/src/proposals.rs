@@ -359,6 +359,7 @@ impl Replica {
                 Origin::Deliver { batch, .. } => {
                     batch.item_ended(match effect.reply {
                         Reply::Moved => DeliveryOutcome::Moved,
+                        Reply::ReadOnly => DeliveryOutcome::ReadOnly,
                         _ => DeliveryOutcome::Applied,
                     });
                 }
@@ -444,6 +445,7 @@ impl Replica {
                 DeliveryOutcome::Applied => Ok(Response::Delivered),
                 DeliveryOutcome::NotApplied => Err(AttemptError::Retry(None)),
                 DeliveryOutcome::Moved => Err(AttemptError::Moved),
+                DeliveryOutcome::ReadOnly => Ok(Response::Reply(Reply::ReadOnly)),
             };
             router.answer(shard, &source, settled);
         };

@@ -1,6 +1,6 @@
-//! All replicas on a node, and the view of a standby.
+//! All replicas on a node.
 //!
-//! Owner of the state: [`Replicas`], behind its locks. The node adds replicas when they start, and
+//! Owner of the state: [`Replicas`], behind its lock. The node adds replicas when they start, and
 //! removes them before it deletes them.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::{ConversationId, NodeId, ShardId, UserId};
-use carillon_routing::cluster::STANDBY_SHARD;
 use carillon_routing::local::{LocalShards, RequestSource};
 use carillon_routing::operation::{AttemptError, Payload, Route};
 use carillon_services::search::ShardReaders;
@@ -17,18 +16,10 @@ use parking_lot::RwLock;
 
 use crate::Replica;
 
-/// The view that clients read on a standby.
-pub trait StandbyShard: Send + Sync {
-    /// Answers a query, and rejects all other operations. The result goes to `source`.
-    fn accept(self: Arc<Self>, payload: Payload, source: RequestSource);
-}
-
-/// All replicas on this node, and the view of a standby.
+/// All replicas on this node.
 #[derive(Default)]
 pub struct Replicas {
     replicas: RwLock<BTreeMap<ShardId, Arc<Replica>>>,
-    /// The view that clients read on a standby, if this node serves it.
-    standby: RwLock<Option<Arc<dyn StandbyShard>>>,
 }
 
 impl Replicas {
@@ -56,19 +47,6 @@ impl Replicas {
     pub fn remove(&self, shard: ShardId) -> Option<Arc<Replica>> {
         self.replicas.write().remove(&shard)
     }
-
-    /// Replaces the standby view that clients of all nodes read; `None` ends these reads.
-    /// [`Cluster::show_standby`](carillon_routing::cluster::Cluster::show_standby) announces it to
-    /// the other nodes.
-    pub fn show_standby(&self, view: Option<Arc<dyn StandbyShard>>) {
-        *self.standby.write() = view;
-    }
-
-    /// The standby view that answers for a shard without a replica on this node.
-    pub fn standby(&self, shard: ShardId) -> Option<Arc<dyn StandbyShard>> {
-        let view = self.standby.read();
-        view.as_ref().filter(|_| shard == STANDBY_SHARD).cloned()
-    }
 }
 
 impl LocalShards for Replicas {
@@ -87,14 +65,8 @@ impl LocalShards for Replicas {
         payload: &Payload,
         source: RequestSource,
     ) -> Result<(), AttemptError> {
-        if let Some(replica) = self.get(shard) {
-            return replica.accept(epoch, payload, source);
-        }
-        let Some(view) = self.standby(shard) else {
-            return Err(AttemptError::Retry(None));
-        };
-        view.accept(payload.clone(), source);
-        Ok(())
+        let replica = self.get(shard).ok_or(AttemptError::Retry(None))?;
+        replica.accept(epoch, payload, source)
     }
 
     fn event_recipients(

@@ -163,6 +163,15 @@ pub struct Checkpoint {
     /// The time of the oldest checkpoint from which the archive has no gap up to this one, in
     /// milliseconds since 1970.
     pub complete_since_ms: i64,
+    /// The time of the checkpoint after which its files begin, in milliseconds since 1970.
+    #[serde(default)]
+    pub previous_ms: i64,
+    /// The cluster's history generation.
+    #[serde(default)]
+    pub history_generation: String,
+    /// For a final checkpoint: the demotion that has stopped all writes.
+    #[serde(default)]
+    pub demotion: Option<u64>,
     /// The cluster version.
     pub cluster_version: u32,
     /// All shards, in the order of their slots.
@@ -185,6 +194,9 @@ pub struct ShardCheckpoint {
     pub last_slot: u16,
     /// The index of the last applied entry.
     pub index: u64,
+    /// Whether the shard is prepared for a merge. Its neighbour may then absorb it without a gap.
+    #[serde(default)]
+    pub is_prepared: bool,
 }
 
 /// A shard's clock.

@@ -40,6 +40,22 @@ impl Streams {
         }
     }
 
+    /// Asks all clients to reconnect whenever the cluster is demoted, until the node stops. Their
+    /// address then leads to the promoted cluster.
+    pub async fn disconnect_on_demotion(&self) {
+        loop {
+            self.cluster.until_read_only(true).await;
+            let sessions = self.sessions.all();
+            let spread_ms = sessions.len().min(RECONNECT_SPREAD_MS_MAX) as u32;
+            for session in sessions.iter().filter_map(Weak::upgrade) {
+                session.drain(rand::rng().random_range(0..=spread_ms));
+                tokio::task::coop::consume_budget().await;
+            }
+            drop(sessions);
+            self.cluster.until_read_only(false).await;
+        }
+    }
+
     /// Ends all streams after each change of the generation, until the node stops. This includes
     /// the first generation, because an earlier `Welcome` had none.
     ///

@@ -25,11 +25,15 @@ impl Call {
         let is_beyond =
             |(id, seq): &(&str, u64)| resolved.ends.get(*id).is_some_and(|end| end < seq);
         let suspects = BTreeMap::from_iter(positions.into_iter().filter(is_beyond));
-        // The timelines of a standby may only be behind, also those read before its promotion.
-        if suspects.is_empty()
-            || self.gateway.router.is_standby()
-            || self.gateway.history_generation() != history_generation
-        {
+        if suspects.is_empty() {
+            return Ok(false);
+        }
+        // A standby has no generation. One of its shards has reached a checkpoint before another,
+        // and the client must not skip the entries in between.
+        if history_generation.is_empty() {
+            return Err(Failure::standby_behind());
+        }
+        if self.gateway.history_generation() != history_generation {
             return Ok(false);
         }
         // A preview may come from a replaced leader. The answer for a missing message never does.

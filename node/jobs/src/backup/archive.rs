@@ -18,6 +18,7 @@ use carillon_core::offloading::SegmentId;
 use carillon_formats::backup::{Chunk, Cutter, entry_key};
 use carillon_log::failpoint;
 use carillon_proto::internal::{BackupArchived, ShardLogIndex, TakeCheckpoint};
+use carillon_routing::cluster::Cluster;
 use carillon_shard::ReplicaCheckpoint;
 use carillon_shard::flush::LogRetention;
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -25,7 +26,7 @@ use object_store::ObjectStoreExt as _;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::JobContext;
@@ -39,8 +40,9 @@ const COPIES_CONCURRENT_MAX: usize = 2;
 
 /// Copies the Raft logs of the shards that this node leads to the log archive.
 pub struct Archive {
-    /// Whether log archiving is configured.
-    is_on: bool,
+    /// The URL of the archive's store, if log archiving is configured.
+    pub(super) store: Option<String>,
+    cluster: Arc<Cluster>,
     archived_through: Mutex<HashMap<ShardId, u64>>,
     /// The store, which keeps its connections between checkpoints.
     backup_store: Mutex<Option<(String, BackupStore)>>,
@@ -48,18 +50,20 @@ pub struct Archive {
     pub(super) lag_s: Gauge,
     /// See the metric `standby_lag_seconds`.
     pub(super) standby_lag_s: Gauge,
-    /// See the metric `standby_segments_missing`.
-    pub(super) standby_segments: Gauge,
     /// When the archive was last complete, in milliseconds since 1970, while this node writes it.
     pub(super) complete_at_ms: Mutex<Option<i64>>,
     pub(super) checkpoints: FailureStreak,
     pub(super) base_backups: FailureStreak,
-    pub(super) replication: FailureStreak,
+    /// The steps of a standby or a demotion.
+    pub(super) role_steps: FailureStreak,
+    /// The callers that wait for a checkpoint which has not begun.
+    pub(super) requests: Mutex<Vec<oneshot::Sender<Result<(), String>>>>,
+    pub(super) requested: Notify,
 }
 
 impl Archive {
-    /// Creates the state. `is_on`: whether log archiving is configured.
-    pub fn new(is_on: bool, registry: &mut Registry) -> Arc<Self> {
+    /// Creates the state. `store`: the URL of the archive's store, if log archiving is configured.
+    pub fn new(store: Option<String>, cluster: Arc<Cluster>, registry: &mut Registry) -> Arc<Self> {
         let lag_s = Gauge::default();
         registry.register(
             "archive_lag_seconds",
@@ -69,26 +73,22 @@ impl Archive {
         let standby_lag_s = Gauge::default();
         registry.register(
             "standby_lag_seconds",
-            "Age of the last change that this standby has replicated, in seconds, on the node that replicates; else 0",
+            "Age of the checkpoint that all shards of this standby have replayed, in seconds; else 0",
             standby_lag_s.clone(),
         );
-        let standby_segments = Gauge::default();
-        registry.register(
-            "standby_segments_missing",
-            "Cold tier segments that this standby has not copied yet, on the node that replicates; else 0",
-            standby_segments.clone(),
-        );
         Arc::new(Self {
-            standby_segments,
             standby_lag_s,
-            is_on,
+            store,
+            cluster,
             archived_through: Mutex::default(),
             backup_store: Mutex::default(),
             lag_s,
             complete_at_ms: Mutex::default(),
             checkpoints: FailureStreak::default(),
             base_backups: FailureStreak::default(),
-            replication: FailureStreak::default(),
+            role_steps: FailureStreak::default(),
+            requests: Mutex::default(),
+            requested: Notify::new(),
         })
     }
 
@@ -108,9 +108,41 @@ impl Archive {
         self.checkpoints.error().or_else(of_backups)
     }
 
-    /// The last error, if this node replicates for a standby and keeps failing.
-    pub fn standby_error(&self) -> Option<String> {
-        self.replication.error()
+    /// The last error, if this node runs the steps of a standby or a demotion, and they keep
+    /// failing.
+    pub fn role_error(&self) -> Option<String> {
+        self.role_steps.error()
+    }
+
+    /// Whether checkpoints have been failing for some seconds.
+    pub fn is_failing(&self) -> bool {
+        self.checkpoints.error().is_some()
+    }
+
+    /// Whether the cluster writes a log archive. A standby begins its own with its promotion.
+    pub fn is_on(&self) -> bool {
+        self.store.is_some() && !self.cluster.meta().is_standby()
+    }
+
+    /// Waits until the archive, if there is one, has everything that is committed now. This node
+    /// must lead the meta group.
+    ///
+    /// # Errors
+    /// When the checkpoint fails.
+    pub async fn checkpoint_now(&self) -> anyhow::Result<()> {
+        if !self.is_on() {
+            return Ok(());
+        }
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut requests = self.requests.lock();
+            requests.retain(|request| !request.is_closed());
+            requests.push(sender);
+        }
+        self.requested.notify_one();
+        let taken = receiver.await;
+        let taken = taken.context("this node no longer leads the meta group")?;
+        taken.map_err(anyhow::Error::msg)
     }
 
     fn set_archived(&self, archived: &[ShardLogIndex]) {
@@ -135,7 +167,7 @@ impl Archive {
 
 impl LogRetention for Archive {
     fn needed_after(&self, shard: ShardId) -> u64 {
-        if self.is_on {
+        if self.is_on() {
             self.archived_through
                 .lock()
                 .get(&shard)

@@ -12,7 +12,8 @@ use object_store::{ObjectMeta, ObjectStoreExt as _};
 
 use crate::backup::verifier::files_of;
 use crate::backup::{
-    BackupStore, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED, Verification,
+    BackupStore, DELETED, DEMOTIONS, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
+    Verification,
 };
 
 /// A backup, which may be unfinished.
@@ -162,7 +163,7 @@ impl BackupStore {
                 }
             }
         }
-        let tombstones = self.path(&[cluster, DELETED]);
+        let permanent = [DELETED, DEMOTIONS].map(|directory| self.path(&[cluster, directory]));
         // Keep the log archive from the oldest remaining base backup on.
         let log = self.path(&[cluster, LOG]);
         let checkpoint_ms = |file: &ObjectMeta| {
@@ -183,7 +184,11 @@ impl BackupStore {
         let unneeded: Vec<_> = files
             .into_iter()
             .filter(|file| !needed.contains(&file.location) && !is_needed_by_archive(file))
-            .filter(|file| !file.location.prefix_matches(&tombstones))
+            .filter(|file| {
+                !permanent
+                    .iter()
+                    .any(|directory| file.location.prefix_matches(directory))
+            })
             .filter(|file| !lost_segments.contains(file.location.filename().unwrap_or_default()))
             .map(|file| Ok(file.location))
             .collect();

@@ -4,13 +4,15 @@
 //! The meta group's leader runs it. Owner of the state: the last checkpoint, which a new leader
 //! reads from the archive. Invariant: a checkpoint is written only when all log entries before it
 //! are in the archive. After a failure, the next checkpoint includes the missing ones.
+//!
+//! Merges and demotions request checkpoints in between.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 use carillon_base::clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
-use carillon_control::map::META_SHARD;
+use carillon_control::map::{Demotion, META_SHARD};
 use carillon_formats::backup::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
 use carillon_log::failpoint;
 use carillon_proto::internal::backup_command::Command;
@@ -62,11 +64,16 @@ pub async fn run_log_archiver(context: JobContext, config: LogArchiveConfig) {
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut archiver = None;
     loop {
-        tick.tick().await;
+        // Both branches are cancel-safe.
+        tokio::select! {
+            _ = tick.tick() => {}
+            () = context.archive.requested.notified() => {}
+        }
+        let requests = std::mem::take(&mut *context.archive.requests.lock());
         let is_leader = context.replicas.get(META_SHARD);
         let is_leader = is_leader.is_some_and(|meta| meta.is_leader());
         // The archive is stored under the cluster's id, which does not exist before the cluster.
-        if !is_leader || !context.cluster.meta().exists() {
+        if !is_leader || !context.cluster.meta().exists() || !context.archive.is_on() {
             archiver = None;
             context.archive.lag_s.set(0);
             *context.archive.complete_at_ms.lock() = None;
@@ -79,6 +86,11 @@ pub async fn run_log_archiver(context: JobContext, config: LogArchiveConfig) {
         context.archive.complete_at_ms.lock().get_or_insert(now().0);
         let taken = archiver.take_checkpoint().await;
         context.archive.checkpoints.record(&taken);
+        for request in requests {
+            let taken = taken.as_ref().map_err(|error| format!("{error:#}"));
+            // The caller may have stopped waiting.
+            let _ = request.send(taken.map(|_| ()));
+        }
         match taken {
             Ok(at_ms) => *context.archive.complete_at_ms.lock() = Some(at_ms),
             Err(error) => {
@@ -144,6 +156,9 @@ impl LogArchiver {
         };
         // A checkpoint with a wrong time would drag all later ones along.
         until_trusted().await;
+        // Read before the pause: the checkpoint is final only if no shard accepted writes by then.
+        let demotion = self.context.cluster.meta().demotion.clone();
+        let demotion = demotion.filter(Demotion::is_final);
         let began = Instant::now();
         let mut parts = pause_all(&self.context).await?;
         // All shards are paused now. The clock of a previous leader may have been ahead.
@@ -179,12 +194,16 @@ impl LogArchiver {
             })
         });
         let archived = try_join_all(archived).await?;
-        let version = self.context.cluster.meta().cluster_version;
+        let meta = self.context.cluster.meta();
         let checkpoint = Checkpoint {
-            cluster_version: version.0,
-            ..next_checkpoint(last, at_ms, shards, archived)
+            cluster_version: meta.cluster_version.0,
+            demotion: demotion.map(|demotion| demotion.id.0),
+            ..next_checkpoint(last, at_ms, meta.history_generation(), shards, archived)
         };
-        if checkpoint.shards == last.shards && at_ms - last.at_ms < IDLE_MS {
+        let is_same = checkpoint.shards == last.shards
+            && checkpoint.demotion == last.demotion
+            && checkpoint.history_generation == last.history_generation;
+        if is_same && at_ms - last.at_ms < IDLE_MS {
             return Ok(at_ms);
         }
         failpoint::hit("archive.checkpoint");
@@ -256,6 +275,7 @@ fn in_order(reported: impl Iterator<Item = CheckpointShard>) -> Vec<ShardCheckpo
                 first_slot: slots.first as u16,
                 last_slot: slots.last as u16,
                 index: shard.index,
+                is_prepared: shard.is_prepared,
             }
         })
         .collect();
@@ -267,15 +287,18 @@ fn in_order(reported: impl Iterator<Item = CheckpointShard>) -> Vec<ShardCheckpo
 fn next_checkpoint(
     last: &Checkpoint,
     at_ms: i64,
+    history_generation: String,
     shards: Vec<ShardCheckpoint>,
     archived: Vec<BackupArchived>,
 ) -> Checkpoint {
-    // The last entries of a merged shard are not in any log.
+    // The log of a merged shard is gone. The archive has all of it if the shard was prepared.
     let no_shard_missing = last
         .shards
         .iter()
-        .all(|old| shards.iter().any(|new| new.shard == old.shard));
-    let has_gap = archived.iter().any(|part| part.has_gap);
+        .all(|old| old.is_prepared || shards.iter().any(|new| new.shard == old.shard));
+    // After a rewind, a log may have other entries than the archive.
+    let has_gap =
+        archived.iter().any(|part| part.has_gap) || history_generation != last.history_generation;
     let is_continuous = !last.shards.is_empty() && no_shard_missing && !has_gap;
     Checkpoint {
         format: FORMAT,
@@ -285,6 +308,8 @@ fn next_checkpoint(
         } else {
             at_ms
         },
+        previous_ms: last.at_ms,
+        history_generation,
         shards,
         bytes: archived.iter().map(|part| part.bytes).sum(),
         files: archived.into_iter().flat_map(|part| part.files).collect(),
@@ -375,14 +400,20 @@ impl BackupStore {
         Ok(times)
     }
 
-    /// The checkpoints after a time, in order. Lists only new files, so frequent calls are cheap.
+    /// The first `limit` checkpoints after a time, in order. Lists only new files, so frequent calls
+    /// are cheap.
     pub(super) async fn checkpoints_since(
         &self,
         cluster: &str,
         at_ms: i64,
+        limit: usize,
     ) -> anyhow::Result<Vec<Checkpoint>> {
         let mut times = Vec::new();
-        for day in at_ms / DAY_MS..=now().0 / DAY_MS {
+        // The clock of the source may be ahead.
+        for day in at_ms / DAY_MS..=(now().0 + IDLE_MS) / DAY_MS {
+            if times.len() > limit {
+                break;
+            }
             let directory = self.path(&[cluster, LOG, &day.to_string()]);
             // After all files of that checkpoint, and before the next one.
             let offset = directory.clone().join(format!("{at_ms}0"));
@@ -397,6 +428,7 @@ impl BackupStore {
         }
         times.retain(|time| *time > at_ms);
         times.sort_unstable();
+        times.truncate(limit);
         self.checkpoints_at(cluster, times).await
     }
 
@@ -410,22 +442,6 @@ impl BackupStore {
             .buffered(READS_CONCURRENT_MAX)
             .try_filter_map(async |checkpoint| Ok(checkpoint));
         checkpoints.try_collect().await
-    }
-
-    /// The newest backup from which the archive has no gap; `None` until there is one.
-    pub(super) async fn archive_base(
-        &self,
-        cluster: &str,
-    ) -> anyhow::Result<Option<(String, Manifest)>> {
-        let complete_since_ms = self
-            .last_checkpoint(cluster)
-            .await?
-            .map(|last| last.complete_since_ms);
-        let mut done = self.done(cluster).await?;
-        done.retain(|(_, backup)| {
-            backup.is_archive_base && complete_since_ms.is_some_and(|since| backup.at_ms >= since)
-        });
-        Ok(done.pop())
     }
 
     async fn checkpoint_at(&self, cluster: &str, at_ms: i64) -> anyhow::Result<Option<Checkpoint>> {
@@ -503,6 +519,7 @@ mod tests {
                 last: slots.1,
             }),
             index,
+            is_prepared: false,
         }
     }
 
@@ -518,7 +535,7 @@ mod tests {
         let next = |last: &Checkpoint, at_ms, shards: Vec<CheckpointShard>, has_gap| {
             let shards = in_order(shards.into_iter());
             assert!(cover_all_slots(&shards), "{shards:?}");
-            next_checkpoint(last, at_ms, shards, gap(has_gap))
+            next_checkpoint(last, at_ms, String::new(), shards, gap(has_gap))
         };
         let first = next(&Checkpoint::default(), 10, all(1), false);
         assert_eq!(first.complete_since_ms, 10);
@@ -533,6 +550,14 @@ mod tests {
         assert_eq!(split.complete_since_ms, 10);
         // Shard 3 was merged.
         assert_eq!(next(&split, 40, all(12), false).complete_since_ms, 40);
+        let mut prepared = split.clone();
+        prepared.shards[1].is_prepared = true;
+        assert_eq!(next(&prepared, 40, all(12), false).complete_since_ms, 10);
+        let rewound = Checkpoint {
+            history_generation: "earlier".to_owned(),
+            ..second.clone()
+        };
+        assert_eq!(next(&rewound, 30, all(6), false).complete_since_ms, 30);
         assert_eq!(next(&second, 30, all(6), true).complete_since_ms, 30);
         let some = vec![shard(1, (0, 1_999), 6)];
         assert!(!cover_all_slots(&in_order(some.into_iter())));

@@ -9,8 +9,11 @@
 //!
 //! The log archive continuously gets all changes: one node runs it ([`log_archiver`]), and each
 //! node copies the log entries of its shards ([`archive`]). Both together give a backup of any
-//! point in time ([`point_in_time`], [`replay`]). A standby replicates another cluster from its
-//! archive until an operator promotes it ([`standby`]). Clients can read from it ([`view`]).
+//! point in time ([`point_in_time`], [`replay`]).
+//!
+//! A standby replays the archive of another cluster until it is promoted ([`standby`],
+//! [`source_files`]). For a switchover that cluster is demoted first ([`demotion`]). The leader of
+//! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]).
 //!
 //! Has no state. Invariants: a backup gets a manifest only when all files that it refers to exist;
 //! files that a manifest refers to are not deleted, nor is any file during a backup; the name of a
@@ -19,6 +22,7 @@
 mod archive;
 mod catalog;
 mod copier;
+mod demotion;
 mod log_archiver;
 mod maker;
 mod participant;
@@ -27,9 +31,11 @@ mod repair;
 mod replay;
 mod resolver;
 mod restorer;
+mod role_steps;
+mod roles;
+mod source_files;
 mod standby;
 mod verifier;
-mod view;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +58,8 @@ pub use crate::backup::participant::take_part;
 pub use crate::backup::repair::{Outcome, repair};
 pub use crate::backup::resolver::{check_restore, resolve_backup};
 pub use crate::backup::restorer::{RestoredState, fetch};
-pub use crate::backup::standby::run_standby;
+pub use crate::backup::roles::{run_roles, wait_for_source};
+pub use crate::backup::source_files::copy_source_file;
 
 const MANIFEST: &str = "manifest.json";
 const IN_PROGRESS: &str = "making.json";
@@ -62,6 +69,8 @@ const VERIFIED: &str = "verification.json";
 const DAMAGED: &str = "damaged";
 /// The directory with an empty file for each deleted backup. No backup can have this name.
 const DELETED: &str = "_deleted";
+/// The directory with the claim of each demotion's final checkpoints. No backup can have this name.
+const DEMOTIONS: &str = "_demotions";
 const SLOTS: &str = "slots";
 const STATE: &str = "state";
 const SEGMENTS: &str = "segments";
@@ -235,6 +244,17 @@ impl BackupStore {
             }
         }
         Ok(undamaged)
+    }
+
+    /// The newest undamaged backup after a time from which the log archive can continue.
+    async fn base_after(
+        &self,
+        cluster: &str,
+        after_ms: i64,
+    ) -> anyhow::Result<Option<(String, Manifest)>> {
+        let mut backups = self.undamaged(cluster).await?;
+        backups.retain(|(_, backup)| backup.is_archive_base && backup.at_ms > after_ms);
+        Ok(backups.pop())
     }
 
     /// All files below a directory.

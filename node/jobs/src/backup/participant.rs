@@ -165,6 +165,7 @@ async fn take_checkpoint(
             last: shard.slots.last.0.into(),
         }),
         index: shard.index,
+        is_prepared: shard.is_prepared,
     });
     let shards = shards.collect();
     send_event(events, Event::CheckpointTaken(CheckpointTaken { shards })).await?;

@@ -12,18 +12,18 @@ use bytes::Bytes;
 use carillon_base::clock::now;
 use carillon_core::SlotRange;
 use carillon_core::slots::Slot;
-use carillon_formats::backup::{Checkpoint, ChunkName, Content, FORMAT, Manifest, Part, Segment};
+use carillon_formats::backup::{Checkpoint, ChunkName, Content, FORMAT, Manifest, Part};
 use carillon_log::failpoint;
 use carillon_proto::internal::BackupCopy;
 use carillon_store::{ShardSnapshot, SnapshotFile};
 use futures_util::{StreamExt as _, stream};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::backup::BackupStore;
 use crate::backup::copier::{Copier, SegmentSource, Source};
 use crate::backup::log_archiver::{checkpoint_directory, name_of};
-use crate::backup::replay::{Replay, ReplayPosition};
+use crate::backup::replay::Replay;
 use crate::backup::restorer::fetch_state;
 
 /// Maximum number of files that are fetched at the same time.
@@ -35,7 +35,6 @@ const STEPS_AHEAD: usize = 1;
 enum Step {
     Begin(Box<Part>, Vec<SnapshotFile>),
     Apply(ChunkName, Bytes),
-    ReportPosition(oneshot::Sender<ReplayPosition>),
 }
 
 /// Returns the name and the manifest of the base backup for a point in time, and the checkpoints
@@ -133,13 +132,13 @@ pub async fn create_backup_at(
 }
 
 /// Creates an empty directory. Deletes it first if it exists.
-pub(super) async fn clear(scratch: &Path) -> anyhow::Result<()> {
+async fn clear(scratch: &Path) -> anyhow::Result<()> {
     remove(scratch).await?;
     let created = tokio::fs::create_dir_all(scratch).await;
     created.context("cannot create the directory for the replay")
 }
 
-pub(super) async fn remove(scratch: &Path) -> anyhow::Result<()> {
+async fn remove(scratch: &Path) -> anyhow::Result<()> {
     match tokio::fs::remove_dir_all(scratch).await {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(()),
@@ -147,13 +146,11 @@ pub(super) async fn remove(scratch: &Path) -> anyhow::Result<()> {
 }
 
 /// Replays log entries on a thread of its own, in the caller's directory.
-pub(super) struct LogReplay {
+struct LogReplay {
     steps: mpsc::Sender<Step>,
     replaying: JoinHandle<anyhow::Result<Vec<ShardSnapshot>>>,
     backup_store: BackupStore,
     cluster: String,
-    /// The segments that the backup refers to.
-    pub segments: Vec<Segment>,
 }
 
 impl LogReplay {
@@ -173,29 +170,25 @@ impl LogReplay {
                         let entries = Content::read(&name, &stored);
                         replay.apply(&entries.with_context(|| format!("{name} is damaged"))?)?;
                     }
-                    // The caller may have dropped the call.
-                    Step::ReportPosition(done) => _ = done.send(replay.position()?),
                 }
             }
             replay.end()
         });
-        let mut log_replay = Self {
+        let log_replay = Self {
             steps,
             replaying,
             backup_store: backup_store.clone(),
             cluster: base.cluster_id.clone(),
-            segments: Vec::new(),
         };
         for &range in &base.parts {
-            let mut part = backup_store.part(base, base_name, range).await?;
-            log_replay.segments.append(&mut part.segments);
+            let part = backup_store.part(base, base_name, range).await?;
             let slots = SlotRange {
                 first: Slot(part.first_slot),
                 last: Slot(part.last_slot),
             };
             let chunks = backup_store.chunks_of(&log_replay.cluster, &part.chunks)?;
             let directory = scratch.join(format!("slots-{}", range.0));
-            let files = fetch_state(backup_store, chunks, slots, &directory).await?;
+            let files = fetch_state(backup_store, chunks, slots, &directory, |_| true).await?;
             log_replay
                 .send_step(Step::Begin(Box::new(part), files))
                 .await;
@@ -243,21 +236,6 @@ impl LogReplay {
         Ok(())
     }
 
-    /// Waits until all entries so far are replayed, and returns the position.
-    ///
-    /// # Errors
-    /// When the replay has ended. [`LogReplay::end`] returns the reason.
-    pub async fn position(&self) -> anyhow::Result<ReplayPosition> {
-        let (reply, done) = oneshot::channel();
-        self.send_step(Step::ReportPosition(reply)).await;
-        done.await.context("the replay has ended")
-    }
-
-    /// Whether the replay has ended because of an error.
-    pub fn has_ended(&self) -> bool {
-        self.steps.is_closed()
-    }
-
     /// Ends the replay, and returns snapshots of all shards.
     ///
     /// # Errors
@@ -272,7 +250,7 @@ impl LogReplay {
 
 /// Writes the replayed state at a checkpoint as a backup. `base` is another backup with most of the
 /// files.
-pub(super) async fn write_backup(
+async fn write_backup(
     backup_store: &BackupStore,
     (base_name, base): (&str, &Manifest),
     last: &Checkpoint,

@@ -3,7 +3,7 @@
 //!
 //! Owner of the state: the store in the caller's directory, which the caller deletes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,14 +11,13 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use carillon_core::SlotRange;
 use carillon_core::apply::{ApplyContext, SideEffect, apply};
-use carillon_core::command::{BatchReader, Command};
+use carillon_core::command::BatchReader;
 use carillon_core::ids::ShardId;
-use carillon_core::offloading::SegmentId;
 use carillon_core::records::ShardClock;
 use carillon_core::slots::Slot;
 use carillon_formats::backup::{ChunkError, Content, Part, entry_of};
 use carillon_store::{
-    ShardReader, ShardSnapshot, ShardStore, SnapshotFile, SplitOff, Store, StoreError, StoreOptions,
+    MergedShard, ShardSnapshot, ShardStore, SnapshotFile, SplitOff, Store, StoreError, StoreOptions,
 };
 
 /// Interval between checks whether compactions have caught up.
@@ -30,15 +29,6 @@ pub struct Replay {
     shards: BTreeMap<ShardId, Shard>,
     /// Entries of shards that a split will create later in the replay.
     waiting: BTreeMap<ShardId, Vec<(u64, Bytes)>>,
-    offloaded_to: BTreeSet<SegmentId>,
-}
-
-/// The result of the replay so far.
-pub struct ReplayPosition {
-    /// Reads all shards at this position; `None` if there is no shard.
-    pub reader: Option<ShardReader>,
-    /// The segments to which messages were offloaded since the previous position.
-    pub segments: BTreeSet<SegmentId>,
 }
 
 struct Shard {
@@ -47,10 +37,13 @@ struct Shard {
     index: u64,
 }
 
-/// The new shard of a split.
-struct Split {
-    new_shard: ShardId,
-    slots: SlotRange,
+/// How an entry changes the set of shards.
+enum ShardChange {
+    Split {
+        new_shard: ShardId,
+        slots: SlotRange,
+    },
+    Absorbed(ShardId),
 }
 
 impl Replay {
@@ -61,7 +54,6 @@ impl Replay {
             store: Store::open(&options)?,
             shards: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            offloaded_to: BTreeSet::new(),
         })
     }
 
@@ -127,10 +119,13 @@ impl Replay {
         if index <= own.index {
             return Ok(());
         }
-        let Some(Split { new_shard, slots }) =
-            own.apply(shard, index, payload, &mut self.offloaded_to)?
-        else {
-            return Ok(());
+        let (new_shard, slots) = match own.apply(shard, index, payload)? {
+            Some(ShardChange::Split { new_shard, slots }) => (new_shard, slots),
+            Some(ShardChange::Absorbed(right)) => {
+                self.shards.remove(&right);
+                return Ok(());
+            }
+            None => return Ok(()),
         };
         let state = self.store.shard(new_shard, slots)?;
         let new = Shard {
@@ -142,17 +137,6 @@ impl Replay {
         let waiting = self.waiting.remove(&new_shard).unwrap_or_default();
         let mut waiting = waiting.into_iter();
         waiting.try_for_each(|(index, payload)| self.entry(new_shard, index, payload))
-    }
-
-    /// The current position.
-    pub fn position(&mut self) -> Result<ReplayPosition, StoreError> {
-        let mut reader = None;
-        for shard in self.shards.values() {
-            // All shards share one store, so the last snapshot shows all of them.
-            reader = Some(shard.state.snapshot()?.reader().clone());
-        }
-        let segments = std::mem::take(&mut self.offloaded_to);
-        Ok(ReplayPosition { reader, segments })
     }
 
     /// Ends the replay, and returns snapshots of all shards.
@@ -180,8 +164,7 @@ impl Shard {
         shard: ShardId,
         index: u64,
         payload: Bytes,
-        offloaded_to: &mut BTreeSet<SegmentId>,
-    ) -> anyhow::Result<Option<Split>> {
+    ) -> anyhow::Result<Option<ShardChange>> {
         let damaged = || {
             format!(
                 "cannot decode entry {index} of shard {} in the log archive",
@@ -195,24 +178,26 @@ impl Shard {
             .with_batch_context(commands.batch_context())
             .without_deliveries();
         let mut batch = self.state.begin();
-        let mut split = None;
+        let (mut split, mut merged) = (None, None);
         for command in commands {
             let command = command.with_context(damaged)?;
-            if let Command::Offload(offload) = &command {
-                offloaded_to.insert(offload.location.segment);
-            }
             match apply(&mut batch, &mut context, command).side_effect {
                 Some(SideEffect::Split { new_shard, at, .. }) => split = Some((new_shard, at)),
-                Some(SideEffect::CommitMerge { shard: taken, .. }) => bail!(
-                    "shard {} absorbed shard {}, whose last entries are not in the log archive",
-                    shard.0,
-                    taken.0
-                ),
+                Some(SideEffect::CommitMerge {
+                    shard: id, slots, ..
+                }) => {
+                    merged = Some(MergedShard { id, slots });
+                }
                 _ => {}
             }
         }
         let merges = context.merge_state();
         self.index = index;
+        // An earlier checkpoint has the entry that has prepared the neighbour.
+        if let Some(right) = merged {
+            self.clock = batch.commit_merge(&applied(index), self.clock, merges, &right)?;
+            return Ok(Some(ShardChange::Absorbed(right.id)));
+        }
         let Some((new_shard, at)) = split else {
             batch.commit_with_merge_state(&applied(index), self.clock, merges)?;
             return Ok(None);
@@ -224,7 +209,7 @@ impl Shard {
         };
         batch.commit_split(&applied(index), self.clock, &new)?;
         let (_, after) = slots.split(at).context("invalid split")?;
-        Ok(Some(Split {
+        Ok(Some(ShardChange::Split {
             new_shard,
             slots: after,
         }))

@@ -41,6 +41,7 @@ pub async fn resolve_backup(
     Ok(RestoredFrom {
         store: config.store.clone(),
         backup: format!("{cluster}/{name}"),
+        is_standby: false,
     })
 }
 

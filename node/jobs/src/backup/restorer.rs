@@ -11,6 +11,7 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use carillon_control::map::RestoredFrom;
 use carillon_core::SlotRange;
+use carillon_core::keys::{ROLE, kind_of};
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::ShardClock;
 use carillon_formats::backup::{ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment};
@@ -54,7 +55,7 @@ pub async fn fetch(
     let manifest = backup_store.manifest(cluster, name).await?;
     let manifest = manifest.with_context(|| format!("backup {name} was deleted"))?;
     let (chunks, segments) = backup_store.overlapping(&manifest, name, slots).await?;
-    let files = fetch_state(&backup_store, chunks, slots, directory).await?;
+    let files = fetch_state(&backup_store, chunks, slots, directory, is_restored).await?;
     if !segments.is_empty() {
         let cold = cold.context("the backup has messages of the cold tier: configure [cold]")?;
         backup_store
@@ -67,12 +68,18 @@ pub async fn fetch(
     })
 }
 
-/// Fetches the state of some slots from chunks into files in `directory`, which this creates.
+/// Whether a new cluster gets a key. It accepts writes, even if the backup is of a demoted cluster.
+fn is_restored(key: &[u8]) -> bool {
+    kind_of(key) != Some(ROLE)
+}
+
+/// Fetches the wanted keys of some slots from chunks into files in `directory`, which this creates.
 pub(super) async fn fetch_state(
     backup_store: &BackupStore,
     chunks: Chunks,
     slots: SlotRange,
     directory: &Path,
+    is_wanted: fn(&[u8]) -> bool,
 ) -> anyhow::Result<Vec<SnapshotFile>> {
     let fetched = stream::iter(chunks)
         .map(async |(path, chunk)| {
@@ -87,7 +94,12 @@ pub(super) async fn fetch_state(
         while let Some((name, stored)) = chunks.blocking_recv() {
             let content = Content::read(&name, &stored);
             let content = content.with_context(|| format!("chunk {name} is damaged"))?;
-            content.each::<WriteChunkError>(slots, &mut |key, value| Ok(files.put(key, value)?))?;
+            content.each::<WriteChunkError>(slots, &mut |key, value| {
+                if is_wanted(key) {
+                    files.put(key, value)?;
+                }
+                Ok(())
+            })?;
         }
         anyhow::Ok(files)
     });

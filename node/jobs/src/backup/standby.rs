@@ -1,428 +1,585 @@
-//! Runs a standby: replays the log archive of another cluster, and lets clients read the result,
-//! until an operator promotes this cluster.
+//! The steps of a standby, on the leader of its meta group: loads a base backup of the source,
+//! follows its log archive in rounds, and promotes the cluster.
 //!
-//! Owner of the state: a copy of the other cluster's state, in a directory of the node that will
-//! create this cluster. The meta group of the bootstrap nodes has the position and the promotion.
-//! After a restart the replay starts again from the newest base backup. Segments that are already
-//! in the cold tier are not copied again.
+//! A round stages the entries of some checkpoints in the shards, and copies their segments. Then the
+//! meta group commits the last checkpoint as the position, and the shards replay through it. So all
+//! shards can reach the position without the archive, and none passes it.
 //!
-//! Invariant: the copy has all earlier changes of the other cluster. If the archive may have a gap,
-//! the copy starts again.
+//! Has no state except the [`FailoverTimer`]. Invariant: the cold tier has all segments of the
+//! position that the archive had.
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
 use carillon_base::clock::now;
-use carillon_config::RestoreConfig;
-use carillon_control::map::{ClusterVersion, RestoredFrom, UpdateStandby};
-use carillon_core::TimestampMs;
+use carillon_control::map::{
+    MetaState, PromotionMode, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
+};
+use carillon_core::command::RoleStep;
+use carillon_core::keys::SlotKeys;
 use carillon_core::offloading::SegmentId;
-use carillon_formats::backup::{Checkpoint, Manifest, Segment};
-use carillon_services::cold::ColdTier;
-use carillon_shard::replicas::StandbyShard;
-use carillon_store::ShardSnapshot;
-use futures_util::{StreamExt as _, stream};
-use prometheus_client::metrics::gauge::Gauge;
-use tokio::sync::RwLock;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use carillon_core::records::{Record as _, RoleEpoch, SourcePosition, SourceShard};
+use carillon_core::{ShardId, Slot, SlotRange, TimestampMs};
+use carillon_formats::backup::{Checkpoint, Manifest, Part, Segment};
+use carillon_log::failpoint;
+use carillon_proto::internal::{CopySourceFileRequest, SourceFileKind};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
 use crate::JobContext;
 use crate::backup::BackupStore;
 use crate::backup::log_archiver::name_of;
-use crate::backup::point_in_time::{LogReplay, clear, remove, write_backup};
-use crate::backup::resolver::{check, configured_backup};
-use crate::backup::view::StandbyView;
+use crate::backup::resolver::check;
+use crate::backup::role_steps::{NeedsBackup, propose, run_in_all, run_in_shard};
+use crate::backup::source_files::copy_on_next_node;
 
-/// Interval between checks for new checkpoints in the archive.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Minimum interval between reports of the position.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay before a retry after the backup store failed.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Maximum number of segments that are copied at the same time.
-const COPIES_CONCURRENT_MAX: usize = 4;
-/// Timeout for reporting the position to the meta group.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of checkpoints in a round.
+const ROUND_CHECKPOINTS_MAX: usize = 64;
+/// The stored size at which a round gets no further checkpoints, in bytes.
+const ROUND_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of files that are copied at the same time, for each reachable node.
+const COPIES_PER_NODE_MAX: usize = 2;
+/// A failover stops waiting for the archive after this time without progress.
+const FAILOVER_STALL_MAX: Duration = Duration::from_secs(10);
+/// Maximum time for which a failover waits for a merge that the next checkpoint needs, in
+/// milliseconds.
+const FAILOVER_MERGE_MS_MAX: i64 = 60_000;
+/// Interval between checks of the failover's progress.
+const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-struct Standby<'a> {
+/// When this node first saw the request for a failover, and the last progress since.
+#[derive(Default)]
+pub(super) struct FailoverTimer(Mutex<Option<(TimestampMs, Instant)>>);
+
+impl FailoverTimer {
+    /// Starts the timer unless it runs, or stops it. Returns its values.
+    fn update(&self, is_requested: bool) -> Option<(TimestampMs, Instant)> {
+        let mut timer = self.0.lock();
+        *timer = is_requested.then(|| timer.unwrap_or_else(|| (now(), Instant::now())));
+        *timer
+    }
+
+    fn record_progress(&self) {
+        if let Some((_, progress_at)) = &mut *self.0.lock() {
+            *progress_at = Instant::now();
+        }
+    }
+}
+
+/// What follows a step.
+enum Next {
+    /// The step continues later.
+    Wait,
+    Step(StandbyStep),
+    /// A step that brings the shards to another position.
+    StepTo(StandbyStep, SourceCheckpoint),
+    Promoted,
+}
+
+const FAILOVER: Next = Next::Step(StandbyStep::Promoting { is_lossless: false });
+const STAGING: Next = Next::Step(StandbyStep::Staging { merged: Vec::new() });
+
+/// Executes one step of a standby.
+pub(super) struct Follower<'a> {
     context: &'a JobContext,
-    config: &'a RestoreConfig,
-    scratch: &'a Path,
-    /// Locked for reading while `scratch` is in use.
-    read: Arc<RwLock<()>>,
-    reported_at: Option<Instant>,
+    meta: &'a MetaState,
+    standby: &'a Standby,
+    source: &'a str,
+    timer: &'a FailoverTimer,
+    turns: AtomicUsize,
 }
 
-/// The archive of another cluster, and the replayed position in it.
-struct ReplicationSource {
-    backup_store: BackupStore,
-    cluster: String,
-    /// The base backup.
-    base: (String, Manifest),
-    /// The last replayed checkpoint, if any.
-    last: Option<Checkpoint>,
-    /// Whether the archive was unreachable since, so that it may have deleted the next checkpoints.
-    may_have_gap: bool,
-    log_replay: LogReplay,
-    /// New segments that may still be missing in this cluster's cold tier.
-    offloaded_to: BTreeSet<SegmentId>,
-}
+impl<'a> Follower<'a> {
+    pub fn new(
+        context: &'a JobContext,
+        meta: &'a MetaState,
+        standby: &'a Standby,
+        timer: &'a FailoverTimer,
+    ) -> Self {
+        Self {
+            context,
+            meta,
+            standby,
+            source: &standby.source_cluster_id,
+            timer,
+            turns: AtomicUsize::new(rand::random::<u16>().into()),
+        }
+    }
 
-/// Runs the standby until this cluster is promoted. Returns the backup from which the cluster
-/// starts, and its cluster version. `directory` is for temporary files.
-pub async fn run_standby(
-    context: &JobContext,
-    config: &RestoreConfig,
-    directory: &Path,
-) -> (RestoredFrom, ClusterVersion) {
-    let scratch = directory.join("standby");
-    let mut standby = Standby {
-        context,
-        config,
-        scratch: &scratch,
-        read: Arc::default(),
-        reported_at: None,
-    };
-    let begins_with = loop {
-        let begins_with = standby.replicate().await;
-        // Wait until no reader uses the directory that is deleted next.
-        standby.show(None);
-        drop(standby.read.write().await);
-        context.archive.standby_segments.set(0);
-        context.archive.replication.record(&begins_with);
-        match begins_with {
-            Ok(Some(begins_with)) => break begins_with,
-            Ok(None) => {}
-            Err(error) => {
-                let error = format!("{error:#}");
-                tracing::warn!(error, "cannot replicate from the archive; will retry");
-                sleep(RETRY_DELAY).await;
+    /// Executes the current step, and advances the standby if the step is done.
+    pub async fn advance(&self) -> anyhow::Result<()> {
+        let next = tokio::select! {
+            biased;
+            () = self.until_failover_stalls() => {
+                tracing::warn!("failover gets no further checkpoint; promoting at the last one");
+                FAILOVER
             }
-        }
-    };
-    context.archive.standby_lag_s.set(0);
-    if let Err(error) = remove(&scratch).await {
-        tracing::warn!(%error, "cannot delete temporary files of the standby");
-    }
-    begins_with
-}
-
-impl Standby<'_> {
-    /// Replaces the view that clients of all nodes read; `None` ends these reads.
-    fn show(&self, view: Option<Arc<StandbyView>>) {
-        let is_shown = view.is_some();
-        let view = view.map(|view| -> Arc<dyn StandbyShard> { view });
-        self.context.replicas.show_standby(view);
-        self.context.cluster.show_standby(is_shown);
-    }
-
-    fn is_promoted(&self) -> bool {
-        let meta = self.context.cluster.meta();
-        let standby = meta.standby.as_ref();
-        standby.is_some_and(|standby| standby.is_promoted)
-    }
-
-    /// Checks that this cluster can start from a backup, and returns the cluster version for that.
-    /// The nodes may have been upgraded since the standby started.
-    async fn fits(&self, name: &str, manifest: &Manifest) -> anyhow::Result<ClusterVersion> {
-        let version = self.context.identity.supported_by_bootstrap_nodes().await;
-        check(name, manifest, version, self.context.cold.is_some())?;
-        Ok(version)
-    }
-
-    /// Replicates the archive from its newest base backup. Returns `None` if the replication must
-    /// restart from a newer one.
-    async fn replicate(&mut self) -> anyhow::Result<Option<(RestoredFrom, ClusterVersion)>> {
-        let backup_store = BackupStore::open(&self.config.store)?;
-        let cluster = match configured_backup(self.config) {
-            Some((cluster, _)) => cluster.to_owned(),
-            None => backup_store.newest_of_all(&self.config.store).await?.0,
+            next = self.run_step() => next?,
         };
-        // If the archive has a gap and no base backup after it yet, replicate through the last
-        // checkpoint before the gap.
-        let mut backups = backup_store.done(&cluster).await?;
-        backups.retain(|(_, backup)| backup.is_archive_base);
-        let (name, manifest) = backups
-            .pop()
-            .with_context(|| format!("the log archive of {cluster} has no base backup yet"))?;
-        self.fits(&name, &manifest).await?;
-        tracing::info!(
-            cluster,
-            base = name,
-            "standby started replication from the archive"
-        );
-        clear(self.scratch).await?;
-        let mut log_replay =
-            LogReplay::begin(&backup_store, (&name, &manifest), self.scratch).await?;
-        // Copy segments in the background: there may be far more of them than of all other data.
-        // Ends with this function.
-        let mut copies = JoinSet::new();
-        if let Some(cold) = &self.context.cold {
-            copies.spawn(copy_old_messages(
-                backup_store.clone(),
-                cluster.clone(),
-                std::mem::take(&mut log_replay.segments),
-                cold.clone(),
-                self.context.archive.standby_segments.clone(),
-            ));
-        }
-        let mut source = ReplicationSource {
-            backup_store,
-            cluster,
-            base: (name, manifest),
-            last: None,
-            may_have_gap: false,
-            log_replay,
-            offloaded_to: BTreeSet::new(),
+        let (step, position) = match next {
+            Next::Wait => return Ok(()),
+            Next::Step(step) => (Some(step), None),
+            Next::StepTo(step, position) => (Some(step), Some(position)),
+            Next::Promoted => (None, None),
         };
-        loop {
-            // Read this first: a promotion includes everything that is in the archive by then.
-            let is_promoted = self.is_promoted();
-            let caught_up = self.catch_up(&mut source).await;
-            self.context.archive.replication.record(&caught_up);
-            match caught_up {
-                Ok(true) => {
-                    let cluster = source.cluster.as_str();
-                    tracing::info!(
-                        cluster,
-                        "archive has a gap; standby restarts from a new base backup"
-                    );
-                    return Ok(None);
-                }
-                Ok(false) if is_promoted => return self.promote(source).await.map(Some),
-                Ok(false) => {}
-                Err(_) if source.log_replay.has_ended() => {
-                    source.log_replay.end().await?;
-                    bail!("cannot replay the log archive");
-                }
-                // The replayed state stays valid.
-                Err(error) => {
-                    let error = format!("{error:#}");
-                    tracing::warn!(error, "cannot replicate from the archive; will retry");
-                    source.may_have_gap = true;
-                    self.update_lag(source.reached_ms());
-                    sleep(RETRY_DELAY).await;
-                    continue;
-                }
-            }
-            let mut meta = self.context.cluster.watch_meta();
-            let promoted = meta.wait_for(|meta| {
-                let standby = meta.standby.as_ref();
-                standby.is_some_and(|standby| standby.is_promoted)
-            });
-            // The archive is checked in both cases.
-            let _ = timeout(CHECK_INTERVAL, promoted).await;
+        if matches!(
+            step,
+            Some(StandbyStep::Replaying | StandbyStep::Staging { .. })
+        ) {
+            tracing::debug!(next = ?step, "step of the standby done");
+        } else {
+            tracing::info!(next = ?step, "step of the standby done");
         }
+        self.update(step, position).await
     }
 
-    /// Replays new checkpoints, and updates the view for clients. Returns true if the replication
-    /// must restart from a newer base backup, after a gap in the archive.
-    async fn catch_up(&mut self, source: &mut ReplicationSource) -> anyhow::Result<bool> {
-        let (backup_store, cluster) = (&source.backup_store, source.cluster.as_str());
-        let (base_ms, reached_ms) = (source.base.1.at_ms, source.reached_ms());
-        if source.may_have_gap {
-            // The archive has all checkpoints since its first base backup, and deletes them only
-            // together with older base backups.
-            let window = backup_store.window(cluster).await?;
-            if window.is_some_and(|window| window.from_ms > reached_ms) {
-                return Ok(true);
-            }
-        }
-        let mut checkpoints = backup_store.checkpoints_since(cluster, reached_ms).await?;
-        let gap = checkpoints
-            .iter()
-            .position(|checkpoint| checkpoint.complete_since_ms > base_ms);
-        let complete_since_ms = gap.map(|gap| checkpoints[gap].complete_since_ms);
-        checkpoints.truncate(gap.unwrap_or(checkpoints.len()));
-        source.log_replay.replay_through(&checkpoints).await?;
-        let reached = source.log_replay.position().await?;
-        source.may_have_gap = false;
-        source.offloaded_to.extend(reached.segments);
-        if let Some(cold) = &self.context.cold {
-            copy_new(backup_store, cluster, &mut source.offloaded_to, cold).await;
-        }
-        let is_new = !checkpoints.is_empty() || !self.context.cluster.shows_standby();
-        source.last = checkpoints.pop().or(source.last.take());
-        if is_new && let Some(reader) = reached.reader {
-            let read = self.read.clone().read_owned().await;
-            let view = StandbyView::new(self.context, reader, read);
-            self.show(Some(view));
-        }
-        self.report_position(cluster, source.reached_ms()).await;
-        // Until there is a base backup after the gap, this is the newest state.
-        let Some(since_ms) = complete_since_ms else {
-            return Ok(false);
-        };
-        let newer = backup_store.archive_base(cluster).await?;
-        Ok(newer.is_some_and(|(_, newer)| newer.at_ms >= since_ms))
-    }
-
-    fn update_lag(&self, reached_ms: i64) {
-        let lag_ms = now().0.saturating_sub(reached_ms);
-        self.context.archive.standby_lag_s.set(lag_ms / 1000);
-    }
-
-    /// Reports the position to all bootstrap nodes.
-    async fn report_position(&mut self, cluster: &str, reached_ms: i64) {
-        self.update_lag(reached_ms);
-        if self
-            .reported_at
-            .is_some_and(|reported_at| reported_at.elapsed() < REPORT_INTERVAL)
-        {
-            return;
-        }
-        let command = UpdateStandby {
-            cluster_id: cluster.to_owned(),
-            through: TimestampMs(reached_ms),
-        };
-        let deadline = Instant::now() + REPORT_TIMEOUT;
-        // After a failure, the next report follows soon.
-        if self.context.router.meta(command, deadline).await.is_ok() {
-            self.reported_at = Some(Instant::now());
-        }
-    }
-
-    /// Writes the replayed state as a backup, from which this cluster starts.
-    async fn promote(
+    async fn update(
         &self,
-        source: ReplicationSource,
-    ) -> anyhow::Result<(RestoredFrom, ClusterVersion)> {
-        let (cluster, base) = (source.cluster, source.base);
-        let (name, manifest) = match source.last {
-            None => base,
-            Some(last) => {
-                let name = format!("{}-point", name_of(last.at_ms));
-                let snapshots = source.log_replay.end().await?;
-                // Retry only this step: replaying everything again would take much longer than an
-                // outage of the store.
-                let manifest = loop {
-                    match write(&source.backup_store, &base, &last, &name, &snapshots).await {
-                        Ok(manifest) => break manifest,
-                        Err(error) => {
-                            let error = format!("{error:#}");
-                            tracing::warn!(error, "cannot promote standby yet; will retry");
-                            sleep(RETRY_DELAY).await;
-                        }
-                    }
-                };
-                (name, manifest)
-            }
+        step: Option<StandbyStep>,
+        position: Option<SourceCheckpoint>,
+    ) -> anyhow::Result<()> {
+        self.timer.record_progress();
+        let command = UpdateStandby {
+            epoch: self.meta.role_epoch,
+            step,
+            position,
+            at: now(),
         };
-        let version = self.fits(&name, &manifest).await?;
-        tracing::info!(cluster, backup = name, "standby promoted");
-        let begins = RestoredFrom {
-            store: self.config.store.clone(),
-            backup: format!("{cluster}/{name}"),
+        propose(&self.context.router, command).await
+    }
+
+    /// Returns when a failover is requested, the step waits for the archive, and that makes no
+    /// progress.
+    async fn until_failover_stalls(&self) {
+        use StandbyStep::{AwaitingBackup, Claiming, Staging};
+        let is_at_position = self.standby.replayed_through.is_some()
+            && matches!(
+                self.standby.step,
+                AwaitingBackup { .. } | Staging { .. } | Claiming
+            );
+        let cluster = &self.context.cluster;
+        let has_leader = |shard: ShardId| {
+            let leader = cluster.leader(shard);
+            leader.is_some_and(|leader| cluster.is_up(leader.node))
         };
-        Ok((begins, version))
-    }
-}
-
-impl ReplicationSource {
-    fn reached_ms(&self) -> i64 {
-        let last = self.last.as_ref();
-        last.map_or(self.base.1.at_ms, |last| last.at_ms)
-    }
-}
-
-/// Writes the replayed state at a checkpoint as a backup, unless it exists.
-async fn write(
-    backup_store: &BackupStore,
-    base: &(String, Manifest),
-    last: &Checkpoint,
-    name: &str,
-    snapshots: &[ShardSnapshot],
-) -> anyhow::Result<Manifest> {
-    let cluster = base.1.cluster_id.as_str();
-    if let Some(manifest) = backup_store.manifest(cluster, name).await? {
-        return Ok(manifest);
-    }
-    // The newest backup has more of the files than the original base, which may be deleted.
-    let newest = backup_store.done(cluster).await?.pop();
-    let (from, manifest) = newest.as_ref().unwrap_or(base);
-    write_backup(
-        backup_store,
-        (from, manifest),
-        last,
-        name,
-        snapshots.to_vec(),
-    )
-    .await
-}
-
-/// Copies new segments into this cluster's cold tier. Segments that cannot be copied now stay in
-/// `segments`. Clients that read them get a retryable error.
-async fn copy_new(
-    backup_store: &BackupStore,
-    cluster: &str,
-    segments: &mut BTreeSet<SegmentId>,
-    cold: &ColdTier,
-) {
-    while let Some(&segment) = segments.first() {
-        let copied = async {
-            match backup_store.archived(cluster, segment).await? {
-                Some(found) => backup_store.restore_segment(cluster, &found, cold).await,
-                None => Ok(false),
-            }
-        };
-        match copied.await {
-            Ok(is_there) => {
-                log_if_missing(&segment.to_string(), is_there);
-                segments.pop_first();
-            }
-            Err(error) => {
-                let error = format!("{error:#}");
-                tracing::warn!(
-                    error,
-                    "cannot copy cold tier segment to the standby; will retry"
-                );
-                return;
-            }
-        }
-    }
-}
-
-/// Copies the segments of a backup into this cluster's cold tier, with retries until all are there.
-async fn copy_old_messages(
-    backup_store: BackupStore,
-    cluster: String,
-    segments: Vec<Segment>,
-    cold: Arc<ColdTier>,
-    remaining: Gauge,
-) {
-    remaining.set(segments.len() as i64);
-    let copies = stream::iter(segments).map(async |segment| {
         loop {
-            match backup_store
-                .restore_segment(&cluster, &segment, &cold)
-                .await
-            {
-                Ok(is_there) => break log_if_missing(&segment.name, is_there),
-                Err(error) => {
-                    let error = format!("{error:#}");
-                    tracing::warn!(
-                        error,
-                        "cannot copy cold tier segment to the standby; will retry"
-                    );
-                    sleep(RETRY_DELAY).await;
+            let meta = cluster.meta();
+            if let Some((requested_at, progress_at)) = self.timer.update(is_failover(&meta)) {
+                let is_merging =
+                    !meta.merges.is_empty() && now().0 - requested_at.0 < FAILOVER_MERGE_MS_MAX;
+                // Without all shards, the promotion would not be done earlier.
+                let is_whole = meta
+                    .map
+                    .shards
+                    .iter()
+                    .all(|shard| has_leader(shard.shard_id));
+                if !is_at_position || is_merging || !is_whole {
+                    self.timer.record_progress();
+                } else if progress_at.elapsed() >= FAILOVER_STALL_MAX {
+                    return;
                 }
             }
+            sleep(FAILOVER_CHECK_INTERVAL).await;
         }
-        remaining.dec();
-    });
-    copies
-        .buffer_unordered(COPIES_CONCURRENT_MAX)
-        .collect()
-        .await
+    }
+
+    async fn run_step(&self) -> anyhow::Result<Next> {
+        let (router, meta, standby) = (&self.context.router, self.meta, self.standby);
+        let awaiting = |after| Next::Step(StandbyStep::AwaitingBackup { after });
+        let next = match &standby.step {
+            StandbyStep::Promoting { .. } => return self.promote().await,
+            StandbyStep::AwaitingBackup { after } => {
+                return self.next_base(*after, "the standby cannot replay").await;
+            }
+            // Recovered shards may have lost entries.
+            _ if standby.rewound_at != meta.rewound_at => return Ok(awaiting(TimestampMs(0))),
+            StandbyStep::Staging { merged } => {
+                return match self.stage(merged).await {
+                    // The position stays valid, and a missing file may return.
+                    Err(error) if error.is::<NeedsBackup>() => {
+                        let why = error.to_string();
+                        self.next_base(standby.position.at, &why).await
+                    }
+                    next => next,
+                };
+            }
+            StandbyStep::Clearing { .. } if !meta.fits_source() => Ok(Next::Wait),
+            StandbyStep::Clearing { backup } => {
+                run_in_all(router, meta, |_| RoleStep::Clear { from: Bytes::new() }).await?;
+                let backup = backup.clone();
+                Ok(Next::Step(StandbyStep::Loading { backup, parts: 0 }))
+            }
+            StandbyStep::Loading { backup, parts } => self.load(backup, *parts).await,
+            StandbyStep::Replaying => self.replay().await,
+            StandbyStep::Claiming => self.claim().await,
+        };
+        match next {
+            Err(error) if error.is::<NeedsBackup>() => {
+                tracing::error!(%error, "standby cannot continue; it needs a later base backup");
+                Ok(awaiting(standby.position.at))
+            }
+            next => next,
+        }
+    }
+
+    fn backup_store(&self) -> anyhow::Result<BackupStore> {
+        self.context.archive.backup_store(&self.standby.store)
+    }
+
+    /// Selects the newest base backup after a time. `why` says why the standby needs one.
+    async fn next_base(&self, after: TimestampMs, why: &str) -> anyhow::Result<Next> {
+        let (backup_store, source) = (self.backup_store()?, self.source);
+        let Some((name, manifest)) = backup_store.base_after(source, after.0).await? else {
+            let meanwhile = match self.standby.replayed_through {
+                Some(at) => format!(
+                    "Until then a failover has the data through {}",
+                    name_of(at.0)
+                ),
+                None => "Until then it cannot be promoted".to_owned(),
+            };
+            bail!(
+                "{why}. It loads the next base backup of cluster {source}; to create one now, run \
+                 `carillon admin backup create` there, with the archive's store. {meanwhile}"
+            );
+        };
+        let has_cold_tier = self.context.cold.is_some();
+        check(&name, &manifest, self.meta.cluster_version, has_cold_tier)?;
+        // The current state is deleted next.
+        backup_store.check_files(&manifest, &name).await?;
+        let mut shards = Vec::new();
+        for &slots in &manifest.parts {
+            let part = backup_store.part(&manifest, &name, slots).await?;
+            shards.push(source_shard(&part)?.position);
+            self.timer.record_progress();
+        }
+        let position = SourceCheckpoint {
+            at: TimestampMs(manifest.at_ms),
+            shards,
+            ..SourceCheckpoint::default()
+        };
+        Ok(Next::StepTo(
+            StandbyStep::Clearing { backup: name },
+            position,
+        ))
+    }
+
+    /// Loads the parts of a base backup after the first `loaded` ones.
+    async fn load(&self, name: &str, loaded: u32) -> anyhow::Result<Next> {
+        let manifest = self.backup_store()?.manifest(self.source, name).await?;
+        let manifest = manifest.ok_or_else(|| NeedsBackup(format!("backup {name} was deleted")))?;
+        let mut loads = Vec::new();
+        for &slots in manifest.parts.iter().skip(loaded as usize) {
+            loads.push(self.load_part(&manifest, name, slots));
+        }
+        let mut loads = stream::iter(loads).buffered(self.context.cluster.nodes_up());
+        let mut parts = loaded;
+        while loads.try_next().await?.is_some() {
+            failpoint::hit("standby.loaded");
+            parts += 1;
+            let backup = name.to_owned();
+            let step = StandbyStep::Loading { backup, parts };
+            self.update(Some(step), None).await?;
+        }
+        Ok(Next::Step(StandbyStep::Replaying))
+    }
+
+    async fn load_part(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        slots: (u16, u16),
+    ) -> anyhow::Result<()> {
+        let part = self.backup_store()?.part(manifest, name, slots).await?;
+        let shard = source_shard(&part)?;
+        self.copy_segments(part.segments, COPIES_PER_NODE_MAX)
+            .await?;
+        let chunks = part.chunks.into_iter().map(|chunk| CopySourceFileRequest {
+            backup: chunk.backup,
+            ..self.request(SourceFileKind::State, chunk.name)
+        });
+        let chunks = Vec::from_iter(chunks);
+        self.copy_chunks(chunks, COPIES_PER_NODE_MAX).await?;
+        let slots = shard.position.slots;
+        let key = Bytes::copy_from_slice(&SlotKeys(slots.first).source_shard());
+        let pairs = vec![(key, shard.encoded())];
+        let (router, epoch) = (&self.context.router, self.meta.role_epoch);
+        run_in_shard(router, slots, epoch, RoleStep::Put { pairs }).await?;
+        Ok(())
+    }
+
+    /// Stages the next round, or begins the requested promotion.
+    async fn stage(&self, merged: &[Slot]) -> anyhow::Result<Next> {
+        let (backup_store, position) = (self.backup_store()?, &self.standby.position);
+        let listed =
+            backup_store.checkpoints_since(self.source, position.at.0, ROUND_CHECKPOINTS_MAX);
+        let checkpoints = listed.await?;
+        let is_final = position.demotion.is_some_and(|demotion| {
+            let mut later = checkpoints.iter();
+            later.all(|checkpoint| checkpoint.demotion == Some(demotion.0))
+        });
+        if is_final && self.standby.promotion.is_some() {
+            return Ok(Next::Step(StandbyStep::Claiming));
+        }
+        // The source may still run, so a failover does not wait for later checkpoints.
+        if let Some((requested_at, _)) = self.timer.update(is_failover(self.meta))
+            && (checkpoints.is_empty() || position.at >= requested_at)
+        {
+            return Ok(FAILOVER);
+        }
+        let round = next_round(position, checkpoints, self.meta.cluster_version.0)?;
+        let Some(target) = round.last().map(source_checkpoint) else {
+            return Ok(Next::Wait);
+        };
+        let absorbed = position.merged_at(&target);
+        if self.meta.first_slots().any(|slot| absorbed.contains(&slot)) {
+            if absorbed == merged {
+                return Ok(Next::Wait);
+            }
+            return Ok(Next::Step(StandbyStep::Staging { merged: absorbed }));
+        }
+        let mut files = Vec::new();
+        for checkpoint in round {
+            for name in checkpoint.files {
+                files.push(CopySourceFileRequest {
+                    checkpoint_ms: checkpoint.at_ms,
+                    ..self.request(SourceFileKind::Entries, name)
+                });
+            }
+        }
+        let concurrent = COPIES_PER_NODE_MAX * self.context.cluster.nodes_up();
+        let mut segments = Vec::new();
+        for name in self.copy_chunks(files, concurrent).await? {
+            let id = SegmentId::parse(&name).context("invalid segment name")?;
+            match backup_store.archived(self.source, id).await? {
+                Some(segment) => segments.push(segment),
+                None => log_lost(&name),
+            }
+        }
+        self.copy_segments(segments, concurrent).await?;
+        Ok(Next::StepTo(StandbyStep::Replaying, target))
+    }
+
+    fn request(&self, kind: SourceFileKind, name: String) -> CopySourceFileRequest {
+        CopySourceFileRequest {
+            role_epoch: self.meta.role_epoch.0,
+            kind: kind.into(),
+            name,
+            ..CopySourceFileRequest::default()
+        }
+    }
+
+    async fn copy(&self, request: CopySourceFileRequest) -> anyhow::Result<Vec<String>> {
+        let segments = copy_on_next_node(self.context, &self.turns, request).await?;
+        self.timer.record_progress();
+        Ok(segments)
+    }
+
+    /// Returns the segments to which the entries of the chunks refer.
+    async fn copy_chunks(
+        &self,
+        chunks: Vec<CopySourceFileRequest>,
+        concurrent: usize,
+    ) -> anyhow::Result<BTreeSet<String>> {
+        let copies = stream::iter(chunks).map(|chunk| self.copy(chunk));
+        let segments: Vec<Vec<String>> = copies.buffer_unordered(concurrent).try_collect().await?;
+        Ok(segments.into_iter().flatten().collect())
+    }
+
+    async fn copy_segments(&self, segments: Vec<Segment>, concurrent: usize) -> anyhow::Result<()> {
+        let copies = stream::iter(segments).map(|segment| self.copy_segment(segment));
+        copies.buffer_unordered(concurrent).try_collect().await
+    }
+
+    async fn copy_segment(&self, segment: Segment) -> anyhow::Result<()> {
+        let request = CopySourceFileRequest {
+            backup: segment.backup,
+            size_bytes: segment.bytes,
+            ..self.request(SourceFileKind::Segment, segment.name.clone())
+        };
+        match self.copy(request).await {
+            Err(error) if !error.is::<NeedsBackup>() => return Err(error),
+            Err(_) => log_lost(&segment.name),
+            Ok(_) => {}
+        }
+        Ok(())
+    }
+
+    async fn replay(&self) -> anyhow::Result<Next> {
+        let shards = &self.standby.position.shards;
+        let replay = |slots: SlotRange| {
+            let mut targets = shards.clone();
+            targets.retain(|target| slots.contains(target.slots.first));
+            RoleStep::Replay { targets }
+        };
+        run_in_all(&self.context.router, self.meta, replay).await?;
+        failpoint::hit("standby.replayed");
+        Ok(STAGING)
+    }
+
+    async fn claim(&self) -> anyhow::Result<Next> {
+        let demotion = self.standby.position.demotion;
+        let demotion = demotion.context("the position is no final checkpoint")?;
+        let me = self.meta.cluster_id.as_str();
+        let claimant = self
+            .backup_store()?
+            .claim(self.source, demotion, me)
+            .await?;
+        if claimant == me {
+            return Ok(Next::Step(StandbyStep::Promoting { is_lossless: true }));
+        }
+        tracing::warn!(
+            claimant,
+            "another cluster continues after the final checkpoint"
+        );
+        Ok(STAGING)
+    }
+
+    async fn promote(&self) -> anyhow::Result<Next> {
+        let (router, meta) = (&self.context.router, self.meta);
+        // The ids of the shards here may be those of other shards of the source. With one clock for
+        // all, no message id is used twice.
+        let clock = run_in_all(router, meta, |_| RoleStep::Discard { from: Bytes::new() }).await?;
+        failpoint::hit("standby.discarded");
+        run_in_all(router, meta, |_| RoleStep::Activate { clock }).await?;
+        failpoint::hit("standby.activated");
+        Ok(Next::Promoted)
+    }
 }
 
-/// Logs a segment that the archive does not have.
-fn log_if_missing(segment: &str, is_there: bool) {
-    if !is_there {
-        tracing::error!(segment, "cold tier segment is missing in the archive");
+fn is_failover(meta: &MetaState) -> bool {
+    let standby = meta.standby.as_ref();
+    standby.is_some_and(|standby| standby.promotion == Some(PromotionMode::Failover))
+}
+
+/// A lost segment stops no standby, as it stops no backup. The scrub of the cold tier reports it.
+fn log_lost(segment: &str) {
+    tracing::error!(segment, "cold tier segment is missing in the archive");
+}
+
+fn source_shard(part: &Part) -> anyhow::Result<SourceShard> {
+    let log = part.log.context("the base backup has no log positions")?;
+    Ok(SourceShard {
+        position: source_position(log.shard, (part.first_slot, part.last_slot), log.index),
+        clock: part.clock.into(),
+        merges: log.merges.into(),
+    })
+}
+
+fn source_position(shard: u32, (first, last): (u16, u16), index: u64) -> SourcePosition {
+    let (first, last) = (Slot(first), Slot(last));
+    SourcePosition {
+        shard: ShardId(shard),
+        slots: SlotRange { first, last },
+        index,
+    }
+}
+
+fn source_checkpoint(checkpoint: &Checkpoint) -> SourceCheckpoint {
+    let shards = checkpoint.shards.iter().map(|shard| {
+        source_position(
+            shard.shard,
+            (shard.first_slot, shard.last_slot),
+            shard.index,
+        )
+    });
+    SourceCheckpoint {
+        at: TimestampMs(checkpoint.at_ms),
+        shards: shards.collect(),
+        history_generation: checkpoint.history_generation.clone(),
+        demotion: checkpoint.demotion.map(RoleEpoch),
+    }
+}
+
+/// The first of the checkpoints after a position that make a round. A merge begins a round, because
+/// the absorbed shard must be complete before.
+///
+/// # Errors
+/// When the first one does not continue from the position, or needs a later cluster version.
+fn next_round(
+    position: &SourceCheckpoint,
+    checkpoints: Vec<Checkpoint>,
+    version: u32,
+) -> anyhow::Result<Vec<Checkpoint>> {
+    let (mut round, mut reached, mut bytes) = (Vec::new(), position.clone(), 0);
+    for checkpoint in checkpoints {
+        let next = source_checkpoint(&checkpoint);
+        let has_gap = checkpoint.previous_ms.max(checkpoint.complete_since_ms) > reached.at.0;
+        let needs = checkpoint.cluster_version;
+        let has_merge = !reached.merged_at(&next).is_empty();
+        if !round.is_empty()
+            && (has_gap || needs > version || has_merge || bytes >= ROUND_BYTES_MAX)
+        {
+            break;
+        }
+        if has_gap {
+            let why = format!("the log archive has a gap after {}", name_of(reached.at.0));
+            return Err(NeedsBackup(why).into());
+        }
+        ensure!(
+            needs <= version,
+            "the source has cluster version {needs}, and the standby {version}: upgrade the \
+             standby, and run `carillon admin finalize-upgrade` there"
+        );
+        bytes += checkpoint.bytes;
+        reached = next;
+        round.push(checkpoint);
+    }
+    Ok(round)
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_formats::backup::ShardCheckpoint;
+
+    use super::*;
+
+    /// A checkpoint 10 ms after the previous one, with these shards.
+    fn checkpoint(at_ms: i64, shards: &[u32]) -> Checkpoint {
+        let shard = |&shard: &u32| ShardCheckpoint {
+            shard,
+            ..ShardCheckpoint::default()
+        };
+        Checkpoint {
+            at_ms,
+            previous_ms: at_ms - 10,
+            cluster_version: 1,
+            shards: shards.iter().map(shard).collect(),
+            ..Checkpoint::default()
+        }
+    }
+
+    fn round(checkpoints: Vec<Checkpoint>) -> anyhow::Result<Vec<i64>> {
+        let position = source_checkpoint(&checkpoint(10, &[1, 2]));
+        let round = next_round(&position, checkpoints, 1)?;
+        Ok(round.iter().map(|checkpoint| checkpoint.at_ms).collect())
+    }
+
+    #[test]
+    fn round_ends_before_a_merge_and_a_gap() -> anyhow::Result<()> {
+        let split = || vec![checkpoint(20, &[1]), checkpoint(30, &[1, 3])];
+        for last in [checkpoint(40, &[1]), checkpoint(50, &[1, 3])] {
+            assert_eq!(round([split(), vec![last]].concat())?, [20, 30]);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn round_fails_at_a_gap_and_a_later_version() {
+        let restarted = Checkpoint {
+            complete_since_ms: 20,
+            ..checkpoint(20, &[1, 2])
+        };
+        for first in [restarted, checkpoint(30, &[1, 2])] {
+            assert!(round(vec![first]).is_err_and(|error| error.is::<NeedsBackup>()));
+        }
+        let upgraded = Checkpoint {
+            cluster_version: 2,
+            ..checkpoint(20, &[1, 2])
+        };
+        assert!(round(vec![upgraded]).is_err_and(|error| !error.is::<NeedsBackup>()));
     }
 }

@@ -62,7 +62,7 @@ impl Offloader {
         let before_ms = clock::ago(self.cold.config().compact_after).0;
         let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
         for (segment, needed) in self.segments(replica).await? {
-            if !replica.is_leader() {
+            if !replica.is_active() {
                 return Ok(damaged);
             }
             let is_due = if is_requested || created_at_ms(segment) < before_ms {

@@ -88,7 +88,7 @@ impl Offloader {
             let mut scanned = Ok(());
             for replica in self.context.replicas.all() {
                 let moving = async {
-                    if replica.shard() == META_SHARD || !replica.is_leader() {
+                    if replica.shard() == META_SHARD || !replica.is_active() {
                         return Ok(());
                     }
                     let requests = compaction_requests.waiting(replica.shard());
@@ -96,7 +96,7 @@ impl Offloader {
                         let is_requested = !requests.is_empty();
                         let compacting = self.compact(&replica, &mut linger_starts, is_requested);
                         let damaged = compacting.await?;
-                        if replica.is_leader() {
+                        if replica.is_active() {
                             compaction_requests.done(replica.shard(), &requests, damaged);
                         }
                     }
@@ -127,7 +127,7 @@ impl Offloader {
         let is_too_large = max > 0 && state_bytes > max;
         let mut position = Some(ScanPosition::default());
         while let Some(from) = position.take()
-            && replica.is_leader()
+            && replica.is_active()
         {
             let (config, offload_after_min) = (cold.config().clone(), cold.offload_after_min());
             let (reader, webhooks_enabled) = (replica.reader().clone(), context.webhooks_enabled);

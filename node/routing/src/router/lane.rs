@@ -11,6 +11,7 @@ use std::time::Duration;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_control::map::VersionedRequest;
 use carillon_core::ids::{ShardId, Slot};
+use carillon_core::reply::Reply;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -202,6 +203,9 @@ pub(super) fn settle_one(
     let Some(operation) = slot.take() else { return };
     state.unsettled -= 1;
     match settled {
+        Ok(Response::Reply(Reply::ReadOnly)) => {
+            completed.push((operation.sink, Err(OperationError::ReadOnly)));
+        }
         Ok(response) => completed.push((operation.sink, Ok(response))),
         Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {
             completed.push((

@@ -60,7 +60,9 @@ impl Node {
         let mut ticks = interval_at(Instant::now() + interval, interval);
         loop {
             ticks.tick().await;
-            if self.meta_group_if_leader().await.is_some() {
+            // A standby copies segments before its shards refer to them.
+            let is_leader = self.meta_group_if_leader().await.is_some();
+            if is_leader && !self.cluster().meta().is_read_only() {
                 collector.collect().await;
             }
         }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use carillon_base::clock;
 use carillon_control::controller::{
-    ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
+    Blocker, ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
     NodeObservation, Plan, ShardObservation, Step, drain_status, drain_violations, plan,
 };
 use carillon_control::map::{
@@ -56,6 +56,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a merge step. It is shorter because clients wait while a shard is prepared for a
 /// merge.
 const MERGE_STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of the checkpoint before a step of a merge.
+const MERGE_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A follower counts as reachable if it answered within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
@@ -321,6 +323,12 @@ impl Node {
     async fn run_step(&self, step: Step, meta_group: &Replica) -> Result<(), String> {
         match step {
             Step::Propose(command) => {
+                if matches!(
+                    command,
+                    MetaCommand::PrepareMerge(_) | MetaCommand::CommitMerge(_)
+                ) {
+                    self.archive_before_merge().await?;
+                }
                 let deadline = tokio::time::Instant::now() + STEP_TIMEOUT;
                 match self.services.router.meta(command, deadline).await {
                     Ok(Ok(())) => Ok(()),
@@ -441,6 +449,28 @@ impl Node {
                 change_meta(meta_group, change, config).await
             }
         }
+    }
+
+    /// Writes a checkpoint of the log archive. Before a merge is committed, the archive needs the
+    /// log of the absorbed shard. A checkpoint before its preparation shows that this will be fast.
+    async fn archive_before_merge(&self) -> Result<(), String> {
+        let error = if self.archive.is_failing() {
+            "its checkpoints fail".to_owned()
+        } else {
+            let checkpoint = self.archive.checkpoint_now();
+            match tokio::time::timeout(MERGE_CHECKPOINT_TIMEOUT, checkpoint).await {
+                Ok(Ok(())) => return Ok(()),
+                Ok(Err(error)) => format!("{error:#}"),
+                Err(_) => format!("a checkpoint takes over {MERGE_CHECKPOINT_TIMEOUT:?}"),
+            }
+        };
+        let text = format!("the merge waits for the log archive: {error}");
+        self.blockers.lock().push(Blocker {
+            node_id: None,
+            shard_id: None,
+            text: text.clone(),
+        });
+        Err(text)
     }
 
     fn merge_call(

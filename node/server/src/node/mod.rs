@@ -56,7 +56,7 @@ use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_jobs::JobContext;
-use carillon_jobs::backup::{Archive, run_log_archiver};
+use carillon_jobs::backup::{Archive, run_log_archiver, run_roles};
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
 use carillon_peer::Peers;
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
@@ -317,6 +317,7 @@ async fn run_until(
     tokio::spawn(node.clone().record_rewinds());
     tokio::spawn(node.clone().exit_when_revoked());
     node.spawn_cold_tier();
+    tokio::spawn(run_roles(node.job_context()));
     if let Some(archive) = node.config.log_archive.clone() {
         tokio::spawn(run_log_archiver(node.job_context(), archive));
     }
@@ -423,7 +424,11 @@ impl Node {
         let search = search
             .transpose()
             .context("configuration section [search]")?;
-        let archive = Archive::new(config.log_archive.is_some(), &mut metrics);
+        let archive_store = config
+            .log_archive
+            .as_ref()
+            .map(|archive| archive.store.clone());
+        let archive = Archive::new(archive_store, cluster.clone(), &mut metrics);
         let webhook_metrics = WebhookMetrics::register(&mut metrics);
         let context = (replicas.clone(), router.clone(), cluster.clone());
         let webhooks = match &config.webhooks {

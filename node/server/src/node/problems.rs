@@ -241,7 +241,13 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             .cold
             .as_ref()
             .and_then(|cold| cold.store_error());
-        let standby = self.archive.standby_error();
+        let role = self.archive.role_error().map(|error| {
+            let (kind, what) = match self.cluster().meta().demotion {
+                Some(_) => (Kind::ArchiveLagging, "the demotion cannot continue"),
+                None => (Kind::StandbyLagging, "the standby cannot replicate"),
+            };
+            warning(kind, check_store)(format!("{what}: {error}"))
+        });
         let search = self.services.search.as_ref().map(|search| search.lag());
         let search = search.filter(|lag| *lag > LAG_MAX).map(|lag| {
             format!(
@@ -260,9 +266,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             archive.map(warning(Kind::ArchiveLagging, check_store)),
             cold.map(|error| format!("the cold tier fails: {error}"))
                 .map(warning(Kind::ColdTierFailing, check_store)),
-            standby
-                .map(|error| format!("the standby cannot replicate: {error}"))
-                .map(warning(Kind::StandbyLagging, check_store)),
+            role,
             search.map(warning(
                 Kind::SearchIndexLagging,
                 "read the node's log; a new index needs time and CPU",

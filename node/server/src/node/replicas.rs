@@ -113,22 +113,31 @@ impl Node {
             return None;
         }
         let replication_factor = self.config.cluster.replication_factor;
-        let shards = self.config.initial_shards(nodes.len());
-        let map = match initial_map(&nodes, shards, replication_factor) {
+        // A standby begins with the shards of its source.
+        let (source, slots) = match &self.config.restore {
+            Some(restore) if restore.standby => {
+                let (source, slots) = backup::wait_for_source(&self.job_context(), restore).await;
+                (Some(source), slots)
+            }
+            _ => (None, Vec::new()),
+        };
+        let shards = match slots.len() {
+            0 => self.config.initial_shards(nodes.len()),
+            shards => shards as u32,
+        };
+        let mut map = match initial_map(&nodes, shards, replication_factor) {
             Ok(map) => map,
             Err(error) => die(&format!(
                 "cannot place the shards of the new cluster: {error}"
             )),
         };
-        let mut version = self.identity.initial_version();
+        for (shard, slots) in map.shards.iter_mut().zip(slots) {
+            shard.slots = slots;
+        }
+        let version = self.identity.initial_version();
         let restored_from = match &self.config.restore {
             None => None,
-            Some(restore) if restore.standby => {
-                let (restored_from, now) =
-                    backup::run_standby(&self.job_context(), restore, &self.snapshots).await;
-                version = now;
-                Some(restored_from)
-            }
+            Some(restore) if restore.standby => source,
             Some(restore) => {
                 let scratch = self.snapshots.join("point");
                 let has_cold_tier = self.services.cold.is_some();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use carillon_base::clock;
 use carillon_base::metrics::MetricValues;
-use carillon_control::map::{META_SHARD, MergeStep, MetaState, Standby};
+use carillon_control::map::{META_SHARD, MergeStep, MetaState};
 use carillon_core::ids::{LogPosition, ShardId};
 use carillon_proto::admin::replica_status::Role as RoleStatus;
 use carillon_proto::admin::{NodeStatus, ReplicaStatus};
@@ -16,7 +16,6 @@ use carillon_proto::internal::{
     FollowerStatus, GroupStatus, ShardReplica, StatusResponse, UnreachableNode,
 };
 use carillon_raft::{RaftReplica, Role};
-use carillon_routing::cluster::STANDBY_SHARD;
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
 use carillon_shard::snapshot::merge_state_to_proto;
 use carillon_shard::{Replica, flush};
@@ -57,10 +56,7 @@ impl Node {
         };
         let meta = self.cluster().meta();
         if meta.map.shards.is_empty() {
-            return match &meta.standby {
-                None => Some(format!("waiting for the shard map of cluster {cluster}")),
-                Some(standby) => self.not_readable(standby),
-            };
+            return Some(format!("waiting for the shard map of cluster {cluster}"));
         }
         if !self.confirmed.load(Ordering::Acquire) {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
@@ -96,16 +92,6 @@ impl Node {
             .map(|shard| shard.0)
             .collect();
         (!lagging.is_empty()).then(|| format!("lagging replicas of shards: {lagging:?}"))
-    }
-
-    /// Why clients cannot read from a standby yet; `None` if they can.
-    fn not_readable(&self, standby: &Standby) -> Option<String> {
-        let other = &standby.cluster_id;
-        if standby.is_promoted {
-            return Some(format!("promoting the standby of cluster {other}"));
-        }
-        let has_copy = self.cluster().leader(STANDBY_SHARD).is_some();
-        (!has_copy).then(|| format!("fetching the state of cluster {other}"))
     }
 
     /// Whether the local replica lags behind the committed entries.
@@ -156,10 +142,8 @@ impl Node {
         let mut interval = tokio::time::interval(RETRY_INTERVAL);
         loop {
             interval.tick().await;
-            // A standby has served only reads.
-            let exists = self.cluster().meta().exists();
             let ready = self.not_ready().is_none();
-            if ready && exists {
+            if ready {
                 self.has_served.store(true, Ordering::Release);
             }
             self.ready

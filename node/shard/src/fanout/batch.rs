@@ -106,6 +106,8 @@ pub enum DeliveryOutcome {
     NotApplied = 1,
     /// Not applied: some of the users are in another shard.
     Moved = 2,
+    /// Not applied: the shard is demoted.
+    ReadOnly = 3,
 }
 
 /// Answers for a whole batch once all items have completed.
@@ -134,7 +136,8 @@ impl DeliverBatch {
             (self.answer)(match self.outcome.load(Ordering::Acquire) {
                 0 => DeliveryOutcome::Applied,
                 1 => DeliveryOutcome::NotApplied,
-                _ => DeliveryOutcome::Moved,
+                2 => DeliveryOutcome::Moved,
+                _ => DeliveryOutcome::ReadOnly,
             });
         }
     }

@@ -35,6 +35,10 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(4);
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Minimum delay before a batch for a demoted shard is sent again. This node may not know of the
+/// demotion yet.
+const READ_ONLY_RETRY_DELAY: Duration = Duration::from_millis(250);
+
 /// Maximum number of users in one delivery command, so that a large group does not block a shard.
 const DELIVER_USERS_MAX: usize = 1_000;
 
@@ -283,6 +287,7 @@ impl Source for Fanout {
     }
 }
 
+#[derive(Clone)]
 struct Sink {
     fanout: Weak<Fanout>,
     to: ShardId,
@@ -311,18 +316,26 @@ impl DeliverSink for Sink {
                 fanout.state.lock().moved(self.to, self.reroutes);
                 fanout.wake.notify_one();
             }
+            // The batch waits here, since it would block the reads in its lane.
+            Err(OperationError::ReadOnly) => {
+                let again = self.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(READ_ONLY_RETRY_DELAY).await;
+                    fanout.cluster.until_read_only(false).await;
+                    again.send(&fanout);
+                });
+            }
             Err(error) => {
                 tracing::error!(shard = self.to.0, %error, "delivery batch failed; will retry");
-                let again = Sink {
-                    fanout: self.fanout.clone(),
-                    to: self.to,
-                    batch: self.batch.clone(),
-                    reroutes: self.reroutes,
-                };
-                fanout
-                    .router
-                    .deliver(self.to, self.batch.clone(), Arc::new(again));
+                self.clone().send(&fanout);
             }
         }
+    }
+}
+
+impl Sink {
+    fn send(self, fanout: &Fanout) {
+        let (to, batch) = (self.to, self.batch.clone());
+        fanout.router.deliver(to, batch, Arc::new(self));
     }
 }

@@ -8,8 +8,8 @@ pub mod membership;
 mod merge;
 mod observation;
 pub mod parts;
-mod promote;
 mod recover;
+mod roles;
 pub mod rolling_restart;
 mod settings;
 mod split;
@@ -40,6 +40,18 @@ pub struct AdminArguments {
     actor: AdminActor,
     #[command(subcommand)]
     command: AdminCommand,
+}
+
+impl AdminArguments {
+    /// Whether the command promotes or demotes a cluster, and is not one for an emergency. The
+    /// Kubernetes operator would undo it.
+    pub fn is_planned_role_change(&self) -> bool {
+        match &self.command {
+            AdminCommand::Promote(arguments) => !arguments.failover && !arguments.cancel,
+            AdminCommand::Demote(arguments) => !arguments.force,
+            _ => false,
+        }
+    }
 }
 
 /// The operator who acts.
@@ -109,7 +121,12 @@ pub enum AdminCommand {
     /// Restart all nodes one by one
     RollingRestart(rolling_restart::RollingRestartArguments),
     /// Promote a standby cluster
-    Promote,
+    ///
+    /// The standby waits until its source is demoted, so nothing is lost. The request stays if you
+    /// interrupt this command.
+    Promote(roles::PromoteArguments),
+    /// Stop all writes, so that a standby can take over
+    Demote(roles::DemoteArguments),
     /// Finalize an upgrade (irreversible)
     FinalizeUpgrade,
     /// Check health and replica checksums
@@ -239,7 +256,8 @@ pub async fn run(
         AdminCommand::RollingRestart(arguments) => {
             rolling_restart::run(&admin, &arguments, output).await?;
         }
-        AdminCommand::Promote => promote::run(&admin, output).await?,
+        AdminCommand::Promote(arguments) => roles::promote(&admin, &arguments, output).await?,
+        AdminCommand::Demote(arguments) => roles::demote(&admin, &arguments, output).await?,
         AdminCommand::FinalizeUpgrade => finalize_upgrade(&admin, output).await?,
         AdminCommand::Check => return check::run(&admin, output).await,
         AdminCommand::Top(arguments) => top::run(&admin, &arguments, output).await?,

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Context;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
@@ -14,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::membership::{merge_line, sent};
 use super::observation::{ClusterResponses, counted};
-use super::promote;
+use super::roles::role_line;
 use crate::arguments::Output;
 use crate::format;
 use crate::output::{self, Paint};
@@ -27,13 +26,8 @@ pub(super) async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<(
     match output {
         Output::Json => output::json(&value(admin).await?)?,
         Output::Table => {
-            let cluster = admin.get_cluster().await;
-            let cluster = cluster.context("cannot get the cluster's status")?;
             let (seen, paint) = (ClusterResponses::ask(admin).await?, Paint::for_stdout());
-            let mut lines = match &cluster.standby {
-                Some(standby) => vec![promote::standby_line(standby)],
-                None => screen(&seen, paint),
-            };
+            let mut lines = screen(&seen, paint);
             lines.extend(problem_lines(&seen.diagnosis.problems, paint));
             for line in lines {
                 output::line(&line)?;
@@ -59,6 +53,9 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     let title = paint.bold(&format::printable(&cluster.cluster_name));
     let mut lines = vec![format!("{title} is {name}: {}", seen.why()), String::new()];
     let mut row = |name: &str, text: String| lines.push(format!("{name:<11} {text}"));
+    if let Some(role) = role_line(cluster) {
+        row("role", role);
+    }
     row("nodes", nodes_line(&seen.nodes));
     row(
         "shards",

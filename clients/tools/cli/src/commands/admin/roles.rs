@@ -1,0 +1,204 @@
+//! `carillon admin promote` and `carillon admin demote`: a standby takes over from its source.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use carillon_client::AdminClient;
+use carillon_client::admin_proto as proto;
+use carillon_proto::json::to_value;
+use clap::Args;
+use indicatif::ProgressBar;
+use proto::{DemotionPhase, PromotionMode, StandbyPhase};
+use tokio::time::sleep;
+
+use crate::arguments::Output;
+use crate::failure::advised;
+use crate::format::{self, printable};
+use crate::output;
+
+/// Interval between two queries of the progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub struct PromoteArguments {
+    /// Do not wait for a final checkpoint; may lose data
+    ///
+    /// Use it when the source is lost. Make sure that it no longer serves clients.
+    #[arg(long)]
+    pub failover: bool,
+    /// Cancel a promotion that still waits
+    #[arg(long, conflicts_with = "failover")]
+    pub cancel: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct DemoteArguments {
+    /// Accept writes again, unless a standby has taken over
+    #[arg(long)]
+    cancel: bool,
+    /// Cancel even if a standby may have taken over
+    ///
+    /// Both clusters may then accept writes. Cancel the promotion of each standby first.
+    #[arg(long, requires = "cancel")]
+    pub force: bool,
+}
+
+/// Describes the role of a cluster; `None` for an ordinary primary cluster.
+pub(super) fn role_line(cluster: &proto::GetClusterResponse) -> Option<String> {
+    let standby = cluster.standby.as_ref().map(standby_line);
+    let demotion = || cluster.demotion.as_ref().map(demotion_line);
+    let promotion = || cluster.promotion.as_ref().map(promotion_line);
+    standby.or_else(demotion).or_else(promotion)
+}
+
+fn standby_line(standby: &proto::Standby) -> String {
+    let through_ms = standby.replicated_through_ms;
+    let progress = match standby.phase() {
+        StandbyPhase::Loading => format!("loading a base backup, {} %", standby.loaded_percent),
+        _ => format!(
+            "replicated through {}, lag {} s",
+            format::format_time(through_ms),
+            (format::now_ms() - through_ms).max(0) / 1000
+        ),
+    };
+    let promotion = match (standby.phase(), standby.promotion_mode()) {
+        (StandbyPhase::Promoting, _) => "; being promoted",
+        (_, PromotionMode::Switchover) => {
+            "; a switchover waits for `carillon admin demote` on the source"
+        }
+        (_, PromotionMode::Failover) => "; a failover is requested",
+        (_, PromotionMode::Unspecified) => "",
+    };
+    let source = printable(&standby.source_cluster_id);
+    format!("standby of cluster {source}: {progress}{promotion}")
+}
+
+fn demotion_line(demotion: &proto::Demotion) -> String {
+    match demotion.phase() {
+        DemotionPhase::Demoting | DemotionPhase::Unspecified => {
+            "being demoted: writes stop, and the final checkpoint is written".to_owned()
+        }
+        DemotionPhase::Demoted => {
+            "demoted: accepts no writes; run `carillon admin promote` on the standby".to_owned()
+        }
+        DemotionPhase::Replaced => format!(
+            "demoted: cluster {} has taken over",
+            printable(&demotion.replaced_by_cluster_id)
+        ),
+        DemotionPhase::Resuming => "demoted: the demotion is being cancelled".to_owned(),
+    }
+}
+
+fn promotion_line(promotion: &proto::Promotion) -> String {
+    let loss = if promotion.lossless {
+        "nothing was lost"
+    } else {
+        "its later changes are lost"
+    };
+    format!(
+        "primary: has taken over from cluster {} as of {}; {loss}",
+        printable(&promotion.source_cluster_id),
+        format::format_time(promotion.replicated_through_ms)
+    )
+}
+
+/// Promotes a standby and waits until that is done, or cancels the promotion.
+pub async fn promote(
+    admin: &AdminClient,
+    arguments: &PromoteArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    if arguments.cancel {
+        let cancelled = admin.cancel_promotion().await;
+        cancelled.context("cannot cancel the promotion")?;
+        return show(&wait(admin, output, |_| true).await, output);
+    }
+    let mode = if arguments.failover {
+        PromotionMode::Failover
+    } else {
+        PromotionMode::Switchover
+    };
+    let requested = admin.promote(mode).await;
+    requested.context("cannot promote the standby")?;
+    let cluster = wait(admin, output, |cluster| {
+        let standby = cluster.standby.as_ref();
+        standby.is_none_or(|standby| standby.promotion_mode() == PromotionMode::Unspecified)
+    });
+    let cluster = cluster.await;
+    if cluster.standby.is_some() {
+        let advice = "see by whom: carillon admin events";
+        return Err(advised("the promotion was cancelled", advice));
+    }
+    show(&cluster, output)
+}
+
+/// Demotes the cluster or cancels the demotion, and waits until that is done.
+pub async fn demote(
+    admin: &AdminClient,
+    arguments: &DemoteArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    if arguments.cancel {
+        let cancelled = admin.cancel_demotion(arguments.force).await;
+        cancelled.context("cannot cancel the demotion")?;
+    } else {
+        admin.demote().await.context("cannot demote the cluster")?;
+    }
+    let cluster = wait(admin, output, |cluster| {
+        let phase = cluster.demotion.as_ref().map(proto::Demotion::phase);
+        !matches!(
+            phase,
+            Some(DemotionPhase::Demoting | DemotionPhase::Resuming)
+        )
+    });
+    let cluster = cluster.await;
+    match &cluster.demotion {
+        Some(demotion) if arguments.cancel => Err(advised(
+            format!("the cluster stays {}", demotion_line(demotion)),
+            "send clients to the cluster that has taken over",
+        )),
+        None if !arguments.cancel => Err(advised(
+            "the demotion was cancelled",
+            "see by whom: carillon admin events",
+        )),
+        _ => show(&cluster, output),
+    }
+}
+
+/// Shows the role and the problems until the cluster is in the wanted state, and returns that.
+async fn wait(
+    admin: &AdminClient,
+    output: Output,
+    is_done: impl Fn(&proto::GetClusterResponse) -> bool,
+) -> proto::GetClusterResponse {
+    let bar = match output {
+        Output::Table => ProgressBar::new_spinner(),
+        Output::Json => ProgressBar::hidden(),
+    };
+    loop {
+        match admin.get_cluster().await {
+            Ok(cluster) if is_done(&cluster) => {
+                bar.finish_and_clear();
+                return cluster;
+            }
+            Ok(cluster) => {
+                let problems = admin.list_problems().await.unwrap_or_default().problems;
+                let problems = problems.iter().map(|problem| printable(&problem.message));
+                let lines: Vec<String> = role_line(&cluster).into_iter().chain(problems).collect();
+                bar.set_message(lines.join("; "));
+            }
+            // The operation continues while a node is unreachable.
+            Err(error) => bar.set_message(error.to_string()),
+        }
+        bar.tick();
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn show(cluster: &proto::GetClusterResponse, output: Output) -> anyhow::Result<()> {
+    match output {
+        Output::Json => output::json(&to_value(cluster))?,
+        Output::Table => output::line(role_line(cluster).as_deref().unwrap_or("primary"))?,
+    }
+    Ok(())
+}

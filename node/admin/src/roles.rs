@@ -1,0 +1,73 @@
+//! Standbys, promotions and demotions in the admin API. Has no state.
+
+use carillon_base::error::{Failure, Reason};
+use carillon_control::map::{
+    Demotion, DemotionStep, MetaState, Promotion, PromotionMode, Standby, StandbyStep,
+};
+use carillon_proto::admin as proto;
+
+/// The mode of a request. Only a request that names it may lose data.
+pub(super) fn mode_from_proto(mode: proto::PromotionMode) -> PromotionMode {
+    match mode {
+        proto::PromotionMode::Failover => PromotionMode::Failover,
+        proto::PromotionMode::Switchover | proto::PromotionMode::Unspecified => {
+            PromotionMode::Switchover
+        }
+    }
+}
+
+/// Rejects a call on a standby or a demoted cluster.
+pub(super) fn check_primary(meta: &MetaState) -> Result<(), Failure> {
+    let text = "this cluster is a standby or demoted; run this in the primary cluster";
+    if meta.is_read_only() {
+        return Err(Failure::new(Reason::PreconditionFailed, text));
+    }
+    Ok(())
+}
+
+pub(super) fn standby_to_proto(standby: &Standby) -> proto::Standby {
+    let phase = match standby.step {
+        StandbyStep::Claiming | StandbyStep::Promoting { .. } => proto::StandbyPhase::Promoting,
+        _ if standby.replayed_through.is_none() => proto::StandbyPhase::Loading,
+        _ => proto::StandbyPhase::Replicating,
+    };
+    let mode = match standby.promotion {
+        None => proto::PromotionMode::Unspecified,
+        Some(PromotionMode::Switchover) => proto::PromotionMode::Switchover,
+        Some(PromotionMode::Failover) => proto::PromotionMode::Failover,
+    };
+    let shards = standby.position.shards.len().max(1) as u32;
+    proto::Standby {
+        source_cluster_id: standby.source_cluster_id.clone(),
+        replicated_through_ms: standby.replayed_through.map_or(0, |at| at.0),
+        phase: phase.into(),
+        promotion_mode: mode.into(),
+        loaded_percent: match standby.step {
+            StandbyStep::Loading { parts, .. } => parts * 100 / shards,
+            _ => 0,
+        },
+    }
+}
+
+pub(super) fn promotion_to_proto(promotion: &Promotion) -> proto::Promotion {
+    proto::Promotion {
+        source_cluster_id: promotion.source_cluster_id.clone(),
+        replicated_through_ms: promotion.replayed_through.0,
+        lossless: promotion.history_generation.is_some(),
+    }
+}
+
+pub(super) fn demotion_to_proto(demotion: &Demotion) -> proto::Demotion {
+    let (phase, successor) = match &demotion.step {
+        DemotionStep::Stopping | DemotionStep::Archiving => (proto::DemotionPhase::Demoting, ""),
+        DemotionStep::Demoted => (proto::DemotionPhase::Demoted, ""),
+        DemotionStep::Replaced { cluster_id } => {
+            (proto::DemotionPhase::Replaced, cluster_id.as_str())
+        }
+        DemotionStep::Cancelling | DemotionStep::Resuming => (proto::DemotionPhase::Resuming, ""),
+    };
+    proto::Demotion {
+        phase: phase.into(),
+        replaced_by_cluster_id: successor.to_owned(),
+    }
+}
