@@ -13,7 +13,7 @@ pub mod status;
 pub mod web;
 pub mod webhooks;
 
-pub use backups::{Backups, LogArchive, Restore};
+pub use backups::{Backups, LogArchive, Promotion, Restore};
 pub use change::{
     AutoGrow, Canary, DeletionPolicy, FailureReplacement, MaintenanceWindow, ScaleIn, Storage,
     UpdateStrategy,
@@ -32,5 +32,6 @@ pub use status::{
     BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,
     OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ShardsStatus,
 };
+pub use status::{RoleStatus, StandbyStatus};
 pub use web::{Web, WebIngress, WebRoute};
 pub use webhooks::{FailurePolicy, Review, WebhookEvent, Webhooks};

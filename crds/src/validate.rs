@@ -193,6 +193,16 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "cannot be set together with spec.restore.standby: create a new cluster for a standby",
         );
     }
+    check(
+        spec.promotion.is_none() || spec.restore.as_ref().is_some_and(|restore| restore.standby),
+        "spec.promotion",
+        "needs spec.restore.standby: set it on the standby",
+    );
+    check(
+        !spec.demoted || archive.is_some_and(|backups| backups.log_archive.is_some()),
+        "spec.demoted",
+        "needs spec.backups.logArchive: a standby takes over from the log archive",
+    );
     let after = Duration::from(spec.failure_replacement.after);
     check(
         !spec.failure_replacement.after.is_negative()

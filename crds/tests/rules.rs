@@ -238,6 +238,11 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "spec.restore.replacesCluster cannot be set together with",
         ),
         (
+            vec![("spec/promotion", json!("Failover"))],
+            "spec.promotion needs",
+        ),
+        (vec![("spec/demoted", json!(true))], "spec.demoted needs"),
+        (
             vec![("spec/failureReplacement", json!({"after": "10s"}))],
             "spec.failureReplacement.after must be",
         ),

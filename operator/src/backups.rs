@@ -59,7 +59,7 @@ const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
 enum BackupError {
     #[error("the ImCluster {0} does not exist in this namespace")]
     NoCluster(String),
-    #[error("the ImCluster {0} is not created yet, or is a standby")]
+    #[error("the ImCluster {0} is not created yet")]
     NotCreated(String),
     #[error("the members do not belong to cluster {0}; see the status of the ImCluster")]
     OtherCluster(String),

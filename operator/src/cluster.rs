@@ -8,7 +8,7 @@ use std::future::Future;
 use std::net::IpAddr;
 
 use carillon_crds::cluster::ShardsStatus;
-use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState};
+use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState, RoleChange};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::problems::Diagnosis;
@@ -42,6 +42,8 @@ pub struct ClusterReport {
     pub cluster: ClusterObservation,
     pub cluster_version: u32,
     pub shards: ShardsStatus,
+    /// For a standby: the ID of its source, and the time through which it has replicated.
+    pub source: Option<(String, Option<Timestamp>)>,
     /// Release and zone of each node.
     pub nodes: BTreeMap<NodeId, (String, String)>,
 }
@@ -61,15 +63,6 @@ pub enum AdminError {
     BackupInterrupted(String),
     #[error("its files stay while another backup of the cluster runs in this store")]
     CleanupDeferred,
-    /// The members are a standby of another cluster.
-    #[error(
-        "the members are a standby of cluster {other}; to promote them, run: kubectl carillon \
-         admin {name} promote"
-    )]
-    Standby { name: String, other: String },
-    /// The members are a standby that is being promoted.
-    #[error("the members are being promoted; they replace cluster {0}")]
-    Promoting(String),
 }
 
 pub trait Admin: Send + Sync {
@@ -81,7 +74,7 @@ pub trait Admin: Send + Sync {
         restarts: &BTreeSet<MemberName>,
     ) -> impl Future<Output = Result<ClusterReport, AdminError>> + Send;
 
-    /// Returns the problems of the cluster, or of the standby.
+    /// Returns the problems of the cluster.
     fn diagnose(&self) -> impl Future<Output = Result<Diagnosis, AdminError>> + Send;
 
     fn set_node_state(
@@ -92,6 +85,11 @@ pub trait Admin: Send + Sync {
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     fn remove_node(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
+
+    fn change_role(
+        &self,
+        change: RoleChange,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     fn update_cluster_settings(
         &self,

@@ -2,7 +2,7 @@
 //! once; progress is in the status.
 
 use carillon_crds::ImCluster;
-use carillon_operator_plan::{MemberName, NodeState, Step, Volume};
+use carillon_operator_plan::{MemberName, NodeState, RoleChange, Step, Volume};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::Resource;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
@@ -170,6 +170,15 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             let who = member.as_ref().map(ToString::to_string).unwrap_or_default();
             let note = format!("{who} (node {}) {text}", node.0);
             (reason, member.as_ref(), note)
+        }
+        Step::ChangeRole(change) => {
+            let (reason, note) = match change {
+                RoleChange::Promote(_) => ("PromotionRequested", "spec.promotion is set"),
+                RoleChange::CancelPromotion => ("PromotionCancelled", "spec.promotion is not set"),
+                RoleChange::Demote => ("DemotionStarted", "spec.demoted is true"),
+                RoleChange::CancelDemotion => ("DemotionCancelled", "spec.demoted is not true"),
+            };
+            (reason, None, note.to_owned())
         }
         Step::RemoveNode { node } => {
             let note = format!("removed node {} from the cluster", node.0);

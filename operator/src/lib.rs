@@ -39,6 +39,7 @@ pub mod process;
 pub mod queue;
 pub mod reconcile;
 pub mod resolve;
+mod roles;
 pub mod rotation;
 pub mod secrets;
 mod size_limits;

@@ -6,7 +6,8 @@ use std::time::Duration;
 use carillon_crds::cluster::AutoGrow;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Places, Preflight, Replacement, Size, UpdateStrategy, versions,
+    DesiredState, MemberName, Places, Preflight, Promotion, Replacement, Size, UpdateStrategy,
+    versions,
 };
 
 use crate::build::config::NodeFiles;
@@ -132,7 +133,11 @@ pub fn desired(
         },
         paused: spec.paused,
         restores: spec.restore.is_some(),
-        standby: spec.restore.as_ref().is_some_and(|restore| restore.standby),
+        promotion: spec.promotion.map(|promotion| match promotion {
+            carillon_crds::cluster::Promotion::Switchover => Promotion::Switchover,
+            carillon_crds::cluster::Promotion::Failover => Promotion::Failover,
+        }),
+        demoted: spec.demoted,
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
         preflight: Preflight::Passed,
     }

@@ -144,14 +144,9 @@ pub fn unchecked_stores(cluster: &ImCluster, kubernetes: &Kubernetes) -> Option<
 /// Returns the last good spec as JSON. A cluster that is being restored has none: the Pods of an
 /// earlier spec could create an empty cluster.
 fn last_good_text<'a>(cluster: &'a ImCluster, observed: &ObservedState) -> Option<&'a str> {
-    let is_standby = cluster
-        .spec
-        .restore
-        .as_ref()
-        .is_some_and(|restore| restore.standby);
     let exists = observed.cluster_made.is_some() && observed.replacing.is_none();
     let text = cluster.status.as_ref()?.last_good_spec.as_deref();
-    text.filter(|_| exists || is_standby)
+    text.filter(|_| exists)
 }
 
 /// Returns the last good spec, and its image.

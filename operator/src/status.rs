@@ -28,14 +28,14 @@ use crate::conditions::{ConditionState, condition_state, with_times};
 use crate::observe::Kubernetes;
 use crate::problems::{self, Diagnosis};
 use crate::resolve::Target;
+use crate::roles;
 
-/// Reason of the conditions of a standby.
-const STANDBY: &str = "Standby";
 /// The reasons of `Ready` that end only when a user acts.
-const STALLING: [&str; 9] = [
+const STALLING: &[&str] = &[
     "InvalidSpec",
     "MissingApi",
     "NameConflict",
+    "WrongRole",
     "VolumeNotExpandable",
     "PreflightFailed",
     "CanaryFailed",
@@ -88,6 +88,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         .iter()
         .min_by_key(|(version, _)| Release::parse(version));
     let (problems, problems_time) = problems::for_status(facts.diagnosis, before, &facts.now);
+    let (role, standby) = roles::for_status(facts.cluster, before, &facts.now);
     ImClusterStatus {
         observed_generation: facts.generation,
         selector: format!("{CLUSTER_LABEL}={}", facts.name),
@@ -132,6 +133,8 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         volume_size: volume_bytes.map(quantity::text),
         warm_volume_size: warm_volume_bytes.map(quantity::text),
         backups: facts.backups.clone(),
+        role,
+        standby,
         certificates: facts
             .certificates
             .clone()
@@ -173,6 +176,7 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
     let kind = match operation.kind {
         OperationKind::Creating => OperationType::Creating,
         OperationKind::Restoring => OperationType::Restoring,
+        OperationKind::ChangingRole => OperationType::ChangingRole,
         OperationKind::Moving => OperationType::Moving,
         OperationKind::Replacing => OperationType::Replacing,
         OperationKind::ScalingIn => OperationType::ScalingIn,
@@ -330,9 +334,9 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
         return condition_state("Ready", false, failure.reason, failure.message.clone());
     }
     if facts.plan.is_empty()
-        && let Some(reason) = stands_by(facts)
+        && let Some((reason, message)) = read_only(facts)
     {
-        return condition_state("Ready", true, STANDBY, reason);
+        return condition_state("Ready", true, reason, message);
     }
     if facts.plan.is_empty() {
         return condition_state("Ready", true, "AsExpected", "everything matches the spec");
@@ -354,12 +358,9 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
     }
 }
 
-/// Returns the status message of a standby.
-fn stands_by<'a>(facts: &Facts<'a>) -> Option<&'a str> {
-    let reason = facts.observed.cluster.as_ref().err();
-    reason
-        .filter(|_| facts.desired.stands_by(facts.observed))
-        .map(String::as_str)
+/// Returns the reason and the message for a standby or a demoted cluster.
+fn read_only(facts: &Facts<'_>) -> Option<(&'static str, &'static str)> {
+    roles::read_only(&facts.observed.cluster.as_ref().ok()?.role)
 }
 
 /// Priority of a blocker in the status; the lowest number is shown.
@@ -367,10 +368,10 @@ fn weight(kind: BlockerKind) -> u32 {
     match kind {
         BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
-        BlockerKind::UnsupportedUpgrade => 2,
+        BlockerKind::UnsupportedUpgrade | BlockerKind::WrongRole => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
         BlockerKind::ClusterUnreachable | BlockerKind::Restoring => 4,
-        BlockerKind::Starting => 5,
+        BlockerKind::Starting | BlockerKind::ChangingRole => 5,
         BlockerKind::ReplacementLimitReached => 6,
         BlockerKind::RolloutPaused => 7,
         BlockerKind::DisruptionNotAllowed => 8,
@@ -389,9 +390,6 @@ fn available(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
         .is_some_and(|diagnosis| diagnosis.is_available);
     let outage = problems.first().filter(|_| !is_available);
     match (&facts.observed.cluster, outage) {
-        (Err(reason), _) if facts.desired.stands_by(facts.observed) => {
-            condition_state("Available", false, STANDBY, reason.clone())
-        }
         (_, Some(outage)) => {
             condition_state("Available", false, &outage.kind, problems::describe(outage))
         }
@@ -413,7 +411,10 @@ fn available(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionState {
                 "the Service for clients has no ready Pod",
             )
         }
-        (Ok(_), _) => condition_state("Available", true, "Serving", "all shards have a quorum"),
+        (Ok(_), _) => match read_only(facts) {
+            Some((reason, message)) => condition_state("Available", false, reason, message),
+            None => condition_state("Available", true, "Serving", "all shards have a quorum"),
+        },
     }
 }
 
@@ -482,9 +483,6 @@ fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionSta
         return condition_state("ShardsHealthy", false, &problem.kind, message);
     }
     match facts.cluster.map(|report| &report.shards) {
-        None if facts.desired.stands_by(facts.observed) => {
-            condition_state("ShardsHealthy", false, STANDBY, "a standby has no shards")
-        }
         None => condition_state(
             "ShardsHealthy",
             false,

@@ -120,8 +120,15 @@ pub struct Restore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub replaces_cluster: Option<String>,
-    /// Makes this cluster a standby: its nodes replicate the cluster of the log archive until you
-    /// promote them with 'kubectl carillon admin NAME promote'.
+    /// Makes this cluster a standby: it replicates the cluster of the log archive, its source, until
+    /// you set spec.promotion. It has the shards of the source.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
+}
+
+/// How a standby is promoted.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion {
+    Switchover,
+    Failover,
 }

@@ -7,7 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use super::backups::{Backups, RESTORE_CHANGE_RULE, Restore};
+use super::backups::{Backups, Promotion, RESTORE_CHANGE_RULE, Restore};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
 use super::cold::{COLD_CHANGE_RULE, ColdTier};
 use super::media::Media;
@@ -43,6 +43,8 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type=='Available')].status", description = "Whether the cluster serves clients."),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason", description = "Reason of the condition Ready."),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Role", type_ = "string", json_path = ".status.role", priority = 1, description = "Primary, Standby, or a step between them."),
+    printcolumn(name = "Lag", type_ = "integer", json_path = ".status.standby.lagSeconds", priority = 1, description = "Seconds that a standby is behind its source."),
     printcolumn(name = "Moving", type_ = "integer", json_path = ".status.shards.moving", priority = 1, description = "Replicas that are being moved."),
     printcolumn(name = "Operation", type_ = "string", json_path = ".status.operation.summary", priority = 1, description = "Current operation."),
     validation = Rule::new(format!("size(self.metadata.name) <= {NAME_BYTES_MAX} && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")).message("metadata.name must be at most 40 lower-case letters, digits and '-', and begin with a letter: Services are named after it"),
@@ -54,6 +56,8 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
 #[x_kube(
+    validation = Rule::new("!has(self.promotion) || (has(self.restore) && has(self.restore.standby) && self.restore.standby)").message("spec.promotion needs spec.restore.standby: set it on the standby"),
+    validation = Rule::new("!has(self.demoted) || !self.demoted || (has(self.backups) && has(self.backups.logArchive))").message("spec.demoted needs spec.backups.logArchive: a standby takes over from the log archive"),
     validation = Rule::new("self.nodes >= self.replicationFactor").message("spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node"),
     validation = Rule::new("self.replicationFactor == oldSelf.replicationFactor").message("spec.replicationFactor cannot be changed after the cluster is created"),
     validation = Rule::new("has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)").message("spec.shards cannot be changed: it is the initial number; the cluster splits and merges shards automatically, and so does 'carillon admin'")
@@ -139,6 +143,15 @@ pub struct ImClusterSpec {
     /// Backup from which the cluster starts. If unset, it starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
+    /// Promotes a standby. Switchover: waits until the source is demoted, and loses nothing; until
+    /// then you can remove the field. Failover: does not wait, and LOSES what the standby cannot get
+    /// from the log archive. It has no effect on a promoted cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion: Option<Promotion>,
+    /// Stops all writes, so that a standby can take over in a switchover. Until one has, you can set
+    /// it back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub demoted: bool,
     /// How changes reach the nodes.
     #[serde(default)]
     pub update_strategy: UpdateStrategy,

@@ -76,6 +76,14 @@ pub struct ImClusterStatus {
     /// What you can restore, if there is a complete ImBackup or a log archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupsStatus>,
+    /// Primary: accepts writes. Standby, Promoting: replicates another cluster. Demoting, Demoted:
+    /// accepts no writes, for a switchover. Replaced: a standby has taken over. Resuming: the
+    /// demotion is being cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<RoleStatus>,
+    /// The progress of a standby. The operator renews it once a minute.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyStatus>,
     /// Certificates that the operator has issued.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificateStatus>,
@@ -101,6 +109,34 @@ pub struct ImClusterStatus {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleStatus {
+    Primary,
+    Standby,
+    Promoting,
+    Demoting,
+    Demoted,
+    Replaced,
+    Resuming,
+}
+
+/// The progress of a standby.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct StandbyStatus {
+    /// ID of the cluster that it replicates.
+    pub source_cluster_id: String,
+    /// All shards have the changes of the source through this time. Unset while the standby loads a
+    /// base backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicated_through: Option<Time>,
+    /// Seconds from replicatedThrough to observedTime. Up to 60 are normal while the source is idle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_seconds: Option<i64>,
+    /// When the operator read these values.
+    pub observed_time: Time,
 }
 
 /// What you can restore.
@@ -190,6 +226,7 @@ pub struct OperationStatus {
 pub enum OperationType {
     Creating,
     Restoring,
+    ChangingRole,
     Moving,
     ScalingOut,
     ScalingIn,

@@ -54,6 +54,35 @@ pub struct UpgradeArguments {
 }
 
 #[derive(Debug, Args)]
+pub struct PromoteArguments {
+    /// Name of the ImCluster
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Do not wait for a final checkpoint; may lose data
+    ///
+    /// Use it when the source is lost. Make sure that it no longer serves clients.
+    #[arg(long)]
+    failover: bool,
+    /// Cancel a switchover that still waits
+    #[arg(long, conflicts_with = "failover")]
+    cancel: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct DemoteArguments {
+    /// Name of the ImCluster
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Accept writes again, unless a standby has taken over
+    #[arg(long)]
+    cancel: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
+}
+
+#[derive(Debug, Args)]
 pub struct RestartArguments {
     /// Name of the ImCluster
     #[arg(value_name = "NAME")]
@@ -120,7 +149,7 @@ pub(super) async fn restore(
         "standby": null,
     });
     let (spec, what) = (
-        json!({"restore": restore}),
+        json!({"restore": restore, "promotion": null, "demoted": null}),
         format!("restoring {backup} into {name}"),
     );
     change(connection, name, spec, &what, &arguments.wait, output).await
@@ -165,6 +194,43 @@ pub(super) async fn upgrade(
     // Without --image, this resets the image, because the old one belongs to the old release.
     let spec = json!({"version": to, "image": image});
     let what = format!("changing {name} to release {to}");
+    change(connection, name, spec, &what, &arguments.wait, output).await
+}
+
+/// Sets or removes `spec.promotion`.
+pub(super) async fn promote(
+    connection: &Connection,
+    arguments: &PromoteArguments,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let name = &arguments.name;
+    let (promotion, what) = if arguments.cancel {
+        (None, format!("cancelling the promotion of {name}"))
+    } else if arguments.failover {
+        (Some("Failover"), format!("promoting {name} by a failover"))
+    } else {
+        (
+            Some("Switchover"),
+            format!("promoting {name} when its source is demoted"),
+        )
+    };
+    let spec = json!({"promotion": promotion});
+    change(connection, name, spec, &what, &arguments.wait, output).await
+}
+
+/// Sets or removes `spec.demoted`.
+pub(super) async fn demote(
+    connection: &Connection,
+    arguments: &DemoteArguments,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let name = &arguments.name;
+    let (demoted, what) = if arguments.cancel {
+        (None, format!("cancelling the demotion of {name}"))
+    } else {
+        (Some(true), format!("demoting {name}"))
+    };
+    let spec = json!({"demoted": demoted});
     change(connection, name, spec, &what, &arguments.wait, output).await
 }
 

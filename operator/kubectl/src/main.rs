@@ -87,6 +87,12 @@ enum KubernetesCommand {
     /// The operator verifies the backup first, and keeps the old volumes until the restored cluster
     /// serves.
     Restore(change::RestoreArguments),
+    /// Promote a standby cluster
+    ///
+    /// The standby waits until its source is demoted, so nothing is lost.
+    Promote(change::PromoteArguments),
+    /// Stop all writes, so that a standby can take over
+    Demote(change::DemoteArguments),
     /// Pause a rollout
     Pause(NameArguments),
     /// Resume a rollout
@@ -161,6 +167,12 @@ async fn run(
         }
         KubernetesCommand::Restore(arguments) => {
             return change::restore(&connection, &arguments, output).await;
+        }
+        KubernetesCommand::Promote(arguments) => {
+            return change::promote(&connection, &arguments, output).await;
+        }
+        KubernetesCommand::Demote(arguments) => {
+            return change::demote(&connection, &arguments, output).await;
         }
         KubernetesCommand::Pause(arguments) => {
             change::pause(&connection, &arguments, true, output).await?;

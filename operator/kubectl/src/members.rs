@@ -72,6 +72,13 @@ pub(super) async fn admin(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let reached = AdminConnection::open(connection, &arguments.name, given).await?;
+    if arguments.admin.is_planned_role_change() && !reached.seen.spec.paused {
+        let name = &arguments.name;
+        return Err(advised(
+            "nothing was changed: the operator sets the role from spec.promotion and spec.demoted",
+            format!("run `kubectl carillon promote {name}` or `kubectl carillon demote {name}`"),
+        ));
+    }
     let done = admin::run(arguments.admin, &reached.cluster, output).await;
     done.map_err(|error| reached.explained(error))
 }

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use carillon_crds::ImCluster;
 use carillon_crds::cluster::{
-    Condition, ImClusterStatus, MemberState, MemberStatus, ProblemSeverity,
+    Condition, ImClusterStatus, MemberState, MemberStatus, ProblemSeverity, RoleStatus,
 };
 use k8s_openapi::api::events::v1::Event;
 use serde_json::json;
@@ -114,6 +114,16 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             }
         }
     }
+    if let Some(role) = status.role.filter(|role| *role != RoleStatus::Primary) {
+        facts.push(format!("{role:?}").to_lowercase());
+    }
+    if let Some(lag_s) = status
+        .standby
+        .as_ref()
+        .and_then(|standby| standby.lag_seconds)
+    {
+        facts.push(format!("lag {}", duration(lag_s.unsigned_abs())));
+    }
     if let Some(address) = &status.client_address {
         facts.push(format!("clients {address}"));
     }
@@ -156,9 +166,11 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
             .find(|condition| condition.type_ == kind)
     };
     if is_ready(cluster) {
-        // A standby is never available.
-        let outage = of("Available")
-            .filter(|condition| condition.status != "True" && condition.reason != "Standby");
+        // A standby or a demoted cluster is never available.
+        let outage = of("Available").filter(|condition| {
+            condition.status != "True"
+                && !["Standby", "Demoted"].contains(&condition.reason.as_str())
+        });
         return match (
             outage,
             of("Degraded").filter(|condition| condition.status == "True"),

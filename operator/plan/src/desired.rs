@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::observed::{MemberName, ObservedState, Revision};
+use crate::observed::{MemberName, Promotion, Revision};
 
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -32,8 +32,10 @@ pub struct DesiredState {
     pub paused: bool,
     /// The first members start from a backup.
     pub restores: bool,
-    /// The first members follow another cluster until they are promoted.
-    pub standby: bool,
+    /// How a standby is promoted.
+    pub promotion: Option<Promotion>,
+    /// A primary cluster stops its writes for a switchover.
+    pub demoted: bool,
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
     pub preflight: Preflight,
@@ -54,13 +56,6 @@ pub enum Preflight {
     Running,
     /// With the reason. No Pod is replaced.
     Failed(String),
-}
-
-impl DesiredState {
-    /// Whether the members are still a standby. There is no cluster yet then.
-    pub fn stands_by(&self, observed: &ObservedState) -> bool {
-        self.standby && observed.cluster_made.is_none()
-    }
 }
 
 /// Size of volumes.

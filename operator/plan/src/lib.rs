@@ -32,8 +32,8 @@ mod moves;
 mod nodes;
 mod observed;
 mod restore;
+mod roles;
 mod rolling_update;
-mod standby;
 mod steps;
 pub mod versions;
 pub mod volume_sets;
@@ -46,7 +46,8 @@ pub use observed::{
     InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Pod, Revision,
     Uid, Volume, WarmClaim,
 };
-pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, Start, Step};
+pub use observed::{ClusterRole, Promotion};
+pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
 
 /// Returns the steps that are safe now, in order, and the blockers of the others.
 pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
@@ -94,11 +95,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     if observed.cluster_made.is_none() {
         volumes::clear_unused(observed, &mut plan);
         nodes::troubles(&members, &mut plan);
-        if desired.standby {
-            standby::plan(desired, observed, &members, &mut plan)
-        } else {
-            bootstrap::create_cluster(desired, observed, &members, &mut plan)
-        }
+        bootstrap::create_cluster(desired, observed, &members, &mut plan);
         rolling_update::replace_broken(desired, &members, observed, &mut plan);
         return plan;
     }
@@ -116,6 +113,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
             if cluster.meta_leader.is_none() {
                 data_loss::report(desired, observed, &members, &mut plan);
             }
+            roles::plan(desired, &cluster.role, &mut plan);
             volumes::mark(desired, &members, cluster, &mut plan);
             nodes::settings(desired, cluster, &mut plan);
             nodes::stale_nodes(&members, cluster, &mut plan);

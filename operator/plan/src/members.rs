@@ -50,8 +50,6 @@ pub struct Member<'a> {
     pub disposition: MemberDisposition,
     /// Why a new member must take its place, now or later.
     pub move_reason: Option<MoveReason>,
-    /// The member is part of a standby, and so it has no node yet.
-    pub stands_by: bool,
 }
 
 impl Member<'_> {
@@ -71,7 +69,7 @@ impl Member<'_> {
     /// The member is ready, and its node has caught up.
     pub fn whole(&self) -> bool {
         let caught_up = self.node.is_some_and(|node| node.up && node.caught_up);
-        self.ready() && (caught_up || self.stands_by)
+        self.ready() && caught_up
     }
 
     /// The member's claim is marked with a node.
@@ -162,7 +160,6 @@ impl<'a> Members<'a> {
                     node,
                     disposition: MemberDisposition::Stays,
                     move_reason: None,
-                    stands_by: desired.stands_by(observed),
                 };
                 member.disposition = disposition(&member, observed);
                 member

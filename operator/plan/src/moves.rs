@@ -49,17 +49,8 @@ pub fn clear_unplaced(members: &Members<'_>, plan: &mut Plan) {
 
 /// Reports superseded members whose move cannot start before a user acts.
 pub fn report(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
-    let Some(member) = members.staying().find(|member| member.is_superseded()) else {
-        return;
-    };
-    if member.stands_by {
-        let reason = "it moves to the new storage class or node pool after the promotion";
-        plan.blocker(
-            BlockerKind::DisruptionNotAllowed,
-            Some(&member.name),
-            reason,
-        );
-    } else if desired.update_strategy.paused {
+    let must_move = members.staying().any(|member| member.is_superseded());
+    if must_move && desired.update_strategy.paused {
         let reason = "spec.updateStrategy.paused is true; members must move to new volumes";
         plan.blocker(BlockerKind::RolloutPaused, None, reason);
     }

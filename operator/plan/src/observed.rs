@@ -193,6 +193,41 @@ pub struct ClusterObservation {
     pub leaderless: u32,
     /// The node that leads the meta group.
     pub meta_leader: Option<NodeId>,
+    pub role: ClusterRole,
+}
+
+/// Whether a cluster accepts writes, or replicates another one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum ClusterRole {
+    #[default]
+    Primary,
+    Standby {
+        /// The requested promotion.
+        promotion: Option<Promotion>,
+        /// The progress, while the standby loads a base backup.
+        loaded_percent: Option<u32>,
+    },
+    /// The promotion can no longer be cancelled.
+    Promoting,
+    Demoting,
+    /// The log archive has the final checkpoint.
+    Demoted,
+    /// A standby has taken over.
+    Replaced {
+        /// The ID of that cluster.
+        by: String,
+    },
+    /// The demotion is being cancelled.
+    Resuming,
+}
+
+/// How a standby is promoted. The greater one overrides the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promotion {
+    /// At the final checkpoint of the demoted source.
+    Switchover,
+    /// At once, with a loss of data.
+    Failover,
 }
 
 /// The cluster settings that the operator controls.

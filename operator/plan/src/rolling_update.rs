@@ -31,7 +31,7 @@ const MEMORY_PERCENT_MAX: u128 = 90;
 const MEMORY_READY_S_MIN: u64 = 120;
 
 /// Why a running member is not restarted: it could not start again.
-pub const NO_WARM: &str = "its second volume does not exist yet";
+const NO_WARM: &str = "its second volume does not exist yet";
 
 /// Replaces Pods of an older revision whose process does not run, so that a corrected spec repairs
 /// them.

@@ -1,6 +1,6 @@
 //! A plan: steps, blockers, and the current operation.
 
-use crate::observed::{MemberName, NodeId, NodeState, Uid, Volume};
+use crate::observed::{MemberName, NodeId, NodeState, Promotion, Uid, Volume};
 
 /// The steps that are safe now, and the blockers of the others.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -91,10 +91,20 @@ pub enum Step {
     RemoveNode {
         node: NodeId,
     },
+    ChangeRole(RoleChange),
     UpdateClusterSettings {
         lost_after_s: u32,
         lost_nodes_max: u32,
     },
+}
+
+/// A request that changes the role of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RoleChange {
+    Promote(Promotion),
+    CancelPromotion,
+    Demote,
+    CancelDemotion,
 }
 
 /// How a node with an empty volume starts. A node with data always continues with its identity.
@@ -116,6 +126,7 @@ impl Step {
             | Step::GrowVolume { .. }
             | Step::ReleaseVolume { .. }
             | Step::DeleteVolume { .. }
+            | Step::ChangeRole(_)
             | Step::BeginRestore { .. }
             | Step::CompleteRestore { .. }
             | Step::DeleteInactiveVolume { .. }
@@ -158,8 +169,12 @@ pub enum BlockerKind {
     DataLost,
     /// Too few volumes have the cluster's data for a quorum.
     QuorumLost,
-    /// The cluster of a restore in place does not serve yet.
+    /// The cluster of a restore in place does not serve yet, or a standby loads a base backup.
     Restoring,
+    /// A promotion or a demotion is in progress.
+    ChangingRole,
+    /// The cluster cannot get the role that the spec asks for.
+    WrongRole,
     /// The Kubernetes node of a member is not ready.
     KubernetesNodeNotReady,
     /// The cluster is unreachable.
@@ -202,6 +217,7 @@ pub struct Operation {
 pub enum OperationKind {
     Creating,
     Restoring,
+    ChangingRole,
     Moving,
     Replacing,
     ScalingIn,
@@ -245,12 +261,6 @@ impl Plan {
     pub(crate) fn deletes(&self, name: &MemberName) -> bool {
         let mut steps = self.steps.iter();
         steps.any(|step| matches!(step, Step::DeletePod { member, .. } if member == name))
-    }
-
-    /// Whether the plan already has a blocker for the member.
-    pub(crate) fn has_blocker(&self, name: &MemberName) -> bool {
-        let mut blockers = self.blockers.iter();
-        blockers.any(|blocker| blocker.member.as_ref() == Some(name))
     }
 
     pub(crate) fn step(&mut self, step: Step) {

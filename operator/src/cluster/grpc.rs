@@ -5,7 +5,7 @@ mod backups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_operator_plan::{MemberName, NodeId, NodeState};
+use carillon_operator_plan::{MemberName, NodeId, NodeState, Promotion, RoleChange};
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
 use k8s_openapi::jiff::Timestamp;
@@ -107,7 +107,7 @@ async fn reach(
     let cluster = cluster.into_inner();
     // This node has just joined, or is creating the cluster. Its answer would look like a cluster
     // without nodes.
-    if cluster.nodes == 0 && cluster.standby.is_none() {
+    if cluster.nodes == 0 {
         return Err("the node does not know its cluster yet".to_owned());
     }
     Ok(GrpcAdmin { client })
@@ -183,17 +183,6 @@ impl Admin for GrpcAdmin {
             .get_cluster(request(proto::GetClusterRequest {}))
             .await;
         let cluster = cluster.map_err(admin_error)?.into_inner();
-        if let Some(standby) = cluster.standby {
-            let other = standby.cluster_id;
-            return Err(if standby.promoted {
-                AdminError::Promoting(other)
-            } else {
-                AdminError::Standby {
-                    name: addresses.cluster.to_owned(),
-                    other,
-                }
-            });
-        }
         let nodes = client.list_nodes(request(proto::ListNodesRequest {})).await;
         let shards = client
             .list_shards(request(proto::ListShardsRequest { shard_id: None }))
@@ -278,6 +267,33 @@ impl Admin for GrpcAdmin {
             .await
             .map_err(admin_error)?;
         Ok(())
+    }
+
+    async fn change_role(&self, change: RoleChange) -> Result<(), AdminError> {
+        let mut client = self.client.clone();
+        let done = match change {
+            RoleChange::Promote(promotion) => {
+                let mode = match promotion {
+                    Promotion::Switchover => proto::PromotionMode::Switchover,
+                    Promotion::Failover => proto::PromotionMode::Failover,
+                };
+                let asked = proto::PromoteRequest { mode: mode.into() };
+                client.promote(request(asked)).await.map(drop)
+            }
+            RoleChange::CancelPromotion => {
+                let asked = proto::CancelPromotionRequest {};
+                client.cancel_promotion(request(asked)).await.map(drop)
+            }
+            RoleChange::Demote => client
+                .demote(request(proto::DemoteRequest {}))
+                .await
+                .map(drop),
+            RoleChange::CancelDemotion => {
+                let asked = proto::CancelDemotionRequest { force: false };
+                client.cancel_demotion(request(asked)).await.map(drop)
+            }
+        };
+        done.map_err(admin_error)
     }
 
     async fn update_cluster_settings(

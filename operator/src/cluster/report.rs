@@ -7,7 +7,9 @@ use carillon_operator_plan::{
     ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
     NodeState,
 };
+use carillon_operator_plan::{ClusterRole, Promotion};
 use carillon_proto::admin as proto;
+use k8s_openapi::jiff::Timestamp;
 use proto::replica_status::Role;
 
 use super::{ClusterReport, MemberAddresses};
@@ -76,7 +78,14 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 0 => None,
                 some => Some(NodeId(some)),
             },
+            role: cluster_role(&answers.cluster),
         },
+        source: answers.cluster.standby.as_ref().map(|standby| {
+            // The status has whole seconds.
+            let through_s = Some(standby.replicated_through_ms / 1000).filter(|at| *at > 0);
+            let through = through_s.and_then(|at| Timestamp::from_second(at).ok());
+            (standby.source_cluster_id.clone(), through)
+        }),
         cluster_version: answers.cluster.cluster_version,
         shards,
         nodes: answers
@@ -89,6 +98,31 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 )
             })
             .collect(),
+    }
+}
+
+fn cluster_role(cluster: &proto::GetClusterResponse) -> ClusterRole {
+    use proto::{DemotionPhase, PromotionMode, StandbyPhase};
+    match (&cluster.standby, &cluster.demotion) {
+        (Some(standby), _) if standby.phase() == StandbyPhase::Promoting => ClusterRole::Promoting,
+        (Some(standby), _) => ClusterRole::Standby {
+            promotion: match standby.promotion_mode() {
+                PromotionMode::Unspecified => None,
+                PromotionMode::Switchover => Some(Promotion::Switchover),
+                PromotionMode::Failover => Some(Promotion::Failover),
+            },
+            loaded_percent: (standby.phase() == StandbyPhase::Loading)
+                .then_some(standby.loaded_percent),
+        },
+        (None, Some(demotion)) => match demotion.phase() {
+            DemotionPhase::Demoting | DemotionPhase::Unspecified => ClusterRole::Demoting,
+            DemotionPhase::Demoted => ClusterRole::Demoted,
+            DemotionPhase::Replaced => ClusterRole::Replaced {
+                by: demotion.replaced_by_cluster_id.clone(),
+            },
+            DemotionPhase::Resuming => ClusterRole::Resuming,
+        },
+        (None, None) => ClusterRole::Primary,
     }
 }
 

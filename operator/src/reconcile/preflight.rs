@@ -99,10 +99,7 @@ impl<C: Connect> Reconciler<C> {
         let when = if desired.paused || strategy.paused {
             self.rollouts.end(&key);
             "after the pause"
-        } else if observed.cluster.is_err()
-            && !desired.stands_by(observed)
-            && !self.rollouts.has_turn(&key)
-        {
+        } else if observed.cluster.is_err() && !self.rollouts.has_turn(&key) {
             "when the cluster is reachable, in a maintenance window"
         } else {
             let window = strategy.maintenance_window.as_ref();

@@ -385,6 +385,7 @@ impl<C: Connect> Reconciler<C> {
             Step::SetNodeState {
                 node, state, force, ..
             } => admin?.set_node_state(*node, *state, *force).await?,
+            Step::ChangeRole(change) => admin?.change_role(*change).await?,
             Step::RemoveNode { node } => admin?.remove_node(*node).await?,
             Step::UpdateClusterSettings {
                 lost_after_s,

@@ -1,11 +1,12 @@
 //! A standby cluster in another region: it serves reads of new messages, can be upgraded like any
-//! cluster, and can be promoted.
+//! cluster, and takes over in a switchover through the resources.
 
 use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
+use carillon_crds::cluster::RoleStatus;
 use carillon_e2e::chat::{ChatCluster, Kind, NAME, READY_LIMIT, Test, is_ready, message, reason};
 use carillon_proto::v1;
 use carillon_tests::access::Chat;
@@ -100,7 +101,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
     let mut archived = backups(&endpoint);
     archived["logArchive"] = json!({"store": store, "interval": "1s"});
     let spec = json!({"nodes": 1, "replicationFactor": 1, "backups": archived});
-    Test::new(test, spec, Kind::Planned)
+    Test::new(test, spec, Kind::Failure)
         .long(4)
         .with_secret(credentials())
         .run(async |trial| {
@@ -130,22 +131,53 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             here.send_message(rpc::as_user(ANN, said("later"))).await?;
             reads(&standby, "later").await?;
 
-            break_credentials(&trial.chat).await?;
+            let seen = standby.ready().await?;
+            let progress = seen.status.and_then(|status| status.standby);
+            let lag_s = progress.context("no status.standby")?.lag_seconds;
+            ensure!(lag_s.is_some(), "the status has no lag");
+
             let mut promote = command()?;
             promote.args(["kubernetes", "--namespace", &standby.namespace.name]);
-            let promoted = promote.args(["admin", NAME, "promote"]).output().await?;
-            println!("{}", String::from_utf8_lossy(&promoted.stdout));
+            let promoted = promote.args(["promote", NAME]).output().await?;
             ensure!(promoted.status.success(), "{promoted:?}");
+            let waits = |seen: &_| reason(seen) == "ChangingRole";
+            standby
+                .until("to wait for its source", READY_LIMIT, waits)
+                .await?;
+            here.send_message(rpc::as_user(ANN, said("last"))).await?;
+            trial.chat.change(json!({"demoted": true})).await?;
             let is_cluster = |seen: &_| is_ready(seen) && reason(seen) == "AsExpected";
             standby
                 .until("to be promoted", READY_LIMIT, is_cluster)
                 .await?;
-            reads(&standby, "later").await?;
+            reads(&standby, "last").await?;
             let sent = there.send_message(rpc::as_user(ANN, said("there"))).await;
             sent.context("the promoted cluster rejected a message")?;
+            let is_replaced = |seen: &ImCluster| {
+                let role = seen.status.as_ref().and_then(|status| status.role);
+                role == Some(RoleStatus::Replaced)
+            };
+            trial
+                .chat
+                .until("to be replaced", READY_LIMIT, is_replaced)
+                .await?;
             standby.remove().await?;
 
-            // The node has read the changed Secret without a restart.
+            // The trial ends with a check of the source, so that must accept writes again.
+            trial.chat.change(json!({"demoted": null})).await?;
+            let is_stalled = |seen: &_| reason(seen) == "WrongRole";
+            trial
+                .chat
+                .until("to stay demoted", READY_LIMIT, is_stalled)
+                .await?;
+            let mut resume = command()?;
+            resume.args(["kubernetes", "--namespace", &trial.chat.namespace.name]);
+            resume.args(["admin", NAME, "demote", "--cancel", "--force"]);
+            let resumed = resume.output().await?;
+            ensure!(resumed.status.success(), "{resumed:?}");
+
+            // The node reads the changed Secret without a restart.
+            break_credentials(&trial.chat).await?;
             reports_problem(&trial.chat, "ArchiveLagging").await?;
             trial.chat.ready().await.map(drop)
         })

@@ -3,6 +3,7 @@
 mod data_loss;
 mod moves;
 mod placement;
+mod roles;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -43,7 +44,8 @@ pub fn desired(nodes: u32) -> DesiredState {
             at_once: 1,
         },
         paused: false,
-        standby: false,
+        promotion: None,
+        demoted: false,
         unsupported_upgrade: None,
         tolerated: Default::default(),
         preflight: Preflight::Passed,
@@ -140,6 +142,7 @@ pub fn observed(nodes: u32) -> ObservedState {
             },
             leaderless: 0,
             meta_leader: Some(NodeId(1)),
+            role: Default::default(),
         }),
     }
 }
@@ -576,81 +579,6 @@ fn broken_surplus_pods_are_recreated_while_the_cluster_is_unreachable() {
         };
     }
     assert_eq!(deleted(&plan(&desired(3), &seen)).len(), 4);
-}
-
-/// Three members of a standby.
-fn standing_by() -> (DesiredState, ObservedState) {
-    let mut seen = observed(3);
-    seen.cluster_made = None;
-    seen.cluster = Err("the members are a standby".to_owned());
-    seen.claims.values_mut().for_each(|claim| claim.node = None);
-    seen.pods.values_mut().for_each(|pod| pod.bootstraps = true);
-    // The other two members are created after the promotion.
-    let wanted = DesiredState {
-        standby: true,
-        ..desired(5)
-    };
-    (wanted, seen)
-}
-
-#[test]
-fn standby_is_ready_when_its_members_are_ready() {
-    let (wanted, mut seen) = standing_by();
-    assert!(plan(&wanted, &seen).is_empty());
-    seen.pods.remove(&member(1));
-    let start = Start::Bootstrap { node: NodeId(2) };
-    let create = Step::CreatePod {
-        member: member(1),
-        start,
-    };
-    assert_eq!(plan(&wanted, &seen).steps, [create]);
-    seen.pods.insert(member(1), pod(1));
-    pod_of(&mut seen, 1).ready_since_s = None;
-    let blockers = plan(&wanted, &seen).blockers;
-    assert_eq!(blockers.len(), 1, "{blockers:?}");
-    assert_eq!(blockers[0].member, Some(member(1)));
-}
-
-#[test]
-fn standby_members_restart_one_at_a_time() {
-    let (wanted, mut seen) = standing_by();
-    let old = Revision("old".to_owned());
-    let outdate = |seen: &mut ObservedState| {
-        for pod in seen.pods.values_mut() {
-            pod.revision = old.clone();
-        }
-    };
-    outdate(&mut seen);
-    for index in [2, 1, 0] {
-        assert_eq!(deleted(&plan(&wanted, &seen)), [&member(index)]);
-        let mut paused = wanted.clone();
-        paused.update_strategy.paused = true;
-        assert!(deleted(&plan(&paused, &seen)).is_empty());
-        // The new Pod is not ready yet, or not for long enough.
-        for since_s in [None, Some(NOW_S - 1)] {
-            let new = Pod {
-                ready_since_s: since_s,
-                ..pod(index)
-            };
-            seen.pods.insert(member(index), new);
-            assert!(deleted(&plan(&wanted, &seen)).is_empty());
-        }
-        seen.pods.insert(member(index), pod(index));
-    }
-    assert!(plan(&wanted, &seen).is_empty());
-    // A mistake in the spec prevented the first member from following, so no member is ready. The
-    // spec is corrected now.
-    outdate(&mut seen);
-    seen.pods
-        .values_mut()
-        .for_each(|pod| pod.ready_since_s = None);
-    assert_eq!(deleted(&plan(&wanted, &seen)), [&member(0)]);
-    let mut new = pod(0);
-    (new.started, new.ready_since_s) = (false, None);
-    seen.pods.insert(member(0), new);
-    assert!(deleted(&plan(&wanted, &seen)).is_empty());
-    pod_of(&mut seen, 0).started = true;
-    assert_eq!(deleted(&plan(&wanted, &seen)), [&member(1)]);
 }
 
 #[test]

@@ -174,6 +174,7 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
             invariants::membership::check(world, node, state);
             world.set_node_state(node, state, force);
         }
+        Step::ChangeRole(_) => panic!("the spec changes no role: {step:?}"),
         Step::RemoveNode { node } => world.remove_node(node),
         Step::UpdateClusterSettings {
             lost_after_s,

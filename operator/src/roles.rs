@@ -1,0 +1,87 @@
+//! The role of a cluster, and the progress of a standby, in the status. Pure.
+
+use carillon_crds::ImClusterStatus;
+use carillon_crds::cluster::{RoleStatus, StandbyStatus};
+use carillon_operator_plan::ClusterRole;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+
+use crate::cluster::ClusterReport;
+
+/// Seconds for which the progress of a standby stays in the status. It changes with each
+/// checkpoint, and each write causes another poll.
+const PROGRESS_AGE_S_MAX: i64 = 60;
+
+/// Returns the role and the progress of a standby. Both stay while the cluster does not answer.
+pub fn for_status(
+    report: Option<&ClusterReport>,
+    before: &ImClusterStatus,
+    now: &Time,
+) -> (Option<RoleStatus>, Option<StandbyStatus>) {
+    let Some(report) = report else {
+        return (before.role, before.standby.clone());
+    };
+    let role = match report.cluster.role {
+        ClusterRole::Primary => RoleStatus::Primary,
+        ClusterRole::Standby { .. } => RoleStatus::Standby,
+        ClusterRole::Promoting => RoleStatus::Promoting,
+        ClusterRole::Demoting => RoleStatus::Demoting,
+        ClusterRole::Demoted => RoleStatus::Demoted,
+        ClusterRole::Replaced { .. } => RoleStatus::Replaced,
+        ClusterRole::Resuming => RoleStatus::Resuming,
+    };
+    let source = report.source.as_ref();
+    let standby = source.map(|(id, through)| progress(id, *through, before.standby.as_ref(), now));
+    (Some(role), standby)
+}
+
+fn progress(
+    source: &str,
+    through: Option<Timestamp>,
+    before: Option<&StandbyStatus>,
+    now: &Time,
+) -> StandbyStatus {
+    let age_s = |at: Timestamp| now.0.as_second() - at.as_second();
+    let recent = before.filter(|before| {
+        before.replicated_through.is_some() == through.is_some()
+            && age_s(before.observed_time.0) < PROGRESS_AGE_S_MAX
+    });
+    recent.cloned().unwrap_or_else(|| StandbyStatus {
+        source_cluster_id: source.to_owned(),
+        replicated_through: through.map(Time),
+        lag_seconds: through.map(|through| age_s(through).max(0)),
+        observed_time: now.clone(),
+    })
+}
+
+/// The reason and the message of the conditions of a cluster that accepts no writes.
+pub fn read_only(role: &ClusterRole) -> Option<(&'static str, &'static str)> {
+    match role {
+        ClusterRole::Primary => None,
+        ClusterRole::Standby { .. } | ClusterRole::Promoting => Some((
+            "Standby",
+            "the cluster replicates another one, and accepts no writes until spec.promotion is set",
+        )),
+        ClusterRole::Demoting | ClusterRole::Demoted | ClusterRole::Resuming => Some((
+            "Demoted",
+            "the cluster accepts no writes, so that a standby can take over",
+        )),
+        ClusterRole::Replaced { .. } => Some(("Demoted", "a standby has taken over")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_changes_once_a_minute_and_after_loading() {
+        let at = |second| Timestamp::from_second(second).expect("a valid time");
+        let loading = progress("one", None, None, &Time(at(100)));
+        let first = progress("one", Some(at(95)), Some(&loading), &Time(at(101)));
+        assert_eq!(first.lag_seconds, Some(6));
+        let later = |now| progress("one", Some(at(now - 3)), Some(&first), &Time(at(now)));
+        assert_eq!(later(160), first);
+        assert_eq!(later(161).lag_seconds, Some(3));
+    }
+}
