@@ -60,6 +60,7 @@ pub(super) fn split_reason(reason: SplitReason) -> proto::SplitReason {
         SplitReason::Load => proto::SplitReason::Load,
         SplitReason::ShardsMin => proto::SplitReason::ShardsMin,
         SplitReason::Rule => proto::SplitReason::Rule,
+        SplitReason::Source => proto::SplitReason::Source,
     }
 }
 
@@ -90,6 +91,7 @@ pub(super) fn merge_to_proto(merge: &Merge) -> proto::Merge {
         reason: match merge.reason {
             MergeReason::Requested => proto::MergeReason::Requested,
             MergeReason::Small => proto::MergeReason::Size,
+            MergeReason::Source => proto::MergeReason::Source,
         }
         .into(),
         started_at_ms: merge.started_at.0,

@@ -15,6 +15,7 @@
 //! - `moves`: moves of replicas.
 //! - `recovery`: recovery of shards that lost quorum.
 //! - `splits` and `merges`: splits and merges of shards.
+//! - `roles`: standbys, promotions and demotions.
 //! - `settings`: the cluster settings, and their manager.
 //! - `rules`: the placement rules.
 //! - `events`: the cluster events.
@@ -32,6 +33,7 @@ mod moves;
 mod recovery;
 mod registry;
 mod reply;
+mod roles;
 mod rules;
 mod settings;
 mod splits;
@@ -51,6 +53,7 @@ pub use self::command::{
     StartMove, StartSplit, TypedMetaCommand, UpdateClusterSettings, UpdateNode, UpdateStandby,
     WithActor,
 };
+pub use self::command::{CancelDemotion, Demote, UpdateDemotion};
 pub use self::error::MetaCommandError;
 pub use self::events::{ACTOR_BYTES_MAX, Actor, ClusterEvent, ClusterEventKind, EVENTS_MAX};
 pub use self::initial::{MapError, initial_map};
@@ -61,6 +64,10 @@ pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,
 };
 pub use self::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
+pub use self::roles::{
+    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
+    StandbyStep,
+};
 pub use self::rules::{
     PlacementRule, PlacementRules, RULE_NAME_BYTES_MAX, RULE_NODES_MAX, RULES_MAX, RuleSubject,
 };
@@ -69,7 +76,7 @@ pub use self::settings::{
     PREFERRED_LEADER_ZONES_MAX,
 };
 pub use self::splits::{SPLITS_MAX, Split, SplitError, SplitReason};
-pub use self::state::{MetaState, RestoredFrom, Standby};
+pub use self::state::{MetaState, RestoredFrom};
 pub use self::upgrades::{VersionedRequest, upgrade_blockers};
 pub use self::versions::{ClusterVersion, SupportedVersions};
 use crate::placement::{PROBLEM_SHARDS_MAX, Zone};

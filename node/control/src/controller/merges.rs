@@ -241,7 +241,7 @@ impl Planner<'_> {
     }
 
     /// Why a merge should be cancelled, if that is still possible; none if it should continue.
-    fn abort_reason(
+    pub(super) fn abort_reason(
         &self,
         merge: &Merge,
         surviving: &ShardDescriptor,

@@ -68,7 +68,7 @@ impl<'a> Planner<'a> {
     pub(super) fn next_merge(&self) -> Result<Option<Neighbours<'a>>, &'static str> {
         let state = self.state;
         let shards = &state.map.shards;
-        if shards.len() <= state.shards_target() {
+        if shards.len() <= state.shards_target() || state.is_read_only() {
             return Ok(None);
         }
         if self

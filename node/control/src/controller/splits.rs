@@ -74,7 +74,7 @@ impl Planner<'_> {
     /// The next split that the rules or the settings ask for, even if it cannot start yet.
     pub(super) fn next_split(&self) -> Option<PlannedSplit> {
         let state = self.state;
-        if state.shard_ids_left() == 0 {
+        if state.shard_ids_left() == 0 || state.is_read_only() {
             return None;
         }
         let for_rule = state.rules.iter().find_map(|rule| {

@@ -50,6 +50,8 @@ pub enum SplitReason {
     ShardsMin = 4,
     /// A placement rule requires it.
     Rule = 5,
+    /// The source of this standby has split it.
+    Source = 9,
 }
 
 impl fmt::Display for SplitReason {
@@ -60,6 +62,7 @@ impl fmt::Display for SplitReason {
             SplitReason::Load => "load",
             SplitReason::ShardsMin => "shards min",
             SplitReason::Rule => "rule",
+            SplitReason::Source => "as in the source",
         })
     }
 }

@@ -16,6 +16,7 @@ mod merging;
 mod placement_cases;
 mod recovery;
 mod rng;
+mod role_cases;
 mod version_cases;
 mod world;
 

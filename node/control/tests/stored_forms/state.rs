@@ -4,7 +4,7 @@ use carillon_control::map::{
     Actor, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion,
     DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId,
     MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
-    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason, Standby,
+    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{
@@ -12,9 +12,11 @@ use carillon_core::ids::{
     UserId,
 };
 use carillon_core::merge::MergeId;
+use carillon_core::records::RoleEpoch;
 
 use crate::commands::POSITION;
 use crate::fixture::Forms;
+use crate::roles;
 
 const NODE: NodeId = NodeId(5);
 const SHARD: ShardId = ShardId(6);
@@ -55,6 +57,7 @@ pub fn restored_from() -> RestoredFrom {
     RestoredFrom {
         store: "s3://backups".to_owned(),
         backup: "c0/monday".to_owned(),
+        is_standby: false,
     }
 }
 
@@ -98,12 +101,17 @@ pub fn add(forms: &mut Forms) {
         SplitReason::Load,
         SplitReason::ShardsMin,
         SplitReason::Rule,
+        SplitReason::Source,
     ]);
     forms.add_variants(&[
         RuleSubject::Conversation(ConversationId::copied("team").expect("a valid id")),
         rule().subject,
     ]);
-    forms.add_variants(&[MergeReason::Requested, MergeReason::Small]);
+    forms.add_variants(&[
+        MergeReason::Requested,
+        MergeReason::Small,
+        MergeReason::Source,
+    ]);
     forms.add_variants(&[
         MergeStep::Colocating,
         MergeStep::Preparing,
@@ -168,11 +176,10 @@ fn state(map: ShardMap) -> MetaState {
         cluster_id: "c1".to_owned(),
         cluster_name: "demo".to_owned(),
         restored_from: Some(restored_from()),
-        standby: Some(Standby {
-            cluster_id: "c2".to_owned(),
-            through: TimestampMs(400),
-            is_promoted: true,
-        }),
+        standby: Some(roles::standby()),
+        promotion: Some(roles::promotion()),
+        demotion: Some(roles::demotion()),
+        role_epoch: RoleEpoch(778),
         join_token: JoinToken("secret".to_owned()),
         replicas_reached: 3,
         next_replica_id: ReplicaId(300),
@@ -289,6 +296,10 @@ fn events() -> Vec<ClusterEventKind> {
         ClusterEventKind::UpgradeFinalized {
             to: ClusterVersion(2),
         },
+        ClusterEventKind::PromotionRequested { mode: None },
+        ClusterEventKind::Promoted { is_lossless: true },
+        ClusterEventKind::DemotionStarted,
+        ClusterEventKind::DemotionCancelled { forced: true },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
         ClusterEventKind::RecoveryStarted {
