@@ -36,6 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".carillon.v1.Message.annotations");
     config.boxed(".carillon.v1.SystemMessage.change.updated");
     config.boxed(".carillon.v1.Conversation.support");
+    config.boxed(".carillon.v1.Disconnect.next_node");
     config.boxed(".carillon.v1.InboxEntry.state");
     config.boxed(".carillon.v1.InboxEntry.contact");
     config.boxed(".carillon.internal.v1.InboxRef.state");

@@ -80,9 +80,11 @@ class Node:
         # The nodes exit when the process of the tests is killed.
         if setpriv := shutil.which("setpriv"):
             command = [setpriv, "--pdeathsig", "KILL", *command]
+        # The tests choose the node of each stream.
+        env = {**os.environ, "CARILLON_NODE__CLIENTS__REDIRECTS_PER_S": "0"}
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
     def signal(self, number: signal.Signals) -> None:

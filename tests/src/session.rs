@@ -283,6 +283,6 @@ pub fn hello(user: &str, device: &str, cursor: Option<u64>) -> v1::Hello {
         platform: "test".to_owned(),
         inbox_cursor: cursor,
         client: "carillon-tests".to_owned(),
-        history_generation: String::new(),
+        ..Default::default()
     }
 }

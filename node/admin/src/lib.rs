@@ -6,6 +6,7 @@
 mod actor;
 mod backups;
 mod benchmark;
+mod canary;
 mod convert;
 mod erasure;
 mod errors;
@@ -51,10 +52,10 @@ use carillon_proto::admin::{
     PlanShardRecoveryRequest, PlanShardRecoveryResponse, PromoteRequest, PromoteResponse,
     RecoverShardRequest, RecoverShardResponse, RemoveNodeRequest, RemoveNodeResponse,
     RepairSegmentsRequest, RepairSegmentsResponse, RestartNodeRequest, RestartNodeResponse,
-    RotateJoinTokenRequest, RotateJoinTokenResponse, SetNodeStateRequest, SetNodeStateResponse,
-    SplitShardRequest, SplitShardResponse, TransferLeaderRequest, TransferLeaderResponse,
-    UpdateClusterSettingsRequest, UpdateClusterSettingsResponse, VerifyBackupRequest,
-    VerifyBackupResponse,
+    RotateJoinTokenRequest, RotateJoinTokenResponse, SetCanaryRequest, SetCanaryResponse,
+    SetNodeStateRequest, SetNodeStateResponse, SplitShardRequest, SplitShardResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateClusterSettingsRequest,
+    UpdateClusterSettingsResponse, VerifyBackupRequest, VerifyBackupResponse,
 };
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_routing::calls::{CallError, Client};
@@ -438,6 +439,16 @@ impl Admin for AdminService {
             )
             .await?;
         Ok(Response::new(SetNodeStateResponse { changed }))
+    }
+
+    async fn set_canary(
+        &self,
+        request: Request<SetCanaryRequest>,
+    ) -> Result<Response<SetCanaryResponse>, Status> {
+        let actor = AdminActor::of(&request)?;
+        let command = canary::command(request.into_inner(), now())?;
+        let changed = self.meta_by(actor, command).await?;
+        Ok(Response::new(SetCanaryResponse { changed }))
     }
 
     async fn get_drain(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use carillon_base::clock::now;
 use carillon_config::newest_version;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::ShardId;
@@ -43,6 +44,7 @@ impl AdminService {
             meta_leader_node_id: quorums.get(&META_SHARD).map_or(0, |quorum| quorum.leader.0),
             history_generation: meta.history_generation(),
             answering_node_id: cluster.me().0,
+            canary: meta.canary_at(now()).map(crate::canary::to_proto),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_version: meta.cluster_version.0,
             cluster_version_max: newest_version().0,

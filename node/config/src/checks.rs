@@ -117,6 +117,33 @@ impl Config {
         Ok(())
     }
 
+    fn validate_public_addresses(&self) -> Result<(), ConfigError> {
+        let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
+        if self.advertise.public_web.is_some() && self.listen.web.is_none() {
+            let problem = "needs listen.web, where browsers connect";
+            return invalid("advertise.public_web", problem.into());
+        }
+        let is_valid = |address: &str| {
+            address.len() <= NODE_TEXT_BYTES_MAX
+                && address
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte))
+                && address
+                    .parse::<http::uri::Authority>()
+                    .is_ok_and(|parsed| !parsed.host().is_empty() && parsed.port_u16().is_some())
+        };
+        for (field, address) in [
+            ("advertise.public_client", &self.advertise.public_client),
+            ("advertise.public_web", &self.advertise.public_web),
+        ] {
+            if let Some(address) = address.as_deref().filter(|address| !is_valid(address)) {
+                let problem = format!("is {address:?}, must be HOST:PORT without a scheme");
+                return invalid(field, problem);
+            }
+        }
+        Ok(())
+    }
+
     fn validate_tracing(&self) -> Result<(), ConfigError> {
         let invalid = |field, problem: String| Err(ConfigError::Invalid { field, problem });
         let ratio = self.tracing.sample_ratio;
@@ -319,6 +346,7 @@ impl Config {
         }
         self.clock.validate()?;
         self.validate_tracing()?;
+        self.validate_public_addresses()?;
         self.validate_webhooks()?;
         self.clients.rate_limits()?;
         self.clients.consent_rules()?;

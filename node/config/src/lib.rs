@@ -190,6 +190,10 @@ pub struct Advertise {
     pub client: Option<String>,
     /// Default: `listen.peer`.
     pub peer: Option<String>,
+    /// The address of `listen.client` that all clients can reach. Clients learn it. Default: none.
+    pub public_client: Option<String>,
+    /// The same for `listen.web`. Default: none.
+    pub public_web: Option<String>,
 }
 
 /// One of the nodes that create the cluster.
@@ -343,6 +347,9 @@ pub struct ClientConfig {
     /// Time over which a drained node disconnects its streams. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub drain_time: Duration,
+    /// Maximum number of streams per second that the node redirects for balance, proximity or a
+    /// canary. 0: none. Default: 500.
+    pub redirects_per_s: u32,
     /// Time in which senders may edit and delete a message. Owners and admins of a group may always
     /// delete. The same on all nodes. Default: 24h.
     #[serde(with = "humantime_serde")]
@@ -431,6 +438,7 @@ impl Default for ClientConfig {
             connection_bytes_max: 64 << 20,
             call_timeout: Duration::from_secs(10),
             drain_time: Duration::from_secs(10),
+            redirects_per_s: 500,
             message_change_window: Duration::from_secs(24 * 60 * 60),
             allow_messages_from_non_contacts: true,
             can_add: consent::WhoConfig::default(),

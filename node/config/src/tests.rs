@@ -85,6 +85,22 @@ fn joining_node_has_no_configured_id() {
 }
 
 #[test]
+fn public_address_has_a_port_and_no_scheme() {
+    let with = |line: &str| load(&format!("{JOINING}[advertise]\n{line}\n"));
+    with("public_client = 'chat-0.example.com:443'").expect("valid");
+    with("public_client = '[::1]:7400'").expect("valid");
+    for line in [
+        "public_client = 'http://a:1'",
+        "public_client = 'a'",
+        "public_client = 'me@a:1'",
+        "public_web = 'a:1'",
+    ] {
+        let error = with(line).expect_err(line).to_string();
+        assert!(error.contains("advertise.public_"), "{error}");
+    }
+}
+
+#[test]
 fn rejects_unknown_configuration_fields() {
     let error = load(&format!("surprise = 1\n{MINIMAL}")).expect_err("unknown field");
     let reason = std::error::Error::source(&error).map(ToString::to_string);

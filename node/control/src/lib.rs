@@ -9,7 +9,9 @@
 //! - [`map`]: the shard map, and the meta group's state machine.
 //! - [`placement`]: `solve(problem, previous) -> Solution`, which places replicas and leaders.
 //! - [`controller`]: `plan(state, observed) -> Plan`, the next steps of the meta group's leader.
+//! - [`streams`]: `Scheduler::plan`, the client streams that a node redirects.
 
 pub mod controller;
 pub mod map;
 pub mod placement;
+pub mod streams;

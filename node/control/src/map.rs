@@ -16,12 +16,14 @@
 //! - `recovery`: recovery of shards that lost quorum.
 //! - `splits` and `merges`: splits and merges of shards.
 //! - `settings`: the cluster settings.
+//! - `canary`: the node that chosen clients connect to.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
 //! - `upgrades`: what a version includes, and what prevents an upgrade.
 //! - `initial`: creates and checks the map of a new cluster.
 
 mod apply;
+mod canary;
 mod command;
 mod error;
 mod events;
@@ -41,6 +43,7 @@ use carillon_codec::{Decode, Encode, Record};
 use carillon_core::ids::{Epoch, MessageId, NodeId, Replica, ShardId, Slot, SlotRange};
 
 pub use self::apply::apply_meta;
+pub use self::canary::{CANARY_APP_VERSIONS_MAX, CANARY_USERS_MAX, Canary, SetCanary};
 pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,

@@ -12,6 +12,7 @@
 //! - [`intake`]: checks and reviews content before it becomes a command.
 //! - [`live`]: passes what happens in the cluster to the streams.
 //! - [`accounts`]: profiles, and whether an account is banned or deleted.
+//! - [`redirects`]: sends streams to other nodes for balance, proximity or a canary.
 //! - [`session`]: the state and the wire format of a stream, and the table of all streams.
 //! - [`shards`]: sends commands and queries.
 //! - [`admission`]: the guard in front of all services, and the limits of each caller.
@@ -35,6 +36,7 @@ mod history;
 mod intake;
 mod live;
 mod metrics;
+mod redirects;
 mod service;
 mod session;
 mod shards;
@@ -47,6 +49,7 @@ use carillon_base::error::Failure;
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
+use carillon_control::streams::Scheduler;
 use carillon_core::command::RoutedCommand;
 use carillon_core::{NodeId, Slot};
 use carillon_proto::methods::Method;
@@ -58,6 +61,7 @@ use carillon_routing::sessions::Sessions;
 use carillon_services::media::Media;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use crate::accounts::{ACCOUNT_CACHE_TTL, Accounts};
@@ -69,6 +73,7 @@ pub use crate::features::Features;
 pub use crate::intake::Intake;
 use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
+use crate::redirects::Redirects;
 pub use crate::service::{
     AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
 };
@@ -103,6 +108,8 @@ pub struct GatewayOptions {
     pub transient_events: Option<TransientEvents>,
     /// The files that messages name, if `[media]` is configured.
     pub media: Option<Arc<Media>>,
+    /// Decides which streams go to other nodes.
+    pub scheduler: Scheduler,
 }
 
 /// The client side of a node: the services that applications and their backend call.
@@ -161,6 +168,7 @@ impl Gateway {
             review,
             transient_events,
             media,
+            scheduler,
         } = options;
         let limits = Arc::new(limits);
         let transient_events = transient_events.map(Arc::new);
@@ -188,8 +196,14 @@ impl Gateway {
             shards: shards.clone(),
             cache: Arc::default(),
         });
+        let redirects = Arc::new(Redirects::new(
+            scheduler,
+            cluster.clone(),
+            sessions.clone(),
+            metrics.clone(),
+        ));
         let live = Arc::new(Live::new(
-            node_id,
+            redirects.clone(),
             cluster.clone(),
             shards.clone(),
             limits.clone(),
@@ -210,6 +224,7 @@ impl Gateway {
             sessions: sessions.clone(),
             live: live.clone(),
             accounts: accounts.clone(),
+            redirects,
         });
         Arc::new(Self {
             limits,
@@ -308,6 +323,11 @@ impl Gateway {
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         futures_util::future::join(rounds, self.streams.disconnect_on_history_change()).await;
+    }
+
+    /// Reports this node's streams to the others and redirects them, until the node stops.
+    pub async fn redirect_streams(self: Arc<Self>, ready: watch::Receiver<bool>) {
+        self.streams.redirects.run(&ready, &self.overload).await;
     }
 
     /// Closes streams whose credentials have become invalid, until the node stops.

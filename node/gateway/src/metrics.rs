@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use carillon_base::disk;
 use carillon_base::metrics::DurationHistogram;
+use carillon_control::streams::RedirectReason;
 use carillon_proto::errors::{Reason, code_name};
 use carillon_proto::v1::RequestError;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -48,6 +49,7 @@ pub struct GatewayMetrics {
     pub(super) send_duration: DurationHistogram,
     resyncs: Family<ResyncLabels, Counter>,
     disconnects: Family<DisconnectLabels, Counter>,
+    redirects: Family<DisconnectLabels, Counter>,
     calls: Family<CallLabels, Counter>,
     calls_failed: Counter,
     call_duration: Family<MethodLabels, DurationHistogram>,
@@ -145,6 +147,7 @@ impl Default for GatewayMetrics {
             send_duration: DurationHistogram::default(),
             resyncs: Family::default(),
             disconnects: Family::default(),
+            redirects: Family::default(),
             calls: Family::default(),
             calls_failed: Counter::default(),
             call_duration: Family::default(),
@@ -193,8 +196,13 @@ impl GatewayMetrics {
         );
         registry.register(
             "disconnects",
-            "Streams ended by the server, by reason",
+            "Streams ended by the server, without redirects, by reason",
             self.disconnects.clone(),
+        );
+        registry.register(
+            "redirects",
+            "Streams sent to another node, by reason",
+            self.redirects.clone(),
         );
         registry.register(
             "calls",
@@ -286,6 +294,16 @@ impl GatewayMetrics {
         self.disconnects
             .get_or_create(&DisconnectLabels { reason })
             .inc();
+    }
+
+    pub(super) fn redirect(&self, reason: RedirectReason) {
+        let reason = match reason {
+            RedirectReason::Balance => "balance",
+            RedirectReason::Proximity => "proximity",
+            RedirectReason::Canary => "canary",
+        };
+        let labels = DisconnectLabels { reason };
+        self.redirects.get_or_create(&labels).inc();
     }
 
     /// Counts a successful call. The handler of a send counts its outcome, which only it knows.

@@ -362,6 +362,7 @@ impl Peers {
                 sessions.on_ephemeral_frame(frame.kind, frame.shard, frame.body);
                 return;
             }
+            frames::STREAMS => return self.sessions.on_streams_frame(link.peer(), frame.body),
             frames::CLOCK_REQUEST => return clocks::on_request(link, frame.body),
             frames::CLOCK_ANSWER => return clocks::on_answer(link, frame.body),
             frames::LEADERSHIP => {

@@ -8,6 +8,7 @@
 //! - push: see [`crate::pushes`]
 //! - leadership: the [`LeaderEpoch`] in which the sending node leads the frame's shard
 //! - clocks: see the module `clocks` of `carillon-peer`
+//! - streams: an encoded [`NodeReport`](carillon_control::streams::NodeReport)
 //!
 //! A node ignores frames of unknown kinds. So a later release may send a new kind to nodes of this
 //! one, if losing the frame does no harm. Everything that must arrive goes through the router,
@@ -41,6 +42,8 @@ pub const LEADERSHIP: FrameKind = FrameKind(FrameKind::USER_FIRST + 5);
 pub const EPHEMERAL: FrameKind = FrameKind(FrameKind::USER_FIRST + 6);
 /// An ephemeral event for watchers on the receiving node.
 pub const EPHEMERAL_STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 8);
+/// The client streams of the sending node, once a second.
+pub const STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 9);
 /// A request for the clocks of the receiving node.
 pub const CLOCK_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 16);
 /// The clocks of the sending node.

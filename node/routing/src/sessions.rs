@@ -3,7 +3,7 @@
 //! Has no state: the gateway implements [`Sessions`].
 
 use bytes::Bytes;
-use carillon_core::ids::ShardId;
+use carillon_core::ids::{NodeId, ShardId};
 use carillon_raft::FrameKind;
 
 use crate::pushes::Push;
@@ -19,4 +19,7 @@ pub trait Sessions: Send + Sync {
 
     /// Handles an ephemeral event from another node. `kind` is its step on the way to the streams.
     fn on_ephemeral_frame(&self, kind: FrameKind, shard: ShardId, body: Bytes);
+
+    /// Handles another node's report of its streams.
+    fn on_streams_frame(&self, node: NodeId, body: Bytes);
 }

@@ -83,6 +83,11 @@ impl TransientEvents {
         }
     }
 
+    /// Whether the application backend gets the events of [`Self::presence`].
+    pub fn sends_presence(&self) -> bool {
+        self.presence
+    }
+
     /// Sends that a device has connected or disconnected.
     pub fn presence(&self, device: v1::DevicePresence, generation: &str) {
         if self.presence {

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, Encode, Reader};
 use carillon_control::map::{MetaCommand, MetaReply, MetaState, ShardMap};
+use carillon_control::streams::NodeReport;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, BatchReader};
 use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
@@ -27,7 +28,7 @@ macro_rules! round_trips {
 }
 
 const VALUES: &[(&str, Parser)] = round_trips! {
-    Command Reply MetaCommand MetaReply MetaState ShardMap
+    Command Reply MetaCommand MetaReply MetaState ShardMap NodeReport
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord

@@ -55,6 +55,9 @@ pub const RESTART_LIMIT: Duration = Duration::from_secs(40);
 pub const GRACEFUL_STOP_LIMIT: Duration = Duration::from_secs(20);
 /// Environment variable with a node's failpoints. The node reads it once, at startup.
 pub const FAILPOINTS: &str = "CARILLON_FAILPOINTS";
+/// Environment variable with a node's rate of redirects. It is 0 unless a test sets it, because most
+/// tests choose the node of each stream.
+pub const REDIRECTS_PER_S: &str = "CARILLON_NODE__CLIENTS__REDIRECTS_PER_S";
 /// Time limit until a killed node has exited.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 /// Time limit for a single probe.
@@ -315,6 +318,8 @@ impl Cluster {
         );
         let armed = self.node(id).failpoints_dir().display().to_string();
         all.insert("CARILLON_FAILPOINTS_DIR".to_owned(), armed);
+        all.entry(REDIRECTS_PER_S.to_owned())
+            .or_insert_with(|| "0".to_owned());
         all.extend(own.env);
         let all: Vec<(String, String)> = all.into_iter().collect();
         let network = self.options.network.as_ref();

@@ -16,6 +16,7 @@ use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, TimestampMs};
 use carillon_core::merge::MergeId;
 
 use self::registry::{check_node, check_text};
+use super::canary::SetCanary;
 use super::command::{
     CreateCluster, FinalizeUpgrade, MetaCommand, Promote, RotateJoinToken, TypedMetaCommand,
     UpdateClusterSettings, UpdateStandby, WithActor,
@@ -75,6 +76,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::UpdateClusterSettings(command) => {
             execute(state, command, update_cluster_settings)
         }
+        MetaCommand::SetCanary(command) => execute(state, command, set_canary),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
         MetaCommand::SetPreferredLeaders(command) => {
@@ -237,6 +239,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         },
         restored_from: command.restored_from,
         standby: None,
+        canary: None,
         node_states: active.collect(),
         drains: BTreeMap::new(),
         map,
@@ -276,6 +279,23 @@ fn update_cluster_settings(
     if changed {
         state.settings = settings;
         state.record(at, ClusterEventKind::ClusterSettingsChanged);
+        state.next_epoch();
+    }
+    Ok(state.updated(changed))
+}
+
+fn set_canary(
+    state: &mut MetaState,
+    SetCanary { canary, at }: SetCanary,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let node_id = canary.as_ref().map(|canary| canary.node_id);
+    if let Some(node_id) = node_id.filter(|node_id| state.node_state(*node_id).is_none()) {
+        return Err(MetaCommandError::UnknownNode { node_id });
+    }
+    let changed = state.canary_at(at) != canary.as_ref();
+    if changed {
+        state.canary = canary;
+        state.record(at, ClusterEventKind::CanaryChanged { node_id });
         state.next_epoch();
     }
     Ok(state.updated(changed))

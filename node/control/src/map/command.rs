@@ -16,6 +16,7 @@ pub use self::shards::{
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, PrepareMerge, RecoverShard,
     RestartVoterChange, SetPreferredLeaders, StartMerge, StartMove, StartSplit,
 };
+use super::canary::SetCanary;
 use super::events::Actor;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 
@@ -45,6 +46,9 @@ pub enum MetaCommand {
     /// See [`UpdateClusterSettings`].
     #[codec(tag = 5)]
     UpdateClusterSettings(UpdateClusterSettings),
+    /// See [`SetCanary`].
+    #[codec(tag = 40)]
+    SetCanary(SetCanary),
     /// See [`SetNodeState`].
     #[codec(tag = 6)]
     SetNodeState(SetNodeState),
@@ -175,6 +179,7 @@ replies! {
     JoinNode -> NodeJoined;
     RotateJoinToken -> MetaStateUpdated;
     UpdateClusterSettings -> MetaStateUpdated;
+    SetCanary -> MetaStateUpdated;
     SetNodeState -> MetaStateUpdated;
     RemoveNode -> MetaStateUpdated;
     SetPreferredLeaders -> MetaStateUpdated;

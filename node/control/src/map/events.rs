@@ -170,6 +170,12 @@ pub enum ClusterEventKind {
     /// The join token was changed. The old one is invalid.
     #[codec(tag = 15)]
     JoinTokenRotated,
+    /// The canary was set or cleared.
+    #[codec(tag = 40)]
+    CanaryChanged {
+        /// The new canary; none if it was cleared.
+        node_id: Option<NodeId>,
+    },
     /// The recovery of a shard that lost quorum started.
     #[codec(tag = 16)]
     RecoveryStarted {
@@ -310,6 +316,10 @@ impl fmt::Display for ClusterEventKind {
             }
             ClusterEventKind::ClusterSettingsChanged => f.write_str("the cluster settings changed"),
             ClusterEventKind::JoinTokenRotated => f.write_str("the join token was changed"),
+            ClusterEventKind::CanaryChanged { node_id } => match node_id {
+                Some(node_id) => write!(f, "node {node_id} is the canary"),
+                None => f.write_str("the canary was cleared"),
+            },
             ClusterEventKind::RecoveryStarted {
                 shard_id,
                 from,

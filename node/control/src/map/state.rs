@@ -6,6 +6,7 @@ use carillon_codec::{Decode, Encode, Record};
 use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, TimestampMs};
 use carillon_core::merge::MergeId;
 
+use super::canary::Canary;
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
 use super::merges::Merge;
@@ -73,6 +74,8 @@ pub struct MetaState {
     pub next_shard_id: ShardId,
     /// The cluster settings.
     pub settings: ClusterSettings,
+    /// The last canary that was set and not cleared. It may have expired.
+    pub canary: Option<Canary>,
     /// The shard map.
     pub map: ShardMap,
     /// The state of each node in the map.
@@ -124,6 +127,11 @@ impl MetaState {
         } else {
             Err("nodes and node states differ")
         }
+    }
+
+    /// The canary, unless it has expired.
+    pub fn canary_at(&self, now: TimestampMs) -> Option<&Canary> {
+        self.canary.as_ref().filter(|one| now < one.expires_at)
     }
 
     /// The state of a node; none if it is not registered.

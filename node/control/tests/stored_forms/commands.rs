@@ -6,7 +6,7 @@ use carillon_control::map::{
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, JoinNode, JoinToken, MergeReason,
     MetaCommand, MetaCommandError, MetaReply, MetaStateUpdated, MoveId, MoveReason, MoveStarted,
     NodeJoined, NodeState, PrepareMerge, Promote, RecordRewind, RecoverShard, RemoveNode,
-    RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, SplitReason,
+    RestartVoterChange, RotateJoinToken, SetCanary, SetNodeState, SetPreferredLeaders, SplitReason,
     StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
 use carillon_control::placement::Zone;
@@ -14,7 +14,7 @@ use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, T
 use carillon_core::merge::MergeId;
 
 use crate::fixture::Forms;
-use crate::state::{node, restored_from, shard};
+use crate::state::{canary, node, restored_from, shard};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {
@@ -85,6 +85,10 @@ fn commands() -> Vec<MetaCommand> {
             at,
         }),
         MetaCommand::RotateJoinToken(RotateJoinToken { token, at }),
+        MetaCommand::SetCanary(SetCanary {
+            canary: Some(canary()),
+            at,
+        }),
         MetaCommand::UpdateClusterSettings(UpdateClusterSettings {
             change: settings,
             at,

@@ -1,11 +1,13 @@
 //! The state of the meta group.
 
 use carillon_control::map::{
-    Actor, ClusterEvent, ClusterEventKind, ClusterSettings, ClusterVersion, DrainStart, JoinToken,
-    Merge, MergeReason, MergeStep, MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo,
-    NodeState, Recovery, RestoredFrom, ShardDescriptor, ShardMap, Split, SplitReason, Standby,
+    Actor, Canary, ClusterEvent, ClusterEventKind, ClusterSettings, ClusterVersion, DrainStart,
+    JoinToken, Merge, MergeReason, MergeStep, MetaState, Move, MoveId, MoveReason, MoveStep,
+    NodeInfo, NodeState, Recovery, RestoredFrom, ShardDescriptor, ShardMap, Split, SplitReason,
+    Standby,
 };
 use carillon_control::placement::Zone;
+use carillon_control::streams::{NodeReport, Readiness};
 use carillon_core::ids::{
     Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
 };
@@ -22,6 +24,17 @@ fn replica(replica_id: u64) -> Replica {
     Replica {
         replica_id: ReplicaId(replica_id),
         node_id: NODE,
+    }
+}
+
+pub fn canary() -> Canary {
+    Canary {
+        node_id: NODE,
+        users: vec!["ann".to_owned()],
+        app_versions: vec!["app/2".to_owned()],
+        percent: 10,
+        is_managed: true,
+        expires_at: TimestampMs(900),
     }
 }
 
@@ -65,6 +78,19 @@ pub fn add(forms: &mut Forms) {
     forms.add(&map);
     forms.add(&state(map));
     forms.add_variants(&events());
+    forms.add(&NodeReport {
+        zone: Zone("z".to_owned()),
+        client_address: "a:1".to_owned(),
+        web_address: "b:2".to_owned(),
+        readiness: Readiness::Ready,
+        streams: 300,
+        bound_streams: 301,
+    });
+    forms.add_variants(&[
+        Readiness::Unavailable,
+        Readiness::Overloaded,
+        Readiness::Ready,
+    ]);
     forms.add_variants(&[
         MoveStep::CatchingUp,
         MoveStep::ChangingVoters { config: POSITION },
@@ -168,6 +194,7 @@ fn state(map: ShardMap) -> MetaState {
             finalize_upgrade_after_s: 309,
         },
         map,
+        canary: Some(canary()),
         node_states: [(NODE, NodeState::Draining)].into(),
         drains: [(
             NODE,
@@ -254,6 +281,9 @@ fn events() -> Vec<ClusterEventKind> {
         },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
+        ClusterEventKind::CanaryChanged {
+            node_id: Some(node_id),
+        },
         ClusterEventKind::RecoveryStarted {
             shard_id,
             from: replica(300),

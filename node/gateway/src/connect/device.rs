@@ -1,6 +1,8 @@
 //! What the device of a stream reports to the user's shard and to the application backend: its
 //! connection, and the inbox position that it has acknowledged.
 
+use std::time::Duration;
+
 use carillon_core::command::{AckCursor, RoutedCommand, UpdateDevice};
 use carillon_core::devices::DeviceEvent;
 use carillon_core::text::Text;
@@ -11,6 +13,9 @@ use tokio::time::Instant;
 use crate::connect::{AcknowledgedCursor, Identity, Reader};
 use carillon_base::clock::now;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
+
+/// Time limit of a command while the node stops. The other nodes may have stopped, too.
+const STOPPING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Discards the replies to commands that nothing waits for.
 pub(super) struct DiscardReplies;
@@ -59,7 +64,11 @@ impl Reader {
 
     /// Submits a command to its shard. Its loss is harmless.
     fn submit(&self, command: &impl RoutedCommand, now: Instant) {
-        let deadline = now + self.streams.limits.op_timeout;
+        let deadline = if self.streams.sessions.is_stopping() {
+            now + STOPPING_TIMEOUT
+        } else {
+            now + self.streams.limits.op_timeout
+        };
         let context = RequestContext {
             request: 0,
             at: now,

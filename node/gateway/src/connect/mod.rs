@@ -5,6 +5,8 @@
 
 mod device;
 mod disconnect;
+mod handover;
+mod identity;
 mod send;
 mod watch;
 
@@ -12,10 +14,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
-use carillon_auth::caller::{Access, Caller};
+use carillon_auth::caller::Caller;
 use carillon_core::devices::DeviceEvent;
-use carillon_core::{ConversationId, DeviceId, NodeId, UserId};
+use carillon_core::{ConversationId, NodeId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
@@ -32,8 +33,8 @@ use crate::admission::guard::Admitted;
 use crate::admission::limits::Limits;
 use crate::admission::rate_limiter::Bucket;
 use crate::connect::device::DiscardReplies;
+use crate::connect::identity::Identity;
 use crate::features::Features;
-use crate::history;
 use crate::intake::direct_sends::DirectSends;
 use crate::intake::{Intake, direct};
 use crate::live::Live;
@@ -41,6 +42,7 @@ use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::live::presence::Watch;
 use crate::live::registry::Listener;
 use crate::metrics::GatewayMetrics;
+use crate::redirects::Redirects;
 use crate::session::frame_decoder::FrameDecoder;
 use crate::session::frames::{ClientFrame, Frame, Hello};
 use crate::session::queue::ReadGate;
@@ -50,11 +52,8 @@ use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits;
 use carillon_base::limits::{
-    CLIENT_BYTES_MAX, CURSOR_INTERVAL, DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX,
-    HEARTBEATS_MISSED_MAX, PLATFORM_BYTES_MAX,
+    CURSOR_INTERVAL, DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX,
 };
-use carillon_base::security::denied;
-use carillon_config::rate_limits::device_key;
 use carillon_routing::cluster::Cluster;
 use carillon_webhooks::transient::TransientEvents;
 
@@ -72,6 +71,7 @@ pub(super) struct Streams {
     pub sessions: Arc<SessionTable>,
     pub live: Arc<Live>,
     pub accounts: Arc<Accounts>,
+    pub redirects: Arc<Redirects>,
 }
 
 impl Streams {
@@ -135,51 +135,6 @@ pub(super) fn connect(
         .headers_mut()
         .insert(http::header::CONTENT_TYPE, grpc);
     response
-}
-
-/// The user and device of a stream, from its hello.
-struct Identity {
-    user: UserId,
-    device: DeviceId,
-    /// The key of the device's share of its user's rate limits.
-    share_key: Box<[u8]>,
-    /// The platform that the device reported.
-    platform: Bytes,
-    /// The application and SDK that the device reported.
-    client: Bytes,
-    /// The cursor of the hello, unless it belongs to another history generation.
-    inbox_cursor: Option<u64>,
-    /// The cluster's generation at the hello. The stream ends when it changes.
-    history_generation: Box<str>,
-}
-
-impl Identity {
-    fn check(hello: Hello, caller: &Caller, generation: String) -> Result<Self, Failure> {
-        for (limit, max, text) in [
-            ("platform_bytes_max", PLATFORM_BYTES_MAX, &hello.platform),
-            ("client_bytes_max", CLIENT_BYTES_MAX, &hello.client),
-        ] {
-            if text.len() > max {
-                let actual = text.len() as u64;
-                return Err(Failure::argument_limit(limit, max as u64, actual));
-            }
-        }
-        let user = UserId::parse(hello.user_id)?;
-        let device = DeviceId::parse(hello.device_id)?;
-        caller
-            .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
-            .map_err(|why| denied(&why))?;
-        let is_stale = history::is_other(&hello.history_generation, &generation);
-        Ok(Self {
-            share_key: device_key(user.as_bytes(), device.as_bytes()),
-            user,
-            device,
-            platform: hello.platform,
-            client: hello.client,
-            inbox_cursor: hello.inbox_cursor.filter(|_| !is_stale),
-            history_generation: generation.into(),
-        })
-    }
 }
 
 /// The inbox position that the device has acknowledged.
@@ -253,8 +208,13 @@ impl Reader {
         let served = Box::pin(async {
             was_live = Box::pin(self.welcome(identity)).await;
             if was_live {
+                let is_known = Box::pin(handover::is_known_online(&self.streams, identity)).await;
                 self.report_device(identity, self.connected_event(identity));
-                self.notify_presence(identity, true);
+                if !is_known {
+                    self.notify_presence(identity, true);
+                }
+                let redirects = &self.streams.redirects;
+                redirects.open(self.number, identity.scheduled_client());
                 Box::pin(self.join_broadcasts(identity)).await;
                 self.live(identity).await;
             }
@@ -267,23 +227,31 @@ impl Reader {
                 self.session.reject(why)
             }
         }
-        for room in self.session.leave_rooms() {
+        drop(activity);
+        self.streams.redirects.close(self.number);
+        let rooms = self.session.leave_rooms();
+        if let Some(presence) = &self.presence {
+            presence.end();
+        }
+        self.set_watched(&identity.user, Vec::new());
+        let mut is_elsewhere = false;
+        if was_live && self.session.is_sent_away() {
+            self.session.closed().await;
+            is_elsewhere = Box::pin(handover::wait(&self.streams, identity, listener)).await;
+        }
+        for room in rooms {
             self.streams
                 .live
                 .subscriptions
                 .leave_room(&identity.user, room);
         }
-        if let Some(presence) = &self.presence {
-            presence.end();
-        }
-        self.set_watched(&identity.user, Vec::new());
         // Accepted sends are still answered; pushes have stopped.
         self.streams.live.unlisten(&identity.user, listener);
         let is_back = || {
             let registry = &self.streams.live.registry;
             registry.has_device(&identity.user, &identity.device)
         };
-        if was_live && !is_back() {
+        if was_live && !is_elsewhere && !is_back() {
             let node = self.streams.node;
             self.report_device(identity, DeviceEvent::Disconnected { node });
             self.notify_presence(identity, false);
@@ -342,6 +310,7 @@ impl Reader {
     fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
         let generation = self.streams.history_generation();
         let identity = Identity::check(hello, self.session.caller(), generation)?;
+        self.streams.redirects.admit(&identity.scheduled_client())?;
         if !matches!(self.session.caller(), Caller::User(_)) {
             let user = Holder::User(identity.user.as_bytes().into());
             let permit = self
@@ -388,6 +357,7 @@ impl Reader {
             .reset(self.heard_at + interval * HEARTBEATS_MISSED_MAX);
         let version = self.streams.cluster.meta().cluster_version;
         let features = self.streams.features.names(version);
+        let nodes = self.streams.redirects.nodes(&identity.scheduled_client());
         self.session.go_live(head, |inbox_head| {
             ServerFrame::Welcome(v1::Welcome {
                 session_id,
@@ -398,6 +368,7 @@ impl Reader {
                 inbox_head,
                 features,
                 history_generation: identity.history_generation.to_string(),
+                nodes,
             })
         })
     }
@@ -497,6 +468,10 @@ impl Reader {
                         .ephemeral_events
                         .on_client_event(&identity.user, event);
                 }
+            }
+            Some(Frame::RoundTrips(round_trips)) => {
+                let redirects = &self.streams.redirects;
+                redirects.set_round_trips(self.number, &round_trips);
             }
             // `live` handles these frames.
             Some(Frame::Send(_) | Frame::Watch(_)) => {}

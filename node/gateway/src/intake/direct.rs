@@ -40,7 +40,10 @@ pub(crate) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
                 .take(WATCHED_CONVERSATIONS_MAX);
             ids.for_each(|id| resolve(caller, id));
         }
-        Some(Frame::Hello(_) | Frame::CursorAck(_) | Frame::Heartbeat(_)) | None => {}
+        Some(
+            Frame::Hello(_) | Frame::CursorAck(_) | Frame::Heartbeat(_) | Frame::RoundTrips(_),
+        )
+        | None => {}
     }
 }
 

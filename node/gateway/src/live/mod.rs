@@ -45,6 +45,7 @@ use crate::live::registry::{Listener, PushResult, Registry};
 use crate::live::subscriptions::Subscriptions;
 use crate::live::watchers::Watchers;
 use crate::metrics::GatewayMetrics;
+use crate::redirects::Redirects;
 use crate::session::Session;
 use crate::session::frames::Entry;
 use crate::shards::Shards;
@@ -57,6 +58,7 @@ pub(crate) struct Live {
     metrics: Arc<GatewayMetrics>,
     tracer: Option<Arc<Tracer>>,
     watches: Arc<Watches>,
+    redirects: Arc<Redirects>,
     pub registry: Arc<Registry>,
     pub subscriptions: Arc<Subscriptions>,
     pub push_rounds: Arc<PushRounds>,
@@ -65,7 +67,7 @@ pub(crate) struct Live {
 
 impl Live {
     pub fn new(
-        node: NodeId,
+        redirects: Arc<Redirects>,
         cluster: Arc<Cluster>,
         shards: Shards,
         limits: Arc<Limits>,
@@ -78,7 +80,7 @@ impl Live {
         let watches = Arc::<Watches>::default();
         let watchers = Watchers::new(shards.router.clone(), push_rounds.clone());
         let subscriptions = Subscriptions::new(
-            node,
+            cluster.me(),
             shards.router.clone(),
             registry.clone(),
             accounts.clone(),
@@ -93,6 +95,7 @@ impl Live {
             metrics,
             tracer,
             watches,
+            redirects,
             registry,
             subscriptions,
             push_rounds,
@@ -234,5 +237,9 @@ impl Sessions for Live {
 
     fn on_ephemeral_frame(&self, kind: FrameKind, shard: ShardId, body: Bytes) {
         self.ephemeral_events.on_frame(kind, shard, body);
+    }
+
+    fn on_streams_frame(&self, node: NodeId, body: Bytes) {
+        self.redirects.record(node, &body);
     }
 }

@@ -156,6 +156,13 @@ impl Registry {
         last
     }
 
+    /// Whether a listener is neither removed nor replaced.
+    pub fn has_listener(&self, user: &UserId, listener: &Listener) -> bool {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        let mut listeners = stripe.get(user.as_bytes()).into_iter().flatten();
+        listeners.any(|other| other.is(listener))
+    }
+
     /// Whether a device of the user has a stream on this node.
     pub fn has_device(&self, user: &UserId, device: &DeviceId) -> bool {
         let stripe = self.stripe(user.as_bytes()).lock();

@@ -28,7 +28,7 @@ const ENTRY_CONTACT: u8 = 6 << 3 | 2;
 pub(crate) struct ClientFrame {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    #[prost(oneof = "Frame", tags = "2, 3, 5, 7, 8, 9")]
+    #[prost(oneof = "Frame", tags = "2, 3, 5, 7, 8, 9, 10")]
     pub frame: Option<Frame>,
 }
 
@@ -48,6 +48,8 @@ pub(crate) enum Frame {
     CursorAck(v1::CursorAck),
     #[prost(message, tag = "9")]
     Heartbeat(v1::Heartbeat),
+    #[prost(message, tag = "10")]
+    RoundTrips(v1::RoundTrips),
 }
 
 /// Mirror of `v1::Hello`.
@@ -65,6 +67,12 @@ pub(crate) struct Hello {
     pub client: Bytes,
     #[prost(bytes = "bytes", tag = "6")]
     pub history_generation: Bytes,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub zone: Bytes,
+    #[prost(bool, tag = "8")]
+    pub handover: bool,
+    #[prost(bool, tag = "9")]
+    pub pinned: bool,
 }
 
 /// Mirror of `v1::SendMessageRequest`; `content` is the encoded `Content`.
@@ -221,6 +229,9 @@ mod tests {
                 inbox_cursor: cursor,
                 client: "acme/2".into(),
                 history_generation: "a-1".into(),
+                zone: "west".into(),
+                handover: true,
+                pinned: false,
             };
             let frame = v1::ClientFrame {
                 frame: Some(v1::client_frame::Frame::Hello(hello)),
@@ -237,6 +248,10 @@ mod tests {
                 (cursor, &b"acme/2"[..])
             );
             assert_eq!(&*mirror.history_generation, &b"a-1"[..]);
+            assert_eq!(
+                (&*mirror.zone, mirror.handover, mirror.pinned),
+                (&b"west"[..], true, false)
+            );
             assert_eq!(
                 (&*mirror.user_id, &*mirror.device_id, &*mirror.platform),
                 (&b"alice"[..], &b"phone"[..], &b"ios"[..])

@@ -17,6 +17,7 @@ mod table;
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -25,7 +26,7 @@ use carillon_core::command::SendMessage;
 use carillon_core::reply::MessageSent;
 use carillon_core::{ConversationId, Reply, Seq};
 use carillon_proto::v1::server_frame::Frame;
-use carillon_proto::v1::{Disconnect, SendAck, disconnect};
+use carillon_proto::v1::{Disconnect, NodeAddress, SendAck, disconnect};
 use futures_util::task::AtomicWaker;
 use http_body::Frame as BodyFrame;
 use parking_lot::Mutex;
@@ -60,6 +61,8 @@ pub(crate) struct Session {
     metrics: Arc<GatewayMetrics>,
     tracer: Option<Arc<Tracer>>,
     caller: Caller,
+    /// The node has asked the client to connect to another node.
+    is_sent_away: AtomicBool,
     _permit: SessionPermit,
 }
 
@@ -82,6 +85,7 @@ impl Session {
             metrics,
             tracer,
             caller,
+            is_sent_away: AtomicBool::new(false),
             _permit: permit,
         })
     }
@@ -265,20 +269,43 @@ impl Session {
         self.reader.wake();
     }
 
-    /// Asks the client to reconnect to another node. The stream ends once every send is answered.
-    pub fn drain(&self, reconnect_after_ms: u32) {
-        let end = End {
-            disconnect: Some(disconnect_frame(
-                DisconnectReason::Draining,
-                "",
-                reconnect_after_ms,
-            )),
-            ..End::orderly()
-        };
-        if self.change(|queue| queue.finish(end)) {
+    /// Asks the client to connect to another node, because this one is drained or stops.
+    pub fn drain(&self, reconnect_after_ms: u32, next_node: Option<NodeAddress>) {
+        let message = "this node is draining or shutting down; connect to another node";
+        if self.send_away(message, reconnect_after_ms, next_node) {
             self.metrics.disconnect(DisconnectReason::Draining);
         }
+    }
+
+    /// Asks the client to connect to another node. The stream ends once every send is answered.
+    /// Returns false if it is already ending.
+    pub fn send_away(
+        &self,
+        message: &str,
+        reconnect_after_ms: u32,
+        next_node: Option<NodeAddress>,
+    ) -> bool {
+        let disconnect = Disconnect {
+            next_node: next_node.map(Box::new),
+            ..disconnect_frame(DisconnectReason::Draining, message, reconnect_after_ms)
+        };
+        let end = End {
+            disconnect: Some(disconnect),
+            ..End::orderly()
+        };
+        let ends = self.change(|queue| {
+            let ends = queue.finish(end);
+            // Under the lock, so that the reader sees it together with the end.
+            self.is_sent_away.fetch_or(ends, Ordering::Relaxed);
+            ends
+        });
         self.reader.wake();
+        ends
+    }
+
+    /// Whether [`Session::send_away`] has ended the stream.
+    pub fn is_sent_away(&self) -> bool {
+        self.is_sent_away.load(Ordering::Relaxed)
     }
 
     /// Ends the stream because the same device opened another one.
@@ -480,15 +507,11 @@ fn disconnect_frame(
         DisconnectReason::DeviceRemoved => disconnect::Reason::DeviceRemoved,
         DisconnectReason::HistoryChanged => disconnect::Reason::HistoryChanged,
     };
-    let message = if reason == disconnect::Reason::Draining {
-        "this node is draining or shutting down; connect to another node"
-    } else {
-        message
-    };
     Disconnect {
         reason: reason.into(),
         message: message.to_owned(),
         reconnect_after_ms,
+        next_node: None,
     }
 }
 

@@ -11,9 +11,10 @@ use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;
 use carillon_base::trace::Tracer;
 use carillon_core::NodeId;
+use carillon_proto::v1::NodeAddress;
 use parking_lot::Mutex;
 use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -46,6 +47,8 @@ pub struct SessionTable {
     /// Random, so that session ids differ between two runs of a node.
     boot_id: u32,
     phase: watch::Sender<Phase>,
+    /// The public addresses of the nodes that take the clients of a drain.
+    next_nodes: Mutex<Vec<NodeAddress>>,
 }
 
 impl SessionTable {
@@ -65,6 +68,7 @@ impl SessionTable {
             session_counter: AtomicU64::new(0),
             boot_id: rand::rng().random(),
             phase: watch::Sender::new(Phase::Open),
+            next_nodes: Mutex::default(),
         }
     }
 
@@ -73,19 +77,43 @@ impl SessionTable {
         self.sessions.lock().values().cloned().collect()
     }
 
+    /// The session with this number, if it is open.
+    pub(crate) fn get(&self, number: u64) -> Option<Arc<Session>> {
+        self.sessions.lock().get(&number)?.upgrade()
+    }
+
+    /// Sets the nodes to which a drain sends clients.
+    pub(crate) fn set_next_nodes(&self, nodes: Vec<NodeAddress>) {
+        *self.next_nodes.lock() = nodes;
+    }
+
+    fn next_node(&self) -> Option<NodeAddress> {
+        self.next_nodes.lock().choose(&mut rand::rng()).cloned()
+    }
+
+    /// Whether a further stream would exceed `sessions_max`.
+    pub(crate) fn is_full(&self) -> bool {
+        self.count() >= self.limits.sessions_max
+    }
+
+    /// Whether this node shuts down.
+    pub(crate) fn is_stopping(&self) -> bool {
+        *self.phase.borrow() == Phase::Closed
+    }
+
     /// The number of streams and of waiting `Sync` calls.
     pub fn count(&self) -> usize {
         self.permits.in_use()
     }
 
     /// Rejects new streams and asks the clients of existing ones to reconnect elsewhere, each after
-    /// a random time up to `spread`. Waits up to `max_wait` until all streams are closed. Accepted
-    /// sends are answered first.
+    /// a random time up to `spread`. Waits up to `max_wait` until all streams are closed and
+    /// handed over. Accepted sends are answered first.
     pub async fn drain(&self, spread: Duration, max_wait: Duration) {
         self.phase.send_replace(Phase::Closed);
         let spread_ms = u32::try_from(spread.as_millis()).unwrap_or(u32::MAX);
         for session in self.all().iter().filter_map(Weak::upgrade) {
-            session.drain(rand::rng().random_range(0..=spread_ms));
+            session.drain(rand::rng().random_range(0..=spread_ms), self.next_node());
         }
         if tokio::time::timeout(max_wait, self.permits.empty())
             .await
@@ -115,7 +143,7 @@ impl SessionTable {
         for (number, session) in (0..).zip(sessions) {
             tokio::time::sleep_until(began + pause * number).await;
             if let Some(session) = session.upgrade() {
-                session.drain(0);
+                session.drain(0, self.next_node());
             }
         }
     }
@@ -187,7 +215,7 @@ impl SessionTable {
             .insert(number, Arc::downgrade(&session));
         if self.is_draining() {
             // `drain` may have run in between and missed this session.
-            session.drain(0);
+            session.drain(0, self.next_node());
         }
         Ok((number, session))
     }

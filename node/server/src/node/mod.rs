@@ -52,6 +52,8 @@ use carillon_config::reserve::Reserve;
 use carillon_config::{Config, Mode};
 use carillon_control::controller::Blocker;
 use carillon_control::map::{META_SHARD, RecordRewind};
+use carillon_control::placement::Zone;
+use carillon_control::streams::{NodeReport, Scheduler};
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
@@ -327,6 +329,11 @@ async fn run_until(
     }
     // Without a majority the node serves nevertheless: operators may use the client port.
     let _ = tokio::time::timeout(FIRST_COMPARISON_WAIT_MAX, clock::until_trusted()).await;
+    tokio::spawn(
+        node.gateway
+            .clone()
+            .redirect_streams(node.ready.subscribe()),
+    );
     let serving = tokio::spawn(serve_clients(node.clone(), client_listener, web_listener));
     let ended = tokio::select! {
         served = serving => {
@@ -408,6 +415,7 @@ impl Node {
             review,
             transient_events,
             media: media.clone(),
+            scheduler: scheduler(&config),
         });
         let cold = config.cold.as_ref();
         let cold = cold.map(|cold| {
@@ -565,6 +573,16 @@ fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
         config.fit_memory(memory_bytes);
     }
     Ok(())
+}
+
+fn scheduler(config: &Config) -> Scheduler {
+    let own = NodeReport {
+        zone: Zone(config.placement.zone.clone()),
+        client_address: config.advertise.public_client.clone().unwrap_or_default(),
+        web_address: config.advertise.public_web.clone().unwrap_or_default(),
+        ..NodeReport::default()
+    };
+    Scheduler::new(config.node(), own, config.clients.redirects_per_s)
 }
 
 fn limits(config: &Config) -> anyhow::Result<Limits> {

@@ -1,0 +1,71 @@
+//! Keeps a device online between a stream that this node has sent away, and its next one.
+//!
+//! The old stream stays among the listeners of its user's inbox. So this node keeps its subscription,
+//! by which the user's shard knows that the device is online.
+
+use std::time::Duration;
+
+use carillon_core::NodeId;
+use tokio::time::{Instant, sleep_until};
+
+use super::{Identity, Streams};
+use crate::live::registry::Listener;
+
+/// Maximum time in which a device counts as online without a stream. A client may first wait 3 s for
+/// a node that it cannot reach.
+const HANDOVER_TIME_MAX: Duration = Duration::from_secs(6);
+/// The same while this node stops, which waits for it.
+const STOPPING_HANDOVER_TIME_MAX: Duration = Duration::from_secs(2);
+/// The first and the longest pause between two queries for the device. A subscription to the user's
+/// presence would cost three queries.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Time limit of a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Waits until the device has a new stream, or cannot be expected to get one. Returns true if the
+/// stream is on another node.
+pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &Listener) -> bool {
+    let (began, mut pause) = (Instant::now(), PAUSE_MIN);
+    loop {
+        let end = if streams.sessions.is_stopping() {
+            began + STOPPING_HANDOVER_TIME_MAX
+        } else {
+            began + HANDOVER_TIME_MAX
+        };
+        if Instant::now() >= end || !streams.redirects.has_ready_peer() {
+            return false;
+        }
+        sleep_until(end.min(Instant::now() + pause)).await;
+        pause = PAUSE_MAX.min(pause * 2);
+        if !streams.live.registry.has_listener(&identity.user, listener) {
+            return false;
+        }
+        let node = node_of(streams, identity).await;
+        if node.is_some_and(|node| node != streams.node) {
+            return true;
+        }
+    }
+}
+
+/// Whether the application backend has not learned of the end of the device's previous stream, and
+/// so needs no event about this one.
+pub(super) async fn is_known_online(streams: &Streams, identity: &Identity) -> bool {
+    let events = streams.transient_events.as_deref();
+    identity.is_handover
+        && events.is_some_and(|events| events.sends_presence())
+        && node_of(streams, identity).await.is_some()
+}
+
+/// The node on which the device is online; `None` if it is not, or its shard does not answer.
+async fn node_of(streams: &Streams, identity: &Identity) -> Option<NodeId> {
+    let (user, deadline) = (&identity.user, Instant::now() + QUERY_TIMEOUT);
+    let users = std::slice::from_ref(user);
+    let users = streams.live.devices(user, users, deadline).await.ok()?;
+    let mut devices = users.into_iter().flat_map(|user| user.devices);
+    devices.find_map(|known| {
+        let device = known.device?;
+        let is_online = device.online && device.device_id == identity.device.as_str();
+        is_online.then_some(NodeId(known.node_id))
+    })
+}
