@@ -20,6 +20,7 @@ mod overload;
 mod partitions;
 mod power;
 mod recovery;
+mod redirects;
 mod scaling;
 mod search;
 mod security;

@@ -11,7 +11,7 @@ setTimeout(() => process.exit(1), TIMEOUT_MS).unref();
 
 const [count, ...endpoints] = process.argv.slice(2);
 const [from, to] = ["from", "to"].map(name => `${name}-${process.pid}`);
-const [speaker, listener] = [from, to].map(user => new Chat({ endpoints, user }));
+const [speaker, listener] = [from, to].map(user => new Chat({ endpoints, user, preferFirst: true }));
 const say = told => console.log(JSON.stringify(told));
 
 async function speak() {

@@ -14,6 +14,7 @@ pub struct ChatOptions {
     pub ca_pem: Option<String>,
     pub platform: String,
     pub app: String,
+    pub zone: String,
     pub limits: Limits,
 }
 
@@ -122,6 +123,7 @@ impl TryFrom<ChatOptions> for sdk::Options {
             ca_pem: options.ca_pem,
             platform: options.platform,
             app: options.app,
+            zone: options.zone,
             limits,
             ..Self::new(options.endpoints, options.user, options.directory)
         })

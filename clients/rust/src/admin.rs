@@ -197,6 +197,12 @@ impl AdminClient {
         Ok(answer.await?.settings.unwrap_or_default())
     }
 
+    /// Sets the canary, or clears it. Returns false if there was none to clear.
+    pub async fn set_canary(&self, request: admin::SetCanaryRequest) -> Result<bool, ClientError> {
+        let answer = stubs::admin::set_canary(&self.caller, request);
+        Ok(answer.await?.changed)
+    }
+
     /// Sets the state of a node. Returns false if the node already had this state. `force` sets the
     /// state even if this violates a safety check.
     pub async fn set_node_state(

@@ -125,7 +125,8 @@ impl Caller {
         let began_at = Instant::now();
         let mut deadline = began_at + self.call_timeout;
         let mut backoff = Backoff::default();
-        let mut index = self.endpoints.preferred();
+        let first = self.endpoints.preferred();
+        let mut index = first;
         let mut tries_in_round = 0;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -146,7 +147,10 @@ impl Caller {
             deadline += due_at.elapsed().min(upload_time);
             let (failure, requested_wait) = match answer {
                 Some(Ok(response)) => {
-                    self.endpoints.prefer(index);
+                    // Otherwise the session may prefer another endpoint by now.
+                    if index != first {
+                        self.endpoints.prefer(index);
+                    }
                     return Ok(response.into_inner());
                 }
                 Some(Err(status)) => {
@@ -169,7 +173,7 @@ impl Caller {
             };
             tracing::debug!(
                 call = what,
-                endpoint = self.endpoints.name(index),
+                endpoint = %self.endpoints.name(index),
                 error = ?failure,
                 "call attempt failed"
             );
@@ -185,7 +189,7 @@ impl Caller {
                 return Err(match failure {
                     Some(message) => ClientError::Unavailable {
                         what,
-                        endpoint: self.endpoints.name(index).to_owned(),
+                        endpoint: self.endpoints.name(index),
                         message,
                     },
                     None => ClientError::Timeout {

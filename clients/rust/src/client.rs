@@ -41,6 +41,7 @@ pub struct ClientBuilder {
     device: Option<String>,
     platform: String,
     app: String,
+    zone: String,
     cursor: Box<dyn CursorStore>,
     prefer_first: bool,
     connect_timeout: Duration,
@@ -83,10 +84,18 @@ impl ClientBuilder {
     }
 
     /// Sets the name and version of the application, such as `acme-chat/2.1`. Lists of devices show
-    /// it. Default: empty.
+    /// it, and a canary can select it. Default: empty.
     #[must_use]
     pub fn app(mut self, app: impl Into<String>) -> Self {
         self.app = app.into();
+        self
+    }
+
+    /// Sets the zone whose nodes the session prefers. Default: the zones with the shortest round
+    /// trips, if the nodes have public addresses.
+    #[must_use]
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.zone = zone.into();
         self
     }
 
@@ -199,6 +208,7 @@ impl ClientBuilder {
             device,
             platform: self.platform.clone(),
             client: format!("{} {LIBRARY}", self.app).trim_start().to_owned(),
+            zone: self.zone.clone(),
         });
         let store = std::mem::replace(&mut self.cursor, Box::new(MemoryCursor::default()));
         let (cursor, stored) = Cursor::load(store).map_err(|error| ClientError::CursorStore {
@@ -318,6 +328,7 @@ impl FirstConnect<'_> {
                 self.identity.clone(),
                 self.stored,
                 self.generation.clone(),
+                false,
                 self.open_timeout.min(left),
             )
             .await;
@@ -386,6 +397,7 @@ impl Client {
             device: None,
             platform: "rust".to_owned(),
             app: String::new(),
+            zone: String::new(),
             cursor: Box::new(MemoryCursor::default()),
             prefer_first: false,
             connect_timeout: Duration::from_secs(10),

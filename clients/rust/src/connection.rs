@@ -43,6 +43,8 @@ pub(crate) struct Identity {
     pub(crate) platform: String,
     /// The application and this library, with their versions.
     pub(crate) client: String,
+    /// The zone that the device prefers; empty if it has none.
+    pub(crate) zone: String,
 }
 
 pub(crate) struct Connection {
@@ -65,15 +67,18 @@ pub(crate) struct Connection {
 }
 
 /// Connects to the endpoint `index` and sends `Hello`, with a cursor and its history generation.
+/// `handover` says that a node has just sent the previous stream away.
 pub(crate) async fn open(
     endpoints: Arc<Endpoints>,
     index: usize,
     identity: Arc<Identity>,
     cursor: Option<u64>,
     history_generation: String,
+    handover: bool,
     open_timeout: Duration,
 ) -> Result<Connection, ClientError> {
-    let endpoint = endpoints.name(index).to_owned();
+    let index = index % endpoints.len();
+    let endpoint = endpoints.name(index);
     let hello = v1::Hello {
         user_id: identity.user.clone(),
         device_id: identity.device.clone(),
@@ -81,6 +86,9 @@ pub(crate) async fn open(
         inbox_cursor: cursor,
         client: identity.client.clone(),
         history_generation,
+        zone: identity.zone.clone(),
+        handover,
+        pinned: false,
     };
     let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES_MAX);
     outbound
@@ -107,7 +115,10 @@ pub(crate) async fn open(
     };
     let (inbound, first) = match timeout(open_timeout, opening).await {
         Ok(Ok(opened)) => opened,
-        Ok(Err(status)) => return Err(stream_error("connect", &endpoint, &status)),
+        Ok(Err(status)) => {
+            endpoints.renew(index);
+            return Err(stream_error("connect", &endpoint, &status));
+        }
         Err(_) => {
             return Err(ClientError::Timeout {
                 what: "connect",
@@ -118,6 +129,7 @@ pub(crate) async fn open(
     let welcome = match first {
         Some(ServerFrame::Welcome(welcome)) => welcome,
         Some(ServerFrame::Disconnect(disconnect)) => {
+            endpoints.renew(index);
             return Err(disconnected_at_once(&endpoint, disconnect));
         }
         other => {

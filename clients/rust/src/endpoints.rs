@@ -1,12 +1,13 @@
 //! The endpoints of a client, and the one that it currently uses.
 //!
 //! [`Endpoints`] has one channel for each endpoint, which connects when it is first used.
-//! Invariant: `preferred < entries.len()`.
+//! The configured endpoints always stay. After them comes at most one that a node has named.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use crate::credentials::Credentials;
@@ -30,7 +31,9 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct Endpoints {
     credentials: Credentials,
-    entries: Vec<Entry>,
+    entries: Mutex<Vec<Entry>>,
+    /// The number of configured endpoints.
+    configured: usize,
     /// The endpoint that last responded.
     preferred: AtomicUsize,
     uplink: Uplink,
@@ -40,6 +43,7 @@ pub(crate) struct Endpoints {
 struct Entry {
     /// The endpoint as the user wrote it, for messages.
     name: String,
+    endpoint: Endpoint,
     channel: Channel,
     slow_responses: Progress,
 }
@@ -71,7 +75,8 @@ impl Endpoints {
         let preferred = AtomicUsize::new(first % entries.len());
         Ok(Self {
             credentials,
-            entries,
+            configured: entries.len(),
+            entries: Mutex::new(entries),
             preferred,
             uplink: Uplink::default(),
         })
@@ -88,7 +93,7 @@ impl Endpoints {
 
     /// Returns the number of endpoints, which is at least one.
     pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.lock().len()
     }
 
     /// Returns the endpoint to try first.
@@ -97,20 +102,55 @@ impl Endpoints {
     }
 
     pub(crate) fn prefer(&self, index: usize) {
-        self.preferred
-            .store(index % self.entries.len(), Ordering::Relaxed);
+        self.preferred.store(index % self.len(), Ordering::Relaxed);
+    }
+
+    /// Prefers the endpoint of a new stream. If it is a configured one, drops the learned one.
+    pub(crate) fn connected(&self, index: usize) {
+        self.prefer(index);
+        if index < self.configured {
+            self.entries.lock().truncate(self.configured);
+        }
+    }
+
+    /// Returns the index of an address that a node has named, or `None` if it is not usable. It has
+    /// the checks and the encryption of a configured endpoint.
+    pub(crate) fn learn(&self, address: &str) -> Option<usize> {
+        let has_address = |entry: &Entry| {
+            let authority = entry.endpoint.uri().authority();
+            authority.is_some_and(|authority| authority.as_str() == address)
+        };
+        if let Some(index) = self.entries.lock().iter().position(has_address) {
+            return Some(index);
+        }
+        let tls = self.credentials.tls().ok()?;
+        let learned = entry(address, tls.as_ref(), self.credentials.needs_loopback()).ok()?;
+        let mut entries = self.entries.lock();
+        entries.truncate(self.configured);
+        entries.push(learned);
+        Some(self.configured)
+    }
+
+    /// Makes the next use of an endpoint open a new TCP connection. A load balancer would send a new
+    /// stream on the old one to the same node. Running calls keep the old connection.
+    pub(crate) fn renew(&self, index: usize) {
+        self.with_entry(index, |entry| entry.channel = entry.endpoint.connect_lazy());
+    }
+
+    fn with_entry<T>(&self, index: usize, action: impl FnOnce(&mut Entry) -> T) -> T {
+        let mut entries = self.entries.lock();
+        let index = index % entries.len();
+        action(&mut entries[index])
     }
 
     /// Returns the channel of the endpoint `index` (modulo their number).
     pub(crate) fn channel(&self, index: usize) -> Channel {
-        self.entries[index % self.entries.len()].channel.clone()
+        self.with_entry(index, |entry| entry.channel.clone())
     }
 
     /// Returns the progress of the slow responses of the endpoint `index` (modulo their number).
     pub(crate) fn slow_responses(&self, index: usize) -> Progress {
-        self.entries[index % self.entries.len()]
-            .slow_responses
-            .clone()
+        self.with_entry(index, |entry| entry.slow_responses.clone())
     }
 
     /// Returns the transport for one attempt at the endpoint `index` (modulo their number).
@@ -123,8 +163,8 @@ impl Endpoints {
     }
 
     /// Returns the name of the endpoint `index` (modulo their number).
-    pub(crate) fn name(&self, index: usize) -> &str {
-        &self.entries[index % self.entries.len()].name
+    pub(crate) fn name(&self, index: usize) -> String {
+        self.with_entry(index, |entry| entry.name.clone())
     }
 }
 
@@ -177,17 +217,17 @@ fn entry(
             "endpoint {name}: without TLS a token goes only to a loopback address; use https"
         )));
     }
-    let channel = endpoint
+    let endpoint = endpoint
         .connect_timeout(TCP_CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .connect_lazy();
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     Ok(Entry {
         name: name.to_owned(),
-        channel,
+        channel: endpoint.connect_lazy(),
+        endpoint,
         slow_responses: Progress::default(),
     })
 }
@@ -212,6 +252,27 @@ mod tests {
         Endpoints::new(&local, 0, credentials.clone()).expect("accepted");
         let mixed = names(&["127.0.0.1:1", "http://10.0.0.1:2"]);
         Endpoints::new(&mixed, 0, credentials).expect_err("rejected");
+    }
+
+    #[tokio::test]
+    async fn learned_endpoint_is_as_safe_as_the_configured_ones_and_replaces_none() {
+        let credentials = Credentials::default().loopback().token("secret");
+        let endpoints = Endpoints::new(&names(&["http://localhost:1"]), 0, credentials);
+        let endpoints = endpoints.expect("accepted");
+        for (address, index) in [
+            ("localhost:1", Some(0)),
+            ("localhost:2", Some(1)),
+            ("localhost:3", Some(1)),
+            ("10.0.0.1:4", None),
+            ("", None),
+        ] {
+            assert_eq!(endpoints.learn(address), index, "{address}");
+        }
+        assert_eq!(endpoints.name(1), "localhost:3");
+        endpoints.connected(0);
+        assert_eq!(endpoints.len(), 1);
+        let encrypted = Endpoints::new(&names(&["a:1"]), 0, Credentials::default().system_cas());
+        assert_eq!(encrypted.expect("accepted").learn("http://b:2"), None);
     }
 
     #[tokio::test]

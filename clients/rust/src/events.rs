@@ -58,9 +58,10 @@ pub enum Event {
     /// An ephemeral event of another user in a watched conversation, for example typing or a read
     /// receipt. Some of them may be lost.
     Ephemeral(EphemeralEvent),
-    /// The session is connected to a node.
+    /// The session is connected to a node. If a node has sent the session to another one, no
+    /// [`Event::Disconnected`] comes before this event.
     Connected {
-        /// The endpoint, as it was given to the builder.
+        /// The endpoint, as it was given to the builder, or the address that a node has named.
         endpoint: String,
         /// The id of the session in the server's logs.
         session_id: String,

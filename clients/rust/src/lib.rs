@@ -53,6 +53,7 @@
 //! * Messages of large groups are in no inbox. Every message after the first
 //!   [`Event::TimelineHead`] is delivered once, in order.
 //! * The session keeps watching conversations and users across reconnects ([`Client::watch`]).
+//! * The session follows a node that sends it to another one, without [`Event::Disconnected`].
 //! * All queues are bounded, and sends have back-pressure. A slow reader of events uses no
 //!   additional memory and loses no entries.
 
@@ -74,6 +75,7 @@ mod ids;
 mod inbox;
 mod media;
 mod pending;
+mod proximity;
 mod range;
 mod session;
 mod stubs;

@@ -31,6 +31,7 @@ use crate::events::Event;
 use crate::groups::{Gap, Groups};
 use crate::inbox::Inbox;
 use crate::pending::{OutgoingMessage, PendingSends};
+use crate::proximity::Proximity;
 use crate::watch::{Change, Watch, WatchReply};
 
 /// Interval at which the session reports a changed cursor to the server.
@@ -73,6 +74,9 @@ pub(crate) struct Session {
     next_index: usize,
     /// Whether the application has no event about the connection yet.
     is_starting: bool,
+    /// When a node sent the stream away, while the application has no event about that.
+    sent_away_at: Option<Instant>,
+    proximity: Proximity,
     /// The number of consecutive failed endpoints since the last pause.
     failed_in_round: usize,
     backoff: Backoff,
@@ -110,6 +114,8 @@ impl Session {
             link: Link::Waiting(Instant::now()),
             next_index: parts.endpoints.preferred(),
             is_starting: true,
+            sent_away_at: None,
+            proximity: Proximity::default(),
             failed_in_round: 0,
             backoff: Backoff::default(),
             pending: PendingSends::new(parts.send_timeout),
@@ -171,6 +177,11 @@ impl Session {
                 (from, page) = wait_for(&mut self.sync) => self.synced(from, page),
                 (gap, page) = wait_for(&mut self.group_read) => {
                     self.group_was_read(&gap, page);
+                    Ok(())
+                }
+                round_trips = wait_for(&mut self.proximity.measuring) => {
+                    self.proximity.set_measured(round_trips.clone());
+                    self.send_frame(ClientFrame::RoundTrips(round_trips));
                     Ok(())
                 }
                 () = wait_for_capacity(&self.parts.events), if waits_for_capacity => Ok(()),

@@ -35,6 +35,8 @@ pub struct Options {
     pub platform: String,
     /// The application and its version in that list, such as `acme-chat/2.1`. Default: empty.
     pub app: String,
+    /// The zone whose nodes the chat prefers. Default: empty, for the nearest zones.
+    pub zone: String,
     /// The limits of memory and disk.
     pub limits: Limits,
 }
@@ -57,6 +59,7 @@ impl Options {
             private_reads: false,
             platform: "rust".to_owned(),
             app: String::new(),
+            zone: String::new(),
             limits: Limits::default(),
         }
     }

@@ -32,6 +32,10 @@ export interface Limits {
 export interface ChatOptions {
   /** The URLs of the nodes' web ports, or of a proxy. Default: the page's origin. */
   endpoints?: string[];
+  /** Tries the first endpoint first. Default: a random one, so that clients spread. */
+  preferFirst?: boolean;
+  /** The zone whose nodes the chat prefers. Default: the nearest zones. */
+  zone?: string;
   /** The user's id. */
   user: string;
   /** Returns a token of the user. Runs again when the token has expired. Development mode needs none. */
@@ -94,6 +98,8 @@ export interface Status {
   readonly error?: CarillonError;
   /** The endpoint of the stream, while the chat is online. */
   readonly endpoint?: string;
+  /** The id of the stream in the nodes' logs, while the chat is online. */
+  readonly sessionId?: string;
   /** The cluster's features at the last connection, such as "media" and "search". */
   readonly features: readonly string[];
 }

@@ -4,7 +4,7 @@ import type { ConnectionOptions } from "./connection/api.ts";
 import { Connection } from "./connection/connection.ts";
 import type { Context, Signal } from "./context.ts";
 import type { DeviceRecord } from "./core/model.ts";
-import { CarillonError } from "./errors.ts";
+import { CarillonError, closedError } from "./errors.ts";
 import { randomId } from "./ids.ts";
 import { noChanges, Records } from "./store/records.ts";
 import type { Store } from "./store/store.ts";
@@ -15,8 +15,6 @@ import { isEqual } from "./views/view.ts";
 
 const PROFILES_BATCH_MAX = 100;
 const TOKEN_TIMEOUT_MS = 10_000;
-
-const closedError = () => new CarillonError("canceled", "the chat is closed; open a new one", "CLOSED");
 
 /** The options that keep a token until a node rejects it. */
 function cachedToken(fetchToken: ChatOptions["token"]): Partial<ConnectionOptions> {
@@ -74,13 +72,12 @@ export class Device implements Context {
   }
 
   private constructor(options: ChatOptions, store: Store, limits: Limits, record: DeviceRecord) {
-    const { endpoints, user, platform, app } = options;
-    this.user = user;
+    this.user = options.user;
     this.limits = limits;
     this.#store = store;
     this.#record = record;
     this.#onError = options.onError ?? console.error;
-    this.#options = { endpoints, user, device: record.device, platform, app, ...cachedToken(options.token) };
+    this.#options = { ...options, device: record.device, ...cachedToken(options.token) };
     this.#calls = new Connection({ ...this.#options, stream: false });
     this.#tabs = new Tabs(store.sharedName, signal => this.#receive(signal));
   }
@@ -179,6 +176,7 @@ export class Device implements Context {
     const comparable = ({ error, ...rest }: Status) => ({ ...rest, reason: error?.reason });
     if (isEqual(comparable(status), comparable(this.status))) return;
     this.status = status;
+    if (status.endpoint) this.#calls.prefer(status.endpoint);
     this.#receive({ type: "statusChanged" });
   }
 

@@ -35,7 +35,7 @@ export class CarillonError extends Error {
   }
 }
 
-export const closedError = () => new CarillonError("canceled", "the client was closed", "CLOSED");
+export const closedError = () => new CarillonError("canceled", "the chat is closed", "CLOSED");
 
 /** An error after which each request can be repeated at once. */
 export const transientError = (code: string, message?: string) => new CarillonError(code, message, "", {}, 0);

@@ -1,4 +1,5 @@
 // The module that nodes serve at /carillon.js: the connection without a store. docs/sdks/http.md is its guide.
+import type { ConnectionOptions } from "./connection/api.ts";
 import { Connection } from "./connection/connection.ts";
 import type { Content, Media } from "./contract.ts";
 import { CarillonError, transientError } from "./errors.ts";
@@ -10,6 +11,17 @@ export { direct, randomId } from "./ids.ts";
 export const text = (body: string): Content => ({ text: body });
 
 export class Chat extends Connection {
+  constructor(options: ConnectionOptions) {
+    if (!options.user || options.endpoints?.length === 0) {
+      throw new TypeError("cannot create a Chat: set `user` and at least one endpoint");
+    }
+    const cursor = options.cursor === "now" ? 0 : Number(options.cursor ?? 0);
+    if (!Number.isSafeInteger(cursor) || cursor < 0) {
+      throw new TypeError('invalid `cursor`: pass a number or "now"');
+    }
+    super(options);
+  }
+
   /** Uploads a file. Resolves with the `media` of an attachment: `{ attachments: [{ image: { media } }] }`. */
   async upload(file: Blob & { name?: string }): Promise<Media> {
     const about = { mime_type: file.type || "application/octet-stream", size_bytes: file.size };

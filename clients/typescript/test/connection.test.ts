@@ -93,7 +93,7 @@ const until = <Value>(find: () => Value) => vi.waitUntil(find, { timeout: 10_000
 const opened = (index: number) => until(() => streams[index]?.said.length && streams[index]);
 
 const create = (options?: Partial<ConnectionOptions>) =>
-  new Chat({ endpoints: ["http://a", "http://b"], user: "alice", ...options });
+  new Chat({ endpoints: ["http://a", "http://b"], preferFirst: true, user: "alice", ...options });
 
 /** Starts a client. Returns it with its first stream. */
 const begin = async (options?: Partial<ConnectionOptions>) => [create(options), await opened(0)] as const;
@@ -589,6 +589,56 @@ test("upload returns the media of an attachment, or tells whether to retry", asy
   });
   await assert.rejects(chat.upload(file), { isTransient: true });
   await assert.rejects(chat.upload(file), { isTransient: false });
+  chat.close();
+});
+
+const limits = { sends_in_flight_max: 256 };
+
+test("clients begin at any endpoint", async () => {
+  const chats = Array.from({ length: 40 }, () => create({ preferFirst: false }));
+  await opened(39);
+  assert.equal(new Set(streams.map(stream => stream.url.host)).size, 2);
+  for (const chat of chats) chat.close();
+});
+
+test("a redirect keeps TLS, the sends and the configured endpoints, and is no disconnect", async () => {
+  const [chat, stream] = await begin({ endpoints: ["https://a/chat"], zone: "west" });
+  stream.welcome(0, 0);
+  const sent = chat.send("team", text("one"));
+  stream.receive({ disconnect: { reason: "DRAINING", next_node: { web_address: "c:7800" } } });
+  const second = await opened(1);
+  assert.equal(String(second.url), "wss://c:7800/carillon.v1.Chat/Connect");
+  second.drop();
+  const third = await opened(2);
+  const { zone, handover } = third.said[0]!.hello!;
+  assert.deepEqual([third.url.host, zone, handover], ["a", "west", true]);
+  third.welcome(0, 0);
+  third.receive({ send_ack: { request_id: third.sends[0]!.request_id, seq: 1 } });
+  assert.equal((await sent).seq, 1);
+  const seen = [];
+  for await (const { type } of chat) {
+    seen.push(type);
+    if (type === "caught_up") break;
+  }
+  assert.deepEqual(seen, ["connected", "caught_up"]);
+  chat.close();
+});
+
+test("client measures once, and tries a learned node when its endpoints fail", async () => {
+  const [chat, stream] = await begin({ endpoints: ["http://a"] });
+  let calls = 0;
+  answer = () => (calls++, [200, {}]);
+  const nodes = [{ web_address: "c:7800", zone: "west", measure: true }];
+  const reportedZone = async (open: Stream) => {
+    open.receive({ welcome: { heartbeat_interval_ms: 60_000, limits, nodes } });
+    const frame = await until(() => open.said.find(frame => frame.round_trips));
+    return frame.round_trips!.zones![0]!.zone;
+  };
+  assert.equal(await reportedZone(stream), "west");
+  stream.drop();
+  const second = await opened(1);
+  assert.equal(second.url.host, "c:7800");
+  assert.deepEqual([await reportedZone(second), calls], ["west", 2]);
   chat.close();
 });
 

@@ -32,7 +32,9 @@ async function fetchToken(user: string): Promise<string> {
 
 async function start(user: string) {
   const token = tokenUrl ? () => fetchToken(user) : undefined;
-  const chat = await openChat({ endpoints: endpoints(), user, token, app: "web-chat", onError: reportError });
+  // Only the first endpoint is known to exist. The nodes spread their clients later.
+  const connection = { endpoints: endpoints(), preferFirst: true };
+  const chat = await openChat({ ...connection, user, token, app: "web-chat", onError: reportError });
   const other = parameters.get("with");
   if (other && !location.hash) navigate({ id: direct(user, other) }, { replace: true });
   return (

@@ -58,6 +58,7 @@ class Chat:
         token: TokenCallback | None = None,
         ca_pem: str | None = None,
         app: str = "",
+        zone: str = "",
         limits: ffi.Limits | None = None,
     ) -> Self:
         """Opens the store, and starts to connect in the background. Needs no network.
@@ -72,6 +73,7 @@ class Chat:
                 the cluster rejects the token. Development mode needs none.
             ca_pem: The CAs of the cluster's certificate. Default: those of the operating system.
             app: The application and its version in the user's list of devices, such as `bot/2.1`.
+            zone: The zone whose nodes the chat prefers. Default: the nearest zones.
             limits: The limits of memory and disk.
 
         Raises:
@@ -85,6 +87,7 @@ class Chat:
             ca_pem=ca_pem,
             platform="python",
             app=app,
+            zone=zone,
             limits=limits or ffi.Limits(),
         )
         return cls(await checked(asyncio.to_thread(ffi.ChatHandle, options)), token)

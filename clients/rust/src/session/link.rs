@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use carillon_proto::v1;
+use carillon_proto::v1::client_frame::Frame as ClientFrame;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
 use futures_util::future::BoxFuture;
 use rand::Rng;
@@ -21,6 +22,8 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
 /// Maximum delay that a server can request before a reconnect.
 const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(60);
+/// A session that a node has sent away reports no failure for this time.
+const HANDOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) enum Link {
     Waiting(Instant),
@@ -75,8 +78,11 @@ impl Session {
             Reason::Replaced => Err(ClientError::Replaced),
             Reason::DeviceRemoved => Err(ClientError::DeviceRemoved),
             Reason::ProtocolError => Err(ClientError::Protocol(disconnect.message)),
-            reason @ (Reason::Draining
-            | Reason::HeartbeatTimeout
+            Reason::Draining => {
+                self.sent_away(disconnect.next_node.as_deref(), wait);
+                Ok(())
+            }
+            reason @ (Reason::HeartbeatTimeout
             | Reason::HistoryChanged
             // The session reconnects. If the credential is still invalid, the server then reports
             // an authentication error.
@@ -92,6 +98,26 @@ impl Session {
         }
     }
 
+    /// Connects to the node that the present one names, or else to the next endpoint.
+    fn sent_away(&mut self, next_node: Option<&v1::NodeAddress>, wait: Duration) {
+        let Link::Up(connection) = &self.link else {
+            return;
+        };
+        tracing::debug!(endpoint = connection.endpoint, "node sent the stream away");
+        let endpoints = &self.parts.endpoints;
+        endpoints.renew(connection.index);
+        let named = next_node.and_then(|node| endpoints.learn(&node.client_address));
+        self.next_index = named.unwrap_or(connection.index + 1);
+        let (now, pause) = (
+            Instant::now(),
+            RECONNECT_SPREAD.mul_f64(rand::rng().random()),
+        );
+        self.link = Link::Waiting(now + pause.max(wait));
+        self.sent_away_at = Some(now);
+        self.backoff.reset();
+        self.pending.connection_lost();
+    }
+
     pub(super) fn opened(&mut self, connection: Box<Connection>) {
         let welcome = &connection.welcome;
         tracing::debug!(
@@ -100,9 +126,10 @@ impl Session {
             head = welcome.inbox_head,
             "connected to node"
         );
-        self.parts.endpoints.prefer(connection.index);
+        self.parts.endpoints.connected(connection.index);
         self.next_index = connection.index;
         self.is_starting = false;
+        self.sent_away_at = None;
         self.failed_in_round = 0;
         self.check_generation(&connection.welcome);
         self.push_event(Event::Connected {
@@ -120,8 +147,12 @@ impl Session {
             self.ack_due
                 .get_or_insert(Instant::now() + CURSOR_ACK_INTERVAL);
         }
+        let round_trips = self.proximity.connected(&connection.welcome.nodes);
         self.link = Link::Up(connection);
         self.watch.connected();
+        if let Some(round_trips) = round_trips {
+            self.send_frame(ClientFrame::RoundTrips(round_trips));
+        }
     }
 
     /// Takes the history generation of a new stream. After a change, drops all positions and all
@@ -157,18 +188,25 @@ impl Session {
         tracing::debug!(%error, "cannot connect to node; will retry");
         self.next_index += 1;
         self.failed_in_round += 1;
+        let is_late = |at: &mut Instant| at.elapsed() >= HANDOVER_TIME_MAX;
+        let mut is_reported = self.sent_away_at.take_if(is_late).is_some();
         let wait = if self.failed_in_round < self.parts.endpoints.len() {
             Duration::ZERO
         } else {
             self.failed_in_round = 0;
-            if std::mem::take(&mut self.is_starting) {
-                self.push_event(Event::Disconnected {
-                    error,
-                    reconnecting: true,
-                });
-            }
+            is_reported |= std::mem::take(&mut self.is_starting);
+            // One learned node in each round: the device may reach none of them.
+            let learned = self.proximity.random_address();
+            let learned = learned.and_then(|address| self.parts.endpoints.learn(address));
+            self.next_index = learned.unwrap_or(self.next_index);
             self.backoff.next_wait()
         };
+        if is_reported {
+            self.push_event(Event::Disconnected {
+                error,
+                reconnecting: true,
+            });
+        }
         self.link = Link::Waiting(Instant::now() + wait);
         Ok(())
     }
@@ -210,6 +248,7 @@ impl Session {
             self.parts.identity.clone(),
             self.processed(),
             self.generation.clone(),
+            self.sent_away_at.is_some(),
             self.parts.open_timeout,
         )));
     }

@@ -203,6 +203,7 @@ impl FakeCluster {
                 reason: reason.into(),
                 message: "requested by the test".to_owned(),
                 reconnect_after_ms,
+                next_node: None,
             }),
         );
         self.state.lock().sessions.retain(|s| s.user != user);

@@ -14,7 +14,8 @@ use carillon_client::{
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::net::TcpListener;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 const CONVERSATION: &str = "direct:alice,bob";
@@ -511,6 +512,35 @@ async fn client_reconnects_after_delay_requested_by_draining_node() {
     assert!(began.elapsed() >= Duration::from_millis(300));
     assert_eq!(cluster.connected_to("bob"), [1]);
     assert_eq!(messages(&mut events, 1).await, ["m0"]);
+}
+
+/// The load balancer picks a node for each TCP connection, so a stream on the old one would stay.
+#[tokio::test]
+async fn client_that_is_sent_away_reaches_another_node_through_a_load_balancer() {
+    let cluster = FakeCluster::start(2).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let nodes = cluster.endpoints();
+    tokio::spawn(async move {
+        for node in nodes.into_iter().cycle() {
+            let (mut client, _) = listener.accept().await.expect("a client");
+            let mut node = TcpStream::connect(node).await.expect("the node listens");
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
+        }
+    });
+    let bob = Client::builder([address]).user("bob").connect().await;
+    let bob = bob.expect("connected");
+    let mut events = bob.events().expect("taken once");
+    cluster.disconnect("bob", v1::disconnect::Reason::Draining, 0);
+    let mut streams = 0;
+    while streams < 2 {
+        match next(&mut events).await {
+            Event::Connected { .. } => streams += 1,
+            Event::Disconnected { error, .. } => panic!("{error}"),
+            _ => {}
+        }
+    }
+    assert_eq!(cluster.connected_to("bob"), [1]);
 }
 
 #[tokio::test]

@@ -146,6 +146,13 @@ impl Engine {
             .for_each(|open| open.check_again());
     }
 
+    /// The session repeats sends, and uploads do not depend on it. All other requests start again on
+    /// the next connection, instead of waiting for their timeouts.
+    fn cancel_stream_requests(&mut self) {
+        let messages = self.message_positions();
+        self.cancel(|purpose| !matches!(purpose, Purpose::Outbox(at) if messages.contains(at)));
+    }
+
     fn connection_lost(&mut self) {
         for open in self.conversations.values_mut() {
             open.typing.clear();
@@ -164,6 +171,10 @@ impl Engine {
                 history_generation,
                 ..
             } => {
+                // A node has sent the session to another one. The chat has stayed online.
+                if self.is_connected() {
+                    self.cancel_stream_requests();
+                }
                 if self.account.history_generation.is_empty() {
                     self.account.history_generation = history_generation;
                 }
@@ -187,12 +198,7 @@ impl Engine {
                 self.status = Status::Offline {
                     error: error.into(),
                 };
-                // The session repeats sends, and uploads do not depend on it. All other requests
-                // start again on the next connection, instead of waiting for their timeouts.
-                let messages = self.message_positions();
-                self.cancel(
-                    |purpose| !matches!(purpose, Purpose::Outbox(at) if messages.contains(at)),
-                );
+                self.cancel_stream_requests();
                 self.connection_lost();
             }
             Event::Message(entry) | Event::ConversationState(entry) | Event::Contact(entry) => {

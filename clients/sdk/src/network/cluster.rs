@@ -65,6 +65,7 @@ impl Cluster {
             .device(&self.device)
             .platform(&options.platform)
             .app(&options.app)
+            .zone(&options.zone)
             .send_timeout(SEND_TIMEOUT)
             .credentials(options.credentials.clone().unwrap_or(credentials))
     }

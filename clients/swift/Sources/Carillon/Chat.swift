@@ -29,6 +29,7 @@ public final class Chat {
     ///   - caPem: The CAs of the cluster's certificate. Required on iOS, where the library cannot
     ///     read those of the system.
     ///   - app: The application and its version in the user's list of devices.
+    ///   - zone: The zone whose nodes the chat prefers. Default: the nearest zones.
     ///   - limits: The limits of memory and disk.
     ///   - token: Returns the user's token. The chat calls it before it connects, and again when
     ///     the cluster rejects the token. Development mode needs none.
@@ -39,6 +40,7 @@ public final class Chat {
         directory: URL,
         caPem: String? = nil,
         app: String = "",
+        zone: String = "",
         limits: Limits = Limits(),
         token: (@Sendable () async throws -> String)? = nil
     ) throws {
@@ -49,7 +51,7 @@ public final class Chat {
         #endif
         let options = ChatOptions(
             endpoints: endpoints, user: user, directory: directory.path, hasToken: token != nil,
-            caPem: caPem, platform: platform, app: app, limits: limits)
+            caPem: caPem, platform: platform, app: app, zone: zone, limits: limits)
         let handle: ChatHandle
         do {
             handle = try ChatHandle(options: options)

@@ -5,6 +5,10 @@ import type { CarillonError } from "../errors.ts";
 export interface ConnectionOptions {
   /** The URLs of the nodes' web ports, or of a proxy. Default: the page's origin. */
   endpoints?: string[];
+  /** Tries the first endpoint first. Default: a random one, so that clients spread. */
+  preferFirst?: boolean;
+  /** The zone whose nodes the stream prefers. Default: the nearest zones. */
+  zone?: string;
   user: string;
   /** An id that the device stores. Two tabs are two devices. Default: a new device. */
   device?: string;
@@ -63,6 +67,7 @@ export interface Connected {
 }
 
 export type ConnectionEvent =
+  // If a node has sent the stream to another one, no `disconnected` comes before it.
   | { type: "connected"; data: Connected }
   // The connection reconnects by itself.
   | { type: "disconnected"; data: CarillonError }

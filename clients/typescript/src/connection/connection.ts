@@ -7,12 +7,16 @@ import { Endpoints } from "./endpoints.ts";
 import { HELD_MAX, ReorderBuffer } from "./reorder.ts";
 import { Sends } from "./sends.ts";
 import { errorOf, openStream, type Stream, type StreamEnd } from "./stream.ts";
-import { withoutReply, type Reply } from "./wire.ts";
+import { urlOfNode, withoutReply, type Reply } from "./wire.ts";
 
 /** The name and version of this client. node/gateway/src/web/mod.rs checks the version. */
 const LIBRARY = "carillon-js/0.3.0";
 /** If a stream lasted this long, the client reconnects without a delay. */
 const STABLE_MS = 5_000;
+/** After a node has sent the stream away, the client reports no failure for this time. */
+const HANDOVER_MS = 5_000;
+/** After a stream that lasted this long, the client measures again: it may be on another network. */
+const MEASURED_MS = 600_000;
 /** The shortest interval between two cursor acknowledgements. */
 const CURSOR_ACK_MS = 1_000;
 const PAGE_ENTRIES = 100;
@@ -40,6 +44,11 @@ export class Connection {
   /** Closes the current stream, or ends the wait for the next one. */
   #hangUp = () => {};
   #requests = 0;
+  /** The end of the time in which the next stream continues one that a node has sent away. */
+  #handoverUntil = 0;
+  /** The nodes of the last welcome, and the round trips to their zones. */
+  #nodes: contract.NodeAddress[] = [];
+  #roundTrips: Promise<contract.RoundTrip[]> | undefined;
   /** The history generation of all positions, and the last one that `saveCursor` got. Unset if not known. */
   #generation: string | undefined;
   #savedGeneration: string | undefined;
@@ -72,16 +81,8 @@ export class Connection {
     if (!globalThis.WebSocket) {
       throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
     }
-    if (!options.user || !endpoints.length) {
-      throw new TypeError("cannot create a Chat: set `user` and at least one endpoint");
-    }
     // localStorage returns a string or null.
-    if (cursor != null && cursor !== "now") {
-      this.#cursor = Number(cursor);
-      const isValid = Number.isSafeInteger(this.#cursor) && this.#cursor >= 0;
-      if (!isValid) throw new TypeError('invalid `cursor`: pass a number or "now"');
-      this.#inbox = new ReorderBuffer(this.#cursor);
-    }
+    if (cursor != null && cursor !== "now") this.#inbox = new ReorderBuffer((this.#cursor = Number(cursor)));
     this.#options = { ...options, device };
     this.#endpoints = new Endpoints(endpoints, this.#options);
     this.#sends = new Sends((method, request) => this.call(method, request), options.sendTimeoutMs);
@@ -129,6 +130,11 @@ export class Connection {
   sendFrame(frame: contract.ClientFrame) {
     this.#stream?.send({ request_id: ++this.#requests, ...frame });
     return this.#stream !== undefined;
+  }
+
+  /** Makes the next calls at this endpoint first. */
+  prefer(endpoint: string) {
+    this.#endpoints.prefer(endpoint);
   }
 
   /** Disconnects permanently. Unacknowledged sends fail with `CLOSED`. */
@@ -205,12 +211,14 @@ export class Connection {
     this.#fillGaps();
   }
 
-  /** Queues an event. It replaces an unread one of the same type and subject. */
-  #queue(event: ConnectionEvent, ...subject: unknown[]) {
+  /** Queues an event. It replaces an unread one of the same type and subject, and returns that one's data. */
+  #queue<Event extends ConnectionEvent>(event: Event, ...subject: unknown[]) {
     const key = [event.type, ...subject].join();
+    const unread = this.#events.get(key);
     this.#events.delete(key);
     this.#events.set(key, event);
     this.#wake();
+    return unread?.data as Event["data"] | undefined;
   }
 
   #end(error: CarillonError) {
@@ -265,10 +273,7 @@ export class Connection {
   #addInboxPage(after: number, entries: contract.InboxEntry[], through: number) {
     const items = entries.map((entry): [number, contract.InboxEntry] => [entry.inbox_seq!, entry]);
     const expired = this.#inbox.addPage(after, items, through);
-    if (!expired) return;
-    const unread = this.#events.get("inbox_expired");
-    if (unread?.type === "inbox_expired") expired.after = unread.data.after;
-    this.#queue({ type: "inbox_expired", data: expired });
+    if (expired) expired.after = (this.#queue({ type: "inbox_expired", data: expired }) ?? expired).after;
   }
 
   /** Asks for positions, because pages leave out the entries that report edits and deletions. */
@@ -291,30 +296,37 @@ export class Connection {
 
   /** Keeps a stream open until the final end. */
   async #run() {
-    const { urls } = this.#endpoints;
+    const endpoints = this.#endpoints;
     for (let failed = 0; !this.isClosed;) {
       const began = Date.now();
-      const endpoint = urls[this.#endpoints.index % urls.length]!;
-      const { error, waitMs = 0 } = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
+      const { urls } = endpoints;
+      const endpoint = urls[endpoints.index % urls.length]!;
+      const { error, disconnect } = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
       if (this.isClosed) return;
       if (error.code === "unauthenticated" || error.reason === "CREDENTIAL_INVALID")
         this.#options.onTokenRejected?.();
       if (!error.isTransient) return this.#end(error);
-      this.#queue({ type: "disconnected", data: error });
-      this.#endpoints.index++;
-      failed = Date.now() - began > STABLE_MS ? 0 : failed + 1;
-      // Try each endpoint once before a delay.
+      if (Date.now() - began > MEASURED_MS) this.#roundTrips = undefined;
+      const isSentAway = disconnect?.reason === "DRAINING";
+      if (isSentAway) this.#handoverUntil = Date.now() + HANDOVER_MS;
+      if (Date.now() >= this.#handoverUntil) this.#queue({ type: "disconnected", data: error });
+      failed = isSentAway || Date.now() - began > STABLE_MS ? 0 : failed + 1;
+      // Try each endpoint once before a delay, and then one of the learned nodes.
       const isRoundOver = failed > 0 && failed % urls.length === 0;
+      const learned = this.#nodes[Math.floor(Math.random() * this.#nodes.length)];
+      const next = urlOfNode(isRoundOver ? learned : disconnect?.next_node, endpoint);
+      if (next) endpoints.prefer(next);
+      else endpoints.index++;
       const delayMs = isRoundOver ? retryMs(failed / urls.length, error) : Math.random() * 50;
       const waiting = new AbortController();
       this.#hangUp = () => waiting.abort();
-      await pause(Math.max(waitMs, delayMs), waiting.signal);
+      await pause(Math.max(disconnect?.reconnect_after_ms ?? 0, delayMs), waiting.signal);
     }
   }
 
   /** Runs one stream until it ends. */
   async #runStream(endpoint: string) {
-    const { user, device, platform = "web", app = "" } = this.#options;
+    const { user, device, platform = "web", app = "", zone } = this.#options;
     const token = await this.#endpoints.token();
     if (this.isClosed) throw closedError();
     return new Promise<StreamEnd>(resolve => {
@@ -326,6 +338,8 @@ export class Connection {
           client: `${app} ${LIBRARY}`.trim(),
           inbox_cursor: this.#cursor,
           history_generation: this.#generation,
+          zone,
+          handover: Date.now() < this.#handoverUntil,
         }),
         unacknowledgedBytes: () => Math.max(0, ...this.#sends.inFlight.map(send => send.bytes)),
         onFrame: frame => {
@@ -347,6 +361,14 @@ export class Connection {
   #onWelcome(welcome: contract.Welcome, stream: Stream, endpoint: string) {
     const { inbox_head: head = 0, history_generation, session_id, features = [], server_time_ms } = welcome;
     this.#stream = stream;
+    this.#handoverUntil = 0;
+    this.#endpoints.prefer(endpoint);
+    const measured = (this.#nodes = welcome.nodes ?? []).filter(node => node.measure);
+    // The client only measures: its node decides which zones are near.
+    if (measured.length) {
+      this.#roundTrips ??= this.#endpoints.measure(measured, endpoint);
+      this.#roundTrips.then(zones => stream.send({ round_trips: { zones } }));
+    }
     if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
     this.#generation = history_generation || this.#generation;
     if (!this.#hasReader || !this.#seenGeneration) this.#seenGeneration = this.#generation;
@@ -450,10 +472,9 @@ export class Connection {
   }
 
   #onSkipped({ conversation_id, skipped_count = 1 }: contract.RoomMessagesSkipped) {
-    const type = "room_messages_skipped";
-    const unread = this.#events.get(`${type},${conversation_id}`);
-    if (unread?.type === type) skipped_count += unread.data.skipped_count!;
-    this.#queue({ type, data: { conversation_id, skipped_count } }, conversation_id);
+    const data = { conversation_id, skipped_count };
+    const unread = this.#queue({ type: "room_messages_skipped", data }, conversation_id);
+    data.skipped_count += unread?.skipped_count ?? 0;
   }
 
   /** Emits changes as they arrive. If too many are unread, it only tells that some were missed, as a node does. */

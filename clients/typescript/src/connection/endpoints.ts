@@ -1,7 +1,8 @@
+import type { NodeAddress, RoundTrip } from "../contract.ts";
 import { CarillonError, retryMs, transientError } from "../errors.ts";
 import { pause, type Timer } from "../tasks.ts";
 import type { ConnectionOptions } from "./api.ts";
-import { ATTEMPT_MS, sizeOf, toJson, uploadMs, urlOf, withoutReply, type Reply } from "./wire.ts";
+import { ATTEMPT_MS, sizeOf, toJson, uploadMs, urlOf, urlOfNode, withoutReply, type Reply } from "./wire.ts";
 
 /** Each part of a response restarts the timeout of an attempt, for at most this long. */
 const TRANSFER_MS_MAX = 300_000;
@@ -32,18 +33,44 @@ async function readJson(response: Response, onProgress: () => void): Promise<obj
 
 /** The endpoints of a cluster. Makes each call at one of them, and tries the others after transient errors. */
 export class Endpoints {
-  readonly urls: string[];
+  /** The configured endpoints, and after them at most one that a node has named. */
+  urls: string[];
   /** The endpoint in use, modulo their number. */
-  index = 0;
+  index: number;
   /** Why the connection has ended permanently. Calls then make only one attempt. */
   endError: CarillonError | undefined;
   readonly #options: ConnectionOptions;
+  readonly #configured: string[];
   /** Whether a call has timed out. The next ones then give one node all their time, which a slow network needs. */
   #isSlow = false;
 
   constructor(urls: string[], options: ConnectionOptions) {
-    this.urls = urls;
+    this.urls = this.#configured = urls;
+    this.index = options.preferFirst ? 0 : Math.floor(Math.random() * urls.length);
     this.#options = options;
+  }
+
+  /** Makes a URL the endpoint in use. */
+  prefer(url: string) {
+    this.urls = [...new Set([...this.#configured, url])];
+    this.index = this.urls.indexOf(url);
+  }
+
+  /** Measures the round trips that a node asks for. The first call of each two opens the connection. */
+  async measure(nodes: NodeAddress[], endpoint: string) {
+    const zones: RoundTrip[] = [];
+    for (const node of nodes) {
+      const call = () => this.#attempt(urlOfNode(node, endpoint)!, "GetServerInfo", {}, ATTEMPT_MS);
+      try {
+        await call();
+        const began = Date.now();
+        await call();
+        zones.push({ zone: node.zone, duration_ms: Date.now() - began });
+      } catch {
+        // The node decides without this zone.
+      }
+    }
+    return zones;
   }
 
   async call(method: string, request: Reply, generation?: string): Promise<object> {

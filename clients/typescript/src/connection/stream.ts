@@ -1,4 +1,4 @@
-import type { ClientFrame, Hello, RequestError, ServerFrame } from "../contract.ts";
+import type { ClientFrame, Disconnect, Hello, RequestError, ServerFrame } from "../contract.ts";
 import { CarillonError, closedError, transientError } from "../errors.ts";
 import type { Timer } from "../tasks.ts";
 import { ATTEMPT_MS, toJson, uploadMs, urlOf } from "./wire.ts";
@@ -18,8 +18,8 @@ const CODES = ["ok", "canceled", "unknown", "invalid_argument", "deadline_exceed
 export const errorOf = ({ code = 0, reason, message, metadata, retry_delay_ms }: RequestError) =>
   new CarillonError(CODES[code]!, message, reason, metadata, retry_delay_ms);
 
-/** Why a stream has ended, and the delay that the node asks for before a stream to any node. */
-export type StreamEnd = { error: CarillonError; waitMs?: number };
+/** Why a stream has ended, and the node's last frame if it has ended the stream. */
+export type StreamEnd = { error: CarillonError; disconnect?: Disconnect };
 
 interface StreamOwner {
   hello(): Hello;
@@ -56,12 +56,12 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     clearTimeout(timer);
     timer = setTimeout(action, ms);
   }
-  function end(error: CarillonError, waitMs?: number) {
+  function end(error: CarillonError, disconnect?: Disconnect) {
     if (hasEnded) return;
     hasEnded = true;
     clearTimeout(timer);
     socket.close();
-    owner.onEnd({ error, waitMs });
+    owner.onEnd({ error, disconnect });
   }
   function sendHeartbeat() {
     send({ heartbeat: {} });
@@ -85,9 +85,9 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
     if (hasEnded) return;
     const frame: ServerFrame = JSON.parse(data);
     if (frame.disconnect) {
-      const { reason = "", message, reconnect_after_ms } = frame.disconnect;
+      const { reason = "", message } = frame.disconnect;
       const retryDelayMs = FINAL_DISCONNECTS.includes(reason) ? undefined : 0;
-      return end(new CarillonError("unavailable", message, reason, {}, retryDelayMs), reconnect_after_ms);
+      return end(new CarillonError("unavailable", message, reason, {}, retryDelayMs), frame.disconnect);
     }
     if (frame.error && !frame.error.request_id) return void (lastError = errorOf(frame.error));
     if (frame.welcome) heartbeatMs = frame.welcome.heartbeat_interval_ms;

@@ -1,5 +1,5 @@
 // What calls and streams share: URLs, JSON and timeouts.
-import type { Content } from "../contract.ts";
+import type { Content, NodeAddress } from "../contract.ts";
 
 /** How long one node may take for a response or a welcome. Also the timeout of `token`. */
 export const ATTEMPT_MS = 3_000;
@@ -10,6 +10,10 @@ const UPLOAD_MS_MAX = 16_000;
 /** The URL of a call. It keeps the path of the endpoint, which a proxy may need. */
 export const urlOf = (endpoint: string, method: string) =>
   new URL("carillon.v1.Chat/" + method, String(endpoint).replace(/\/?$/, "/"));
+
+/** The endpoint of a node, if it has one. It has the scheme of `endpoint`, so no node can turn TLS off. */
+export const urlOfNode = (node: NodeAddress | undefined, endpoint: string) =>
+  node?.web_address && String(endpoint).replace(/\/.*/, "//" + node.web_address);
 
 /** JSON, in which half of a surrogate pair is replaced by U+FFFD: nodes reject it. */
 export const toJson = (value: object) =>

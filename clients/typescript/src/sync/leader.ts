@@ -202,7 +202,9 @@ export class Leader {
       if (await this.#inTurn(async () => !this.#signal.aborted && context.write(work))) this.#readList();
     };
     if (type === "connected") {
-      this.#setStatus("online", undefined, { endpoint: data.endpoint, features: data.features });
+      // With the session's id each stream changes the status, so the views check what they have missed.
+      const { endpoint, features, session_id: sessionId } = data;
+      this.#setStatus("online", undefined, { endpoint, features, sessionId });
       // The list comes first: it is current after one call, however long the catch-up takes.
       await write(async ({ device, changes }) => {
         device.cursor ??= data.inbox_cursor;

@@ -61,7 +61,8 @@ export class PresenceView extends LiveView<Presence | undefined> {
   protected onSignal(signal: Signal) {
     if (signal.type === "presence" && signal.presence.user_id === this.#userId)
       this.#presence = signal.presence;
-    else if (signal.type === "statusChanged") this.#presence = undefined;
+    else if (signal.type === "statusChanged" && this.context.status.state !== "online")
+      this.#presence = undefined;
     else return false;
     return true;
   }

@@ -26,6 +26,7 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
     token = command.token;
     chat = await openChat({
       endpoints,
+      preferFirst: true,
       user,
       store: storeIn(directory),
       token: token ? () => token : undefined,

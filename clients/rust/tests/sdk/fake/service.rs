@@ -112,6 +112,7 @@ impl FakeNode {
                 inbox_head: state.head(&user),
                 features: vec!["search".to_owned()],
                 history_generation,
+                nodes: Vec::new(),
             };
             // Clients ignore frames of unknown kinds.
             let _ = frames.send(Ok(v1::ServerFrame { frame: None }));
@@ -150,7 +151,12 @@ impl FakeNode {
                     Some(FromClient::Watch(watch)) => {
                         Some(state.watch(&user, frame.request_id, watch))
                     }
-                    Some(FromClient::EphemeralEvent(_) | FromClient::Hello(_)) | None => None,
+                    Some(
+                        FromClient::EphemeralEvent(_)
+                        | FromClient::Hello(_)
+                        | FromClient::RoundTrips(_),
+                    )
+                    | None => None,
                 };
                 if let Some(answer) = answer {
                     let _ = frames.send(Ok(server_frame(answer)));

@@ -166,6 +166,13 @@ impl Device {
         }
     }
 
+    /// A node sends the session to another one, so no event comes before the next `Connected`.
+    pub(super) fn send_away(&mut self) {
+        if let Some(session) = &mut self.session {
+            session.stream = None;
+        }
+    }
+
     /// Delivers the next event of one of the three sources, which are not in order with each other.
     /// Returns false if it has none.
     pub(super) fn advance_stream(&mut self, cluster: &Cluster, source: u8) -> bool {

@@ -89,6 +89,7 @@ impl Run {
             (68..71, Some(seq)) => cluster.edit(seq, content),
             (71..74, Some(seq)) => cluster.react(seq),
             (74, Some(seq)) => cluster.hide(seq),
+            (75, Some(seq)) if seq.is_multiple_of(2) => device.send_away(),
             (75, _) => device.cut(),
             (76, _) => self.restart(),
             (77, _) => cluster.oldest_revision = cluster.revisions.len() as u64,

@@ -364,6 +364,8 @@ async fn open(user: usize, id: &str, connection: &Connection) -> Result<Welcomed
         user_id: id.to_owned(),
         device_id: "bench".to_owned(),
         platform: "bench".to_owned(),
+        // A benchmark chooses the node of each stream, and does not reconnect.
+        pinned: true,
     });
     out.send_data(frames::encode(0, hello), false)
         .map_err(|source| connection.broken(source))?;

@@ -45,6 +45,8 @@ pub struct Hello {
     pub device_id: String,
     #[prost(string, tag = "3")]
     pub platform: String,
+    #[prost(bool, tag = "9")]
+    pub pinned: bool,
 }
 
 /// Mirror of `v1::SendMessageRequest`.

@@ -2,6 +2,7 @@
 
 mod actor;
 mod backup;
+mod canary;
 mod check;
 mod erase;
 pub mod membership;
@@ -102,6 +103,10 @@ pub enum AdminCommand {
     JoinToken(membership::JoinTokenArguments),
     /// Show or change cluster settings
     Settings(settings::SettingsArguments),
+    /// Show, set or clear the canary
+    ///
+    /// Its clients are redirected to the canary, and all others away from it.
+    Canary(canary::CanaryArguments),
     /// List replica moves and their blockers
     Moves,
     /// List cluster events
@@ -234,6 +239,7 @@ pub async fn run(
             membership::join_token(&admin, &arguments, output).await?;
         }
         AdminCommand::Settings(arguments) => settings::run(&admin, &arguments, output).await?,
+        AdminCommand::Canary(arguments) => canary::run(&admin, arguments, output).await?,
         AdminCommand::Moves => membership::moves(&admin, output).await?,
         AdminCommand::Events => membership::events(&admin, output).await?,
         AdminCommand::RollingRestart(arguments) => {

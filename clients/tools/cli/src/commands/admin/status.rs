@@ -104,6 +104,9 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
         let label = if number == 0 { "drains" } else { "" };
         row(label, drain_line(*node, drain));
     }
+    if let Some(canary) = &cluster.canary {
+        row("canary", super::canary::line(canary));
+    }
     if seen.join_open {
         row(
             "join token",

@@ -132,6 +132,7 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
          * @param caPem The CAs of the cluster's certificate. Default: those of the system.
          * @param platform The platform in the user's list of devices.
          * @param app The application and its version in that list, such as `acme-chat/2.1`.
+         * @param zone The zone whose nodes the chat prefers. Default: the nearest zones.
          * @param limits The limits of memory and disk.
          * @param token Returns the user's token. The chat calls it before it connects, and again
          *   when the cluster rejects the token. Development mode needs none.
@@ -144,12 +145,14 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
             caPem: String? = null,
             platform: String = "jvm",
             app: String = "",
+            zone: String = "",
             limits: Limits = Limits(),
             token: (suspend () -> String)? = null,
         ): Chat {
             val hasToken = token != null
+            val path = directory.path
             val options =
-                ChatOptions(endpoints, user, directory.path, hasToken, caPem, platform, app, limits)
+                ChatOptions(endpoints, user, path, hasToken, caPem, platform, app, zone, limits)
             return Chat(checked { ChatHandle(options) }, token)
         }
     }

@@ -38,6 +38,7 @@ fun Chat.Companion.open(
     endpoints: List<String>,
     user: String,
     caPem: String? = null,
+    zone: String = "",
     limits: Limits = Limits(),
     token: (suspend () -> String)? = null,
 ): Chat {
@@ -47,7 +48,7 @@ fun Chat.Companion.open(
     val directory = File(context.noBackupFilesDir, "carillon-" + URLEncoder.encode(user, "UTF-8"))
     val version = context.packageManager.getPackageInfo(context.packageName, 0).versionName
     val app = listOfNotNull(context.packageName, version).joinToString("/")
-    return open(endpoints, user, directory, caPem, "android", app, limits, token).also {
+    return open(endpoints, user, directory, caPem, "android", app, zone, limits, token).also {
         it.followLifecycle(context.applicationContext as Application)
     }
 }
