@@ -25,7 +25,7 @@ pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
 };
 pub use spec::{
-    ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, Resources, Search,
+    ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, PerMember, Resources, Search,
     ServiceType, Spread, Topology, TrafficPolicy,
 };
 pub use status::{

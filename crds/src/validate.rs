@@ -224,6 +224,11 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     }
     let service = &spec.service;
     check(
+        service.r#type != ServiceType::NodePort || service.per_member.is_none(),
+        "spec.service.perMember",
+        "needs the type ClusterIP or LoadBalancer",
+    );
+    check(
         service.r#type == ServiceType::LoadBalancer
             || (service.load_balancer_class.is_none()
                 && service.load_balancer_source_ranges.is_empty()),

@@ -96,6 +96,13 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "spec.service.type must be LoadBalancer",
         ),
         (
+            vec![
+                ("spec/service/type", json!("NodePort")),
+                ("spec/service/perMember", json!({"domain": "example.com"})),
+            ],
+            "spec.service.perMember needs",
+        ),
+        (
             vec![("spec/service/externalTrafficPolicy", json!("Local"))],
             "spec.service.externalTrafficPolicy needs",
         ),

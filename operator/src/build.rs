@@ -19,6 +19,7 @@ pub mod stores;
 use carillon_crds::ImCluster;
 use carillon_crds::cluster::DeletionPolicy;
 pub use carillon_crds::cluster::pod_template::NODE_CONTAINER;
+use carillon_operator_plan::MemberName;
 use carillon_operator_plan::volume_sets::VolumeSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::Resource;
@@ -84,6 +85,12 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// The name at which all clients reach a member, if the spec gives it one.
+    pub fn public_host(&self, member: &MemberName) -> Option<String> {
+        let per_member = self.cluster.spec.service.per_member.as_ref()?;
+        Some(format!("{member}.{}", per_member.domain))
+    }
+
     pub fn labels(&self) -> Value {
         json!({
             "app.kubernetes.io/name": "carillon",

@@ -8,7 +8,7 @@ use std::future::Future;
 use std::net::IpAddr;
 
 use carillon_crds::cluster::ShardsStatus;
-use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState};
+use carillon_operator_plan::{CanaryClients, ClusterObservation, MemberName, NodeId, NodeState};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::problems::Diagnosis;
@@ -90,6 +90,16 @@ pub trait Admin: Send + Sync {
         state: NodeState,
         force: bool,
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
+
+    /// Makes a node the canary of these clients, for this time.
+    fn set_canary(
+        &self,
+        node: NodeId,
+        clients: &CanaryClients,
+        duration_s: u32,
+    ) -> impl Future<Output = Result<(), AdminError>> + Send;
+
+    fn clear_canary(&self) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     fn remove_node(&self, node: NodeId) -> impl Future<Output = Result<(), AdminError>> + Send;
 

@@ -171,6 +171,14 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             let note = format!("{who} (node {}) {text}", node.0);
             (reason, member.as_ref(), note)
         }
+        Step::SetCanary { member, .. } => {
+            let note = format!("the clients of spec.updateStrategy.canary connect to {member}");
+            ("CanaryStarted", Some(member), note)
+        }
+        Step::ClearCanary => {
+            let note = "all clients connect to any member again";
+            ("CanaryEnded", None, note.to_owned())
+        }
         Step::RemoveNode { node } => {
             let note = format!("removed node {} from the cluster", node.0);
             ("NodeRemoved", None, note)

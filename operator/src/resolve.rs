@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_crds::cluster::AutoGrow;
+use carillon_crds::cluster::{AutoGrow, Canary};
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Places, Preflight, Replacement, Size, UpdateStrategy, versions,
+    CanaryClients, DesiredState, MemberName, Places, Preflight, Replacement, Size, UpdateStrategy,
+    versions,
 };
 
 use crate::build::config::NodeFiles;
@@ -83,6 +84,15 @@ fn whole_seconds(duration: kube::core::Duration) -> u64 {
     Duration::from(duration).as_secs()
 }
 
+fn canary_clients(canary: &Canary) -> Option<CanaryClients> {
+    let clients = CanaryClients {
+        users: canary.users.clone(),
+        app_versions: canary.app_versions.clone(),
+        percent: canary.percent.unwrap_or(0),
+    };
+    (clients != CanaryClients::default()).then_some(clients)
+}
+
 pub fn desired(
     context: &Context<'_>,
     files: &NodeFiles,
@@ -120,6 +130,11 @@ pub fn desired(
                 .canary
                 .as_ref()
                 .map(|canary| whole_seconds(canary.soak)),
+            canary_clients: spec
+                .update_strategy
+                .canary
+                .as_ref()
+                .and_then(canary_clients),
         },
         replacement: Replacement {
             after_s: u32::try_from(whole_seconds(spec.failure_replacement.after))

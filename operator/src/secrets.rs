@@ -388,6 +388,8 @@ fn hosts(context: &Context<'_>, member: &MemberName, cluster_domain: &str) -> Ve
     }
     all.push("localhost".to_owned());
     all.push("127.0.0.1".to_owned());
+    let public = context.public_host(member);
+    all.extend(public.filter(|host| *host != names::host(member.as_str(), context.namespace)));
     all.extend_from_slice(&context.cluster.spec.tls.extra_names);
     all
 }

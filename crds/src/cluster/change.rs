@@ -130,6 +130,26 @@ pub struct Canary {
     /// the rollout continues.
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub soak: Duration,
+    /// Users who connect to that node while it soaks. If users, appVersions or percent is set, all
+    /// other clients stay away from it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 256),
+        inner(regex(pattern = r"^[!-+.0-~-]+$"), length(max = 128))
+    )]
+    pub users: Vec<String>,
+    /// App versions that connect to it, as in the option app of the SDKs. acme-chat/2.1 includes
+    /// acme-chat/2.1.3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 16),
+        inner(regex(pattern = r"^[!-~]+$"), length(max = 128))
+    )]
+    pub app_versions: Vec<String>,
+    /// Percentage of all users who connect to it. Each rollout selects the same users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub percent: Option<u32>,
 }
 
 /// Which nodes to remove when spec.nodes is lowered.

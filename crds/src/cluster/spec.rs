@@ -15,7 +15,7 @@ use super::pod_template::PodTemplate;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
 use super::status::{Condition, ImClusterStatus};
-use super::web::Web;
+use super::web::{HOSTNAME_PATTERN, Web};
 use super::webhooks::Webhooks;
 use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
 
@@ -325,6 +325,7 @@ pub struct Search {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[x_kube(
     validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges))").message("spec.service.type must be LoadBalancer for loadBalancerClass and loadBalancerSourceRanges"),
+    validation = Rule::new("self.type != 'NodePort' || !has(self.perMember)").message("spec.service.perMember needs the type ClusterIP or LoadBalancer: clients use the usual ports"),
     validation = Rule::new("self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)").message("spec.service.externalTrafficPolicy needs the type NodePort or LoadBalancer")
 )]
 #[serde(rename_all = "camelCase")]
@@ -354,6 +355,25 @@ pub struct ClientService {
     /// family of the Kubernetes cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ip_family_policy: Option<IpFamilyPolicy>,
+    /// Gives each member a public name. Clients learn the names, and connect to the node that the
+    /// cluster chooses for them. A change of the domain restarts the nodes one by one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_member: Option<PerMember>,
+}
+
+/// Public names of the members. With the type LoadBalancer, each member also gets a Service
+/// MEMBER-public with the settings of the Service for clients, except for its annotations.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct PerMember {
+    /// All clients must reach each member at MEMBER.DOMAIN. For clients inside of Kubernetes only,
+    /// use NAMESPACE.svc.
+    #[schemars(regex(pattern = HOSTNAME_PATTERN), length(max = 200))]
+    pub domain: String,
+    /// Annotations of the members' Services. The operator adds the hostname for ExternalDNS.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub annotations: BTreeMap<String, String>,
 }
 
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]

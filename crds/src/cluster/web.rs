@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::security::SecretRef;
 
-const HOSTNAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
+pub(super) const HOSTNAME_PATTERN: &str =
+    r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
 
 /// Lets browsers connect without gRPC: calls are HTTP requests with JSON, streams are WebSockets.
 /// They use port `web` (7800) of the Service for clients. The port is encrypted, so a proxy must

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::canary::CanaryClients;
 use crate::observed::{MemberName, ObservedState, Revision};
 
 /// The desired state of a Carillon cluster.
@@ -80,6 +81,8 @@ pub struct UpdateStrategy {
     pub min_ready_s: u64,
     /// How long the first changed member must be ready before the second one is changed.
     pub soak_s: Option<u64>,
+    /// The clients that connect to that member meanwhile. `None`: any clients.
+    pub canary_clients: Option<CanaryClients>,
 }
 
 /// Settings of the replacement of lost members.

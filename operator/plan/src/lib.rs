@@ -24,6 +24,7 @@
 //! optimizations.
 
 mod bootstrap;
+mod canary;
 mod data_loss;
 mod desired;
 mod leaving;
@@ -39,6 +40,7 @@ pub mod versions;
 pub mod volume_sets;
 mod volumes;
 
+pub use canary::{Canary, CanaryClients};
 pub use desired::{DesiredState, Places, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
@@ -118,6 +120,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
             }
             volumes::mark(desired, &members, cluster, &mut plan);
             nodes::settings(desired, cluster, &mut plan);
+            canary::plan(desired, observed, cluster, &members, &mut plan);
             nodes::stale_nodes(&members, cluster, &mut plan);
             moves::clear_unplaced(&members, &mut plan);
             leaving::plan(desired, observed, &members, &mut plan);

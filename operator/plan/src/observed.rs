@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::canary::Canary;
+
 /// Name of a member. Its Pod and its Service have the same name, and its volume claims have the
 /// prefix `data-` or `warm-`, and the suffix of their set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -189,6 +191,8 @@ pub struct ClusterObservation {
     pub id: String,
     pub nodes: Vec<NodeObservation>,
     pub settings: ClusterSettings,
+    /// The canary, unless there is none or it has expired.
+    pub canary: Option<Canary>,
     /// Number of shards without a leader, including the meta group.
     pub leaderless: u32,
     /// The node that leads the meta group.

@@ -1,5 +1,6 @@
 //! A plan: steps, blockers, and the current operation.
 
+use crate::canary::CanaryClients;
 use crate::observed::{MemberName, NodeId, NodeState, Uid, Volume};
 
 /// The steps that are safe now, and the blockers of the others.
@@ -88,6 +89,14 @@ pub enum Step {
         /// Whether to ignore the consequences for shards.
         force: bool,
     },
+    /// Sends these clients to the node, and all others away from it.
+    SetCanary {
+        node: NodeId,
+        member: MemberName,
+        clients: CanaryClients,
+        duration_s: u32,
+    },
+    ClearCanary,
     RemoveNode {
         node: NodeId,
     },
@@ -126,6 +135,8 @@ impl Step {
             Step::CreateVolume { .. }
             | Step::MarkVolume { .. }
             | Step::CreatePod { .. }
+            | Step::SetCanary { .. }
+            | Step::ClearCanary
             | Step::SealPod { .. }
             | Step::UpdateClusterSettings { .. } => false,
         }

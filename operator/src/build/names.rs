@@ -48,6 +48,10 @@ pub fn client_service(cluster: &str) -> String {
     format!("{cluster}-client")
 }
 
+pub fn public_service(member: &MemberName) -> String {
+    format!("{member}-public")
+}
+
 pub fn admin_service(cluster: &str) -> String {
     format!("{cluster}-admin")
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use carillon_crds::cluster::ServiceType;
 use carillon_operator_plan::MemberName;
 use serde_json::{Value, json};
 
@@ -15,6 +16,9 @@ use super::{
     ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, MEMBER_LABEL, PEER_PORT, WEB_PORT, names,
     policies, routes,
 };
+
+/// The name that ExternalDNS gives to the address of a Service.
+const EXTERNAL_DNS_ANNOTATION: &str = "external-dns.alpha.kubernetes.io/hostname";
 
 /// Kinds of which the operator deletes every object that is not in [`all`].
 pub const PRUNED: [Kind; 8] = [
@@ -59,6 +63,8 @@ pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
             .iter()
             .map(|member| member_service(context, member)),
     );
+    let members = inputs.members.iter();
+    all.extend(members.filter_map(|member| public_service(context, member)));
     all.extend(policies::disruption_budget(context, inputs.members.len()));
     all.extend(policies::network_policy(context));
     all.extend(routes::all(context, inputs.ca));
@@ -85,6 +91,29 @@ fn client_service(context: &Context<'_>) -> Object {
     if !service.annotations.is_empty() {
         metadata["annotations"] = json!(service.annotations);
     }
+    let spec = client_service_spec(context);
+    Object::new(SERVICE, name, metadata, json!({"spec": spec}))
+}
+
+/// The load balancer of one member, at its public name.
+fn public_service(context: &Context<'_>, member: &MemberName) -> Option<Object> {
+    let service = &context.cluster.spec.service;
+    let per_member = service.per_member.as_ref()?;
+    if service.r#type != ServiceType::LoadBalancer {
+        return None;
+    }
+    let name = names::public_service(member);
+    let mut metadata = context.metadata(&name);
+    metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
+    metadata["annotations"] = json!(per_member.annotations);
+    metadata["annotations"][EXTERNAL_DNS_ANNOTATION] = json!(context.public_host(member));
+    let mut spec = client_service_spec(context);
+    spec["selector"][MEMBER_LABEL] = json!(member.as_str());
+    Some(Object::new(SERVICE, name, metadata, json!({"spec": spec})))
+}
+
+fn client_service_spec(context: &Context<'_>) -> Value {
+    let service = &context.cluster.spec.service;
     let mut ports = vec![port("client", CLIENT_PORT)];
     let web = context.cluster.spec.web.as_ref();
     ports.extend(web.map(|_| {
@@ -109,7 +138,7 @@ fn client_service(context: &Context<'_>) -> Object {
     if let Some(policy) = service.ip_family_policy {
         spec["ipFamilyPolicy"] = json!(policy);
     }
-    Object::new(SERVICE, name, metadata, json!({"spec": spec}))
+    spec
 }
 
 /// The Service of all ready members, for joining nodes and for admin clients.

@@ -449,6 +449,15 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
             "value": format!("{host}:{PEER_PORT}"),
         }),
     ];
+    if let Some(host) = context.public_host(member) {
+        let public = |name: &str, port: u16| {
+            let name = format!("CARILLON_NODE__ADVERTISE__PUBLIC_{name}");
+            json!({"name": name, "value": format!("{host}:{port}")})
+        };
+        all.push(public("CLIENT", CLIENT_PORT));
+        let web = context.cluster.spec.web.as_ref();
+        all.extend(web.map(|_| public("WEB", WEB_PORT)));
+    }
     all.extend(stores::environment(&context.cluster.spec));
     match start {
         Start::Bootstrap { node } => {

@@ -5,7 +5,7 @@ mod backups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_operator_plan::{MemberName, NodeId, NodeState};
+use carillon_operator_plan::{CanaryClients, MemberName, NodeId, NodeState};
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
 use k8s_openapi::jiff::Timestamp;
@@ -267,6 +267,33 @@ impl Admin for GrpcAdmin {
             .set_node_state(request(asked))
             .await
             .map_err(admin_error)?;
+        Ok(())
+    }
+
+    async fn set_canary(
+        &self,
+        node: NodeId,
+        clients: &CanaryClients,
+        duration_s: u32,
+    ) -> Result<(), AdminError> {
+        let canary = Some(proto::Canary {
+            node_id: node.0,
+            users: clients.users.clone(),
+            app_versions: clients.app_versions.clone(),
+            percent: clients.percent,
+            managed: true,
+            expires_at_ms: 0,
+        });
+        let mut client = self.client.clone();
+        let asked = request(proto::SetCanaryRequest { canary, duration_s });
+        client.set_canary(asked).await.map_err(admin_error)?;
+        Ok(())
+    }
+
+    async fn clear_canary(&self) -> Result<(), AdminError> {
+        let mut client = self.client.clone();
+        let asked = request(proto::SetCanaryRequest::default());
+        client.set_canary(asked).await.map_err(admin_error)?;
         Ok(())
     }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::cluster::ShardsStatus;
 use carillon_operator_plan::{
-    ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
-    NodeState,
+    Canary, CanaryClients, ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId,
+    NodeObservation, NodeState,
 };
 use carillon_proto::admin as proto;
 use proto::replica_status::Role;
@@ -71,6 +71,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 lost_after_s: answers.settings.lost_after_s,
                 lost_nodes_max: answers.settings.lost_nodes_max,
             },
+            canary: answers.cluster.canary.clone().map(observe_canary),
             leaderless,
             meta_leader: match answers.cluster.meta_leader_node_id {
                 0 => None,
@@ -89,6 +90,18 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 )
             })
             .collect(),
+    }
+}
+
+fn observe_canary(canary: proto::Canary) -> Canary {
+    Canary {
+        node: NodeId(canary.node_id),
+        clients: CanaryClients {
+            users: canary.users,
+            app_versions: canary.app_versions,
+            percent: canary.percent,
+        },
+        is_managed: canary.managed,
     }
 }
 

@@ -154,6 +154,8 @@ impl<C: Connect> Reconciler<C> {
                     let is_alone = matches!(
                         step,
                         Step::GrowVolume { .. }
+                            | Step::SetCanary { .. }
+                            | Step::ClearCanary
                             | Step::CreateVolume {
                                 volume: Volume::Warm,
                                 ..
@@ -385,6 +387,13 @@ impl<C: Connect> Reconciler<C> {
             Step::SetNodeState {
                 node, state, force, ..
             } => admin?.set_node_state(*node, *state, *force).await?,
+            Step::SetCanary {
+                node,
+                clients,
+                duration_s,
+                ..
+            } => admin?.set_canary(*node, clients, *duration_s).await?,
+            Step::ClearCanary => admin?.clear_canary().await?,
             Step::RemoveNode { node } => admin?.remove_node(*node).await?,
             Step::UpdateClusterSettings {
                 lost_after_s,

@@ -191,3 +191,25 @@ fn single_replica_cluster_has_no_disruption_budget() {
         object["spec"]["replicationFactor"] = json!(1);
     })));
 }
+
+#[test]
+fn member_advertises_the_name_of_its_own_load_balancer() {
+    let per_member = json!({"domain": "chat.example.com"});
+    let cluster = cluster(|object| object["spec"]["service"]["perMember"] = per_member.clone());
+    let objects = all(&cluster);
+    let body = |kind: &str, name: &str| {
+        let mut objects = objects.iter();
+        let found = objects.find(|object| object.kind.kind == kind && object.name == name);
+        found.expect("the object exists").body.clone()
+    };
+    let service = body("Service", "chat-1-public");
+    assert_eq!(service["spec"]["type"], "LoadBalancer");
+    assert_eq!(service["spec"]["selector"]["carillon.dev/member"], "chat-1");
+    let hostname = &service["metadata"]["annotations"]["external-dns.alpha.kubernetes.io/hostname"];
+    assert_eq!(hostname, "chat-1.chat.example.com");
+    let environment = body("Pod", "chat-1")["spec"]["containers"][0]["env"].to_string();
+    for port in [7400, 7800] {
+        let address = format!("chat-1.chat.example.com:{port}");
+        assert!(environment.contains(&address), "{environment}");
+    }
+}

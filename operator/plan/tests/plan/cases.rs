@@ -1,5 +1,6 @@
 //! Tests of single decisions of `plan`. The observed state changes only when a test changes it.
 
+mod canary;
 mod data_loss;
 mod moves;
 mod placement;
@@ -37,6 +38,7 @@ pub fn desired(nodes: u32) -> DesiredState {
             paused: false,
             min_ready_s: 10,
             soak_s: None,
+            canary_clients: None,
         },
         replacement: Replacement {
             after_s: 600,
@@ -138,6 +140,7 @@ pub fn observed(nodes: u32) -> ObservedState {
                 lost_after_s: 600,
                 lost_nodes_max: 1,
             },
+            canary: None,
             leaderless: 0,
             meta_leader: Some(NodeId(1)),
         }),

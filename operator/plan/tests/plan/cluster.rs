@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_operator_plan::{
-    ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
+    Canary, ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
     NodeState, Start,
 };
 
@@ -25,6 +25,8 @@ pub struct Cluster {
     pub last_id: u64,
     pub after_s: u32,
     pub lost_max: u32,
+    /// The last canary, and when it expires.
+    pub canary: Option<(Canary, u64)>,
     /// Processes that started before this time have nearly reached their memory limit.
     pub memory_full_before_s: u64,
 }
@@ -359,6 +361,12 @@ impl World {
         }
     }
 
+    /// The canary, unless it has expired.
+    pub fn canary(&self) -> Option<&Canary> {
+        let (canary, expires_at_s) = self.cluster.canary.as_ref()?;
+        (self.now_s < *expires_at_s).then_some(canary)
+    }
+
     pub fn cluster_seen(&self) -> Result<ClusterObservation, String> {
         if !self.answers() {
             return Err("no node answers".to_owned());
@@ -379,6 +387,7 @@ impl World {
                 lost_after_s: self.cluster.after_s,
                 lost_nodes_max: self.cluster.lost_max,
             },
+            canary: self.canary().cloned(),
             leaderless: leaderless.count() as u32,
             meta_leader: self.cluster.nodes.keys().copied().find(|id| self.up(*id)),
         })

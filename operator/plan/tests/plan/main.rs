@@ -18,6 +18,7 @@ mod world;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use carillon_operator_plan::Revision;
 use world::{World, WrongPlan};
 
 /// Number of simulated clusters in one run.
@@ -135,6 +136,35 @@ fn cluster_heals_while_its_spec_is_invalid() {
         }
         faults::start_hosts(&mut world);
         invariants::convergence::check_healed(&mut world);
+    }
+}
+
+#[test]
+fn first_changed_member_is_the_canary_until_its_soak_ends_without_an_operator() {
+    const SOAK_S: u64 = 60;
+    for seed in seeds().into_iter().step_by(PRUNING_STEP) {
+        println!("seed {seed}");
+        let mut world = World::new(seed, WrongPlan::None);
+        (world.desired.nodes, world.desired.replication_factor) = (3, 3);
+        invariants::convergence::check(&mut world);
+        world.desired.update_strategy.soak_s = Some(SOAK_S);
+        world.desired.revision = Revision("good-1".to_owned());
+        let end_s = world.now_s + TROUBLED_TICKS;
+        while world.canary().is_none() {
+            assert!(world.now_s < end_s, "no canary\n{}", world.told());
+            world.tick();
+        }
+        let canary = world.canary().map(|one| &world.cluster.nodes[&one.node]);
+        let changed = world.pods.iter();
+        let changed = changed.filter(|(_, pod)| pod.revision == world.desired.revision);
+        let changed: Vec<_> = changed.map(|(name, _)| name).collect();
+        assert_eq!(changed, [&canary.expect("a canary").member]);
+        // No operator runs.
+        world.is_deleted = true;
+        (0..SOAK_S).for_each(|_| world.tick());
+        assert_eq!(world.canary(), None);
+        world.is_deleted = false;
+        invariants::convergence::check(&mut world);
     }
 }
 

@@ -2,8 +2,8 @@
 //! disruptive steps, and can stop after any step.
 
 use carillon_operator_plan::{
-    DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState, Plan,
-    Preflight, Step, Uid, Volume, WarmClaim, plan,
+    Canary, DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState,
+    Plan, Preflight, Step, Uid, Volume, WarmClaim, plan,
 };
 
 use crate::invariants;
@@ -174,6 +174,28 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
             invariants::membership::check(world, node, state);
             world.set_node_state(node, state, force);
         }
+        Step::SetCanary {
+            node,
+            member,
+            clients,
+            duration_s,
+        } => {
+            let revision = &observed.pods[&member].revision;
+            assert_eq!(revision, &desired.revision, "the canary is not changed");
+            let duration_s = u64::from(duration_s);
+            let soak_s = desired.update_strategy.soak_s;
+            assert!(Some(duration_s) <= soak_s, "the canary outlasts its soak");
+            let canary = Canary {
+                node,
+                clients,
+                is_managed: true,
+            };
+            if world.answers() {
+                world.cluster.canary = Some((canary, world.now_s + duration_s));
+            }
+        }
+        Step::ClearCanary if world.answers() => world.cluster.canary = None,
+        Step::ClearCanary => {}
         Step::RemoveNode { node } => world.remove_node(node),
         Step::UpdateClusterSettings {
             lost_after_s,

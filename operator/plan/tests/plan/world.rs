@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use carillon_operator_plan::{
-    DesiredState, HostName, MemberName, ObservedState, Preflight, Replacement, Revision, Size,
-    UpdateStrategy, WarmClaim,
+    CanaryClients, DesiredState, HostName, MemberName, ObservedState, Preflight, Replacement,
+    Revision, Size, UpdateStrategy, WarmClaim,
 };
 
 use crate::cluster::Cluster;
@@ -94,6 +94,10 @@ impl World {
                     paused: false,
                     min_ready_s: 2,
                     soak_s: rng.chance(30).then_some(12),
+                    canary_clients: Some(CanaryClients {
+                        percent: 10,
+                        ..CanaryClients::default()
+                    }),
                 },
                 replacement: Replacement {
                     after_s: 40,

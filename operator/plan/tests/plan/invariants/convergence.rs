@@ -60,6 +60,7 @@ pub fn check_healed(world: &mut World) {
 fn matches_spec(world: &World) {
     let desired = &world.desired;
     let nodes = desired.nodes as usize;
+    assert_eq!(world.canary(), None);
     assert_eq!(world.pods.len(), nodes, "Pods: {:?}", world.pods.keys());
     assert_eq!(
         world.claims.len(),
