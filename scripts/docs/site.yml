@@ -74,6 +74,7 @@ nav:
       - Set up:
           - operate/sizing.md
           - operate/proxies.md
+          - operate/connections.md
           - operate/cold-tier.md
       - Security:
           - operate/security/README.md
