@@ -21,6 +21,7 @@ mod partitions;
 mod placement;
 mod power;
 mod recovery;
+mod redirects;
 mod scaling;
 mod search;
 mod security;

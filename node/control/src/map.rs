@@ -18,12 +18,14 @@
 //! - `roles`: standbys, promotions and demotions.
 //! - `settings`: the cluster settings, and their manager.
 //! - `rules`: the placement rules.
+//! - `canary`: the node that chosen clients connect to.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
 //! - `upgrades`: what a version includes, and what prevents an upgrade.
 //! - `initial`: creates and checks the map of a new cluster.
 
 mod apply;
+mod canary;
 mod command;
 mod error;
 mod events;
@@ -45,6 +47,7 @@ use carillon_codec::{Decode, Encode, Record};
 use carillon_core::ids::{Epoch, MessageId, NodeId, Replica, ShardId, Slot, SlotRange};
 
 pub use self::apply::apply_meta;
+pub use self::canary::{CANARY_APP_VERSIONS_MAX, CANARY_USERS_MAX, Canary, SetCanary};
 pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,

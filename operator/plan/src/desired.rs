@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::observed::{MemberName, Promotion, Revision};
+use crate::canary::{CanaryClients};
 
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -75,6 +76,8 @@ pub struct UpdateStrategy {
     pub min_ready_s: u64,
     /// How long the first changed member must be ready before the second one is changed.
     pub soak_s: Option<u64>,
+    /// The clients that connect to that member meanwhile. `None`: any clients.
+    pub canary_clients: Option<CanaryClients>,
 }
 
 /// Settings of the replacement of lost members.

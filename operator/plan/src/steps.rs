@@ -1,6 +1,7 @@
 //! A plan: steps, blockers, and the current operation.
 
 use crate::observed::{MemberName, NodeId, NodeState, Promotion, Uid, Volume};
+use crate::canary::{CanaryClients};
 
 /// The steps that are safe now, and the blockers of the others.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -88,6 +89,14 @@ pub enum Step {
         /// Whether to ignore the consequences for shards.
         force: bool,
     },
+    /// Sends these clients to the node, and all others away from it.
+    SetCanary {
+        node: NodeId,
+        member: MemberName,
+        clients: CanaryClients,
+        duration_s: u32,
+    },
+    ClearCanary,
     RemoveNode {
         node: NodeId,
     },
@@ -137,6 +146,8 @@ impl Step {
             Step::CreateVolume { .. }
             | Step::MarkVolume { .. }
             | Step::CreatePod { .. }
+            | Step::SetCanary { .. }
+            | Step::ClearCanary
             | Step::SealPod { .. }
             | Step::UpdateClusterSettings { .. } => false,
         }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::cluster::ShardsStatus;
 use carillon_operator_plan::{
-    ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
-    NodeState,
+    Canary, CanaryClients, ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId,
+    NodeObservation, NodeState,
 };
 use carillon_operator_plan::{ClusterRole, Promotion};
 use carillon_proto::admin as proto;
@@ -73,6 +73,7 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 lost_after_s: answers.settings.lost_after_s,
                 lost_nodes_max: answers.settings.lost_nodes_max,
             },
+            canary: answers.cluster.canary.clone().map(observe_canary),
             leaderless,
             meta_leader: match answers.cluster.meta_leader_node_id {
                 0 => None,
@@ -123,6 +124,18 @@ fn cluster_role(cluster: &proto::GetClusterResponse) -> ClusterRole {
             DemotionPhase::Resuming => ClusterRole::Resuming,
         },
         (None, None) => ClusterRole::Primary,
+    }
+}
+
+fn observe_canary(canary: proto::Canary) -> Canary {
+    Canary {
+        node: NodeId(canary.node_id),
+        clients: CanaryClients {
+            users: canary.users,
+            app_versions: canary.app_versions,
+            percent: canary.percent,
+        },
+        is_managed: canary.managed,
     }
 }
 

@@ -19,6 +19,7 @@ use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
 use self::registry::{check_node, check_text};
+use super::canary::SetCanary;
 use super::command::{
     CreateCluster, FinalizeUpgrade, MetaCommand, RotateJoinToken, TypedMetaCommand, WithActor,
 };
@@ -87,6 +88,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::JoinNode(command) => execute(state, command, registry::join),
         MetaCommand::RotateJoinToken(command) => execute(state, command, rotate),
         MetaCommand::UpdateClusterSettings(command) => execute(state, command, settings::update),
+        MetaCommand::SetCanary(command) => execute(state, command, set_canary),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
         MetaCommand::SetPreferredLeaders(command) => {
@@ -227,6 +229,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         },
         rules: PlacementRules::default(),
         manager: None,
+        canary: None,
         standby: source.map(roles::new_standby),
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         promotion: None,
@@ -257,6 +260,23 @@ fn rotate(
     if changed {
         state.join_token = token;
         state.record(at, ClusterEventKind::JoinTokenRotated);
+        state.next_epoch();
+    }
+    Ok(state.updated(changed))
+}
+
+fn set_canary(
+    state: &mut MetaState,
+    SetCanary { canary, at }: SetCanary,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let node_id = canary.as_ref().map(|canary| canary.node_id);
+    if let Some(node_id) = node_id.filter(|node_id| state.node_state(*node_id).is_none()) {
+        return Err(MetaCommandError::UnknownNode { node_id });
+    }
+    let changed = state.canary_at(at) != canary.as_ref();
+    if changed {
+        state.canary = canary;
+        state.record(at, ClusterEventKind::CanaryChanged { node_id });
         state.next_epoch();
     }
     Ok(state.updated(changed))

@@ -7,7 +7,8 @@ use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs}
 use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
-use super::command::StartMove;
+use super::command::{StartMove};
+use super::canary::{Canary};
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
 use super::merges::Merge;
@@ -80,6 +81,8 @@ pub struct MetaState {
     pub rules: PlacementRules,
     /// The manager of some settings and rules; none if each operator may change all.
     pub manager: Option<Manager>,
+    /// The last canary that was set and not cleared. It may have expired.
+    pub canary: Option<Canary>,
     /// The shard map.
     pub map: ShardMap,
     /// The state of each node in the map.
@@ -162,6 +165,11 @@ impl MetaState {
         } else {
             Err("nodes and node states differ")
         }
+    }
+
+    /// The canary, unless it has expired.
+    pub fn canary_at(&self, now: TimestampMs) -> Option<&Canary> {
+        self.canary.as_ref().filter(|one| now < one.expires_at)
     }
 
     /// The state of a node; none if it is not registered.

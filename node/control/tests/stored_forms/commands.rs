@@ -6,7 +6,7 @@ use carillon_control::map::{
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, JoinNode, JoinToken, MergeReason,
     MetaCommand, MetaCommandError, MetaReply, MetaStateUpdated, MoveId, MoveReason, MoveStarted,
     NodeJoined, NodeState, PrepareMerge, Promote, RecordRewind, RecoverShard, RemoveNode,
-    RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, SplitReason,
+    RestartVoterChange, RotateJoinToken, SetCanary, SetNodeState, SetPreferredLeaders, SplitReason,
     StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
 use carillon_control::map::{
@@ -18,8 +18,8 @@ use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
 use crate::fixture::Forms;
-use crate::roles::source_checkpoint;
-use crate::state::{node, restored_from, rule, shard};
+use crate::roles::{source_checkpoint};
+use crate::state::{node, restored_from, rule, shard, canary};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {
@@ -97,6 +97,10 @@ fn commands() -> Vec<MetaCommand> {
             at,
         }),
         MetaCommand::RotateJoinToken(RotateJoinToken { token, at }),
+        MetaCommand::SetCanary(SetCanary {
+            canary: Some(canary()),
+            at,
+        }),
         MetaCommand::UpdateClusterSettings(UpdateClusterSettings {
             change: settings,
             at,

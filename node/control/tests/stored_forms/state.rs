@@ -1,12 +1,10 @@
 //! The state of the meta group.
 
 use carillon_control::map::{
-    Actor, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion,
-    DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId,
-    MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
-    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
+    Actor, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery, RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason, Canary,
 };
 use carillon_control::placement::Zone;
+use carillon_control::streams::{NodeReport, Readiness};
 use carillon_core::ids::{
     ConversationId, Epoch, NodeId, Replica, ReplicaId, ShardId, Slot, SlotRange, TimestampMs,
     UserId,
@@ -26,6 +24,17 @@ fn replica(replica_id: u64) -> Replica {
     Replica {
         replica_id: ReplicaId(replica_id),
         node_id: NODE,
+    }
+}
+
+pub fn canary() -> Canary {
+    Canary {
+        node_id: NODE,
+        users: vec!["ann".to_owned()],
+        app_versions: vec!["app/2".to_owned()],
+        percent: 10,
+        is_managed: true,
+        expires_at: TimestampMs(900),
     }
 }
 
@@ -80,6 +89,19 @@ pub fn add(forms: &mut Forms) {
     forms.add(&map);
     forms.add(&state(map));
     forms.add_variants(&events());
+    forms.add(&NodeReport {
+        zone: Zone("z".to_owned()),
+        client_address: "a:1".to_owned(),
+        web_address: "b:2".to_owned(),
+        readiness: Readiness::Ready,
+        streams: 300,
+        bound_streams: 301,
+    });
+    forms.add_variants(&[
+        Readiness::Unavailable,
+        Readiness::Overloaded,
+        Readiness::Ready,
+    ]);
     forms.add_variants(&[
         MoveStep::CatchingUp,
         MoveStep::ChangingVoters { config: POSITION },
@@ -210,6 +232,7 @@ fn state(map: ShardMap) -> MetaState {
             rules: vec!["vip".to_owned()],
         }),
         map,
+        canary: Some(canary()),
         node_states: [(NODE, NodeState::Draining)].into(),
         drains: [(
             NODE,
@@ -302,6 +325,9 @@ fn events() -> Vec<ClusterEventKind> {
         ClusterEventKind::DemotionCancelled { forced: true },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
+        ClusterEventKind::CanaryChanged {
+            node_id: Some(node_id),
+        },
         ClusterEventKind::RecoveryStarted {
             shard_id,
             from: replica(300),
