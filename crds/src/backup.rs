@@ -4,12 +4,12 @@
 #![expect(clippy::duplicated_attributes, reason = "columns have the same type")]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use kube::core::Duration;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::schema::{DURATION_PATTERN, STORE_PATTERN};
+use crate::duration::Duration;
 use crate::limits::NAME_BYTES_MAX;
 use crate::quantity::SIZE_PATTERN;
 use crate::schedule::SCHEDULE_PATTERN;
@@ -221,7 +221,7 @@ pub struct Retention {
     #[serde(default = "keep_last_default")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep_last: u32,
-    /// Keeps all complete backups that are younger than this, such as 720h.
+    /// Keeps all complete backups that are younger than this, such as 30d.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub keep_within: Option<Duration>,

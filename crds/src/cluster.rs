@@ -30,7 +30,8 @@ pub use spec::{
 };
 pub use status::{
     BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,
-    OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ShardsStatus,
+    OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ScalingState, ScalingStatus,
+    ShardsStatus,
 };
 pub use web::{Web, WebIngress, WebRoute};
 pub use webhooks::{FailurePolicy, Review, WebhookEvent, Webhooks};

@@ -11,6 +11,7 @@
 
 pub mod backup;
 pub mod cluster;
+pub mod duration;
 pub mod limits;
 pub mod quantity;
 pub mod reference;

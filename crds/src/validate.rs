@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use crate::ImCluster;
-use crate::cluster::{Media, ServiceType, Tls, TlsMode};
+use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
+use crate::cluster::{Media, ServiceType, Storage, Tls, TlsMode};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
     REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,
@@ -97,6 +98,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be at least spec.storage.warm.size",
         );
     }
+    check_claim_metadata(&spec.storage, &mut check);
     check(
         tls_matches(&spec.tls),
         "spec.tls.secret",
@@ -108,8 +110,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "requires mode Operator; with mode Secret, put a new CA into the Secret to start a rotation",
     );
     check(
-        !spec.tls.rotation.overlap.is_negative()
-            && Duration::from(spec.tls.rotation.overlap) <= OVERLAP_MAX,
+        Duration::from(spec.tls.rotation.overlap) <= OVERLAP_MAX,
         "spec.tls.rotation.overlap",
         "must be at most 720h",
     );
@@ -153,14 +154,13 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     }
     if let Some(cold) = &spec.cold {
         check(
-            !cold.offload_after.is_negative()
-                && Duration::from(cold.offload_after) >= OFFLOAD_AFTER_MIN,
+            Duration::from(cold.offload_after) >= OFFLOAD_AFTER_MIN,
             "spec.cold.offloadAfter",
             "must be at least 24h",
         );
         let is_old = |age: &str| {
-            let age: Result<kube::core::Duration, _> = age.parse();
-            age.is_ok_and(|age| !age.is_negative() && Duration::from(age) >= OFFLOAD_AFTER_MIN)
+            let age: Result<crate::duration::Duration, _> = age.parse();
+            age.is_ok_and(|age| Duration::from(age) >= OFFLOAD_AFTER_MIN)
         };
         let mut ages = cold
             .offload_after_by_kind
@@ -175,8 +175,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     let archive = spec.backups.as_ref();
     if let Some(archive) = archive.and_then(|backups| backups.log_archive.as_ref()) {
         check(
-            !archive.interval.is_negative()
-                && Duration::from(archive.interval) >= ARCHIVE_INTERVAL_MIN,
+            Duration::from(archive.interval) >= ARCHIVE_INTERVAL_MIN,
             "spec.backups.logArchive.interval",
             "must be at least 1s",
         );
@@ -195,8 +194,7 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     }
     let after = Duration::from(spec.failure_replacement.after);
     check(
-        !spec.failure_replacement.after.is_negative()
-            && (REPLACEMENT_AFTER_MIN..=REPLACEMENT_AFTER_MAX).contains(&after),
+        (REPLACEMENT_AFTER_MIN..=REPLACEMENT_AFTER_MAX).contains(&after),
         "spec.failureReplacement.after",
         "must be from 30s to 168h",
     );
@@ -244,6 +242,62 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     broken
 }
 
+/// The API server would reject each new claim with an invalid label, so no lost member could be
+/// replaced.
+fn check_claim_metadata(storage: &Storage, check: &mut impl FnMut(bool, &'static str, &str)) {
+    for (field, all) in [
+        ("spec.storage.labels", &storage.labels),
+        ("spec.storage.annotations", &storage.annotations),
+    ] {
+        for key in all.keys() {
+            let mut reserved = RESERVED_CLAIM_PREFIXES.iter();
+            check(
+                !reserved.any(|prefix| key.starts_with(prefix)),
+                field,
+                &format!("must not have {key}: the operator or Kubernetes sets it"),
+            );
+            check(
+                is_metadata_key(key),
+                field,
+                &format!("{key:?} is not a valid key, such as team or example.com/team"),
+            );
+        }
+    }
+    for (key, value) in &storage.labels {
+        check(
+            value.is_empty() || is_metadata_name(value),
+            "spec.storage.labels",
+            &format!("the value of {key} must be at most 63 letters, digits, '-', '_' and '.'"),
+        );
+    }
+}
+
+/// Whether Kubernetes accepts the text as the key of a label or an annotation.
+fn is_metadata_key(key: &str) -> bool {
+    const PREFIX_BYTES_MAX: usize = 253;
+    let Some((prefix, name)) = key.split_once('/') else {
+        return is_metadata_name(key);
+    };
+    let is_dns_label = |part: &str| {
+        let is_foreign = |next: char| next == '_' || next.is_ascii_uppercase();
+        is_metadata_name(part) && !part.contains(is_foreign)
+    };
+    prefix.len() <= PREFIX_BYTES_MAX
+        && prefix.split('.').all(is_dns_label)
+        && is_metadata_name(name)
+}
+
+/// Whether Kubernetes accepts the text as the value of a label, or as a key without prefix.
+fn is_metadata_name(name: &str) -> bool {
+    const BYTES_MAX: usize = 63;
+    let is_edge = |next: char| next.is_ascii_alphanumeric();
+    let is_inner = |next: char| is_edge(next) || matches!(next, '-' | '_' | '.');
+    name.len() <= BYTES_MAX
+        && name.starts_with(is_edge)
+        && name.ends_with(is_edge)
+        && name.chars().all(is_inner)
+}
+
 fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) {
     let size = quantity::bytes(&media.max_upload_size);
     check(
@@ -263,8 +317,7 @@ fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) 
         "must be 0, or at least maxUploadSize",
     );
     check(
-        !media.url_ttl.is_negative()
-            && (URL_TTL_MIN..=URL_TTL_MAX).contains(&Duration::from(media.url_ttl)),
+        (URL_TTL_MIN..=URL_TTL_MAX).contains(&Duration::from(media.url_ttl)),
         "spec.media.urlTtl",
         "must be from 1s to 168h",
     );

@@ -9,7 +9,10 @@ use serde_json::Value;
 fn examples() -> Vec<(String, Value)> {
     let folder = "../docs/examples/kubernetes";
     let mut all = Vec::new();
-    for entry in std::fs::read_dir(folder).expect("docs/examples/kubernetes exists") {
+    let entries = [folder.to_owned(), format!("{folder}/autoscaling")]
+        .into_iter()
+        .flat_map(|folder| std::fs::read_dir(folder).expect("folder of examples exists"));
+    for entry in entries {
         let path = entry.expect("directory entry is readable").path();
         if path.is_dir() {
             continue;

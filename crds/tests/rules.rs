@@ -26,11 +26,13 @@ fn stored(object: &Value) -> Value {
 }
 
 fn violations(object: &Value, old: Option<&Value>) -> Vec<String> {
+    violations_of_stored(&stored(object), old.map(stored).as_ref())
+}
+
+fn violations_of_stored(new: &Value, old: Option<&Value>) -> Vec<String> {
     let crd = serde_json::to_value(ImCluster::crd()).expect("definition converts to JSON");
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-    let new = stored(object);
-    let old = old.map(stored);
-    match Validator::new().validate(schema, &new, old.as_ref()) {
+    match Validator::new().validate(schema, new, old) {
         Ok(()) => Vec::new(),
         Err(errors) => errors.iter().map(|error| error.to_string()).collect(),
     }
@@ -117,6 +119,17 @@ fn cel_and_rust_rules_reject_the_same_objects() {
                 json!({"size": "1Ti", "autoGrow": {"maxSize": "9Gi"}}),
             )],
             "spec.storage.warm.autoGrow.maxSize must be at least",
+        ),
+        (
+            vec![("spec/storage/labels", json!({"carillon.dev/member": "a"}))],
+            "spec.storage.labels and spec.storage.annotations must not",
+        ),
+        (
+            vec![(
+                "spec/storage/annotations",
+                json!({"pv.kubernetes.io/bind-completed": "no"}),
+            )],
+            "spec.storage.labels and spec.storage.annotations must not",
         ),
         (
             vec![("spec/tls", json!({"mode": "Secret"}))],
@@ -219,7 +232,7 @@ fn cel_and_rust_rules_reject_the_same_objects() {
         (
             vec![(
                 "spec/backups",
-                json!({"logArchive": {"store": "s3://backups", "interval": "500ms"}}),
+                json!({"logArchive": {"store": "s3://backups", "interval": "0s"}}),
             )],
             "spec.backups.logArchive.interval must be",
         ),
@@ -267,6 +280,38 @@ fn cel_and_rust_rules_reject_the_same_objects() {
         let typed: ImCluster = serde_json::from_value(object).expect("valid ImCluster");
         let broken = validate(&typed);
         assert_eq!(broken.len(), 1, "{changes:?}: {broken:?}");
+    }
+}
+
+#[test]
+fn rules_read_days() {
+    let least = stored(&with(&[
+        ("spec/media", json!({"store": "s3://a", "retention": "2d"})),
+        (
+            "spec/cold",
+            json!({"store": "s3://a", "offloadAfterByKind": {"group": "never"}}),
+        ),
+        ("spec/backups/logArchive", json!({"store": "s3://a"})),
+    ]));
+    // A field, a valid and an invalid value.
+    for (field, valid, invalid) in [
+        ("/spec/failureReplacement/after", "6d24h", "7d1s"),
+        ("/spec/tls/rotation/overlap", "30d", "31d"),
+        ("/spec/cold/offloadAfter", "1d", "0d23h59m"),
+        ("/spec/cold/offloadAfterByKind/group", "365d", "0d"),
+        ("/spec/backups/logArchive/interval", "1d", "0d0s"),
+        ("/spec/media/urlTtl", "1d", "1d1m"),
+        ("/spec/media/retention", "23h60m", "0d23h"),
+    ] {
+        for (text, errors) in [(valid, 0), (invalid, 1)] {
+            // The Rust types write seconds, but the API server stores the user's text.
+            let mut object = least.clone();
+            *object.pointer_mut(field).expect("field is set") = json!(text);
+            let violated = violations_of_stored(&object, None);
+            assert_eq!(violated.len(), errors, "{field}: {text}: {violated:?}");
+            let typed = serde_json::from_value(object).expect("valid ImCluster");
+            assert_eq!(validate(&typed).len(), errors, "{field}: {text}");
+        }
     }
 }
 
@@ -356,7 +401,9 @@ fn accepts_changes_of_mutable_fields() {
             json!({"size": "1Ti", "className": "large"}),
         ),
         ("spec/storage/className", json!("fast")),
+        ("spec/storage/labels", json!({"example.com/team": "chat"})),
         ("spec/paused", json!(true)),
+        ("spec/hibernated", json!(true)),
         (
             "spec/tls",
             json!({"mode": "Operator", "servingCertificate": {"secret": {"name": "public"}}}),
@@ -474,6 +521,14 @@ fn mistakes_that_cel_cannot_see_are_named() {
                 json!({"schedule": "0 25 * * *", "duration": "1h"}),
             ),
             "must be a cron expression",
+        ),
+        (
+            ("spec/storage/annotations", json!({"Example.com/a": "b c"})),
+            "is not a valid key",
+        ),
+        (
+            ("spec/storage/labels", json!({"example.com/a": "b c"})),
+            "the value of example.com/a must be",
         ),
     ] {
         let typed = serde_json::from_value(with(&[change])).expect("valid ImCluster");

@@ -39,7 +39,7 @@ fn committed_definitions_and_references_are_current() {
 /// Lists duration defaults that do not match the pattern of their field. An API server rejects such
 /// a definition.
 fn long_defaults(schema: &Value, path: &str, found: &mut Vec<String>) {
-    const SECONDS_DIGITS_MAX: usize = 8;
+    const SECONDS_DIGITS_MAX: usize = 9;
     if let Some(properties) = schema["properties"].as_object() {
         for (name, property) in properties {
             let path = format!("{path}.{name}");
@@ -66,6 +66,39 @@ fn duration_defaults_match_their_pattern() {
     let mut found = Vec::new();
     long_defaults(&schema()["properties"]["spec"], "spec", &mut found);
     assert_eq!(found, Vec::<String>::new());
+}
+
+/// Lists patterns and rules for durations that do not know days.
+fn without_days(value: &Value, found: &mut Vec<String>) {
+    match value {
+        Value::Object(fields) => {
+            for inner in fields.values() {
+                without_days(inner, found);
+            }
+        }
+        Value::Array(items) => {
+            for inner in items {
+                without_days(inner, found);
+            }
+        }
+        Value::String(text) => {
+            let is_pattern = text.contains("(m|h)") && !text.contains("}d|");
+            let calls = text.matches("duration(").count();
+            if is_pattern || calls > text.matches(".find('[^d]*$')").count() {
+                found.push(text.clone());
+            }
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn all_durations_accept_days() {
+    let mut found = Vec::new();
+    for schema in schemas() {
+        without_days(&schema, &mut found);
+    }
+    assert_eq!(found, Vec::<String>::new(), "use crds/src/duration.rs");
 }
 
 /// Whether a field belongs to a type of Kubernetes, whose description we cannot change.

@@ -3,6 +3,7 @@
 //! The cache holds no essential state. After a loss, the operator reads and applies everything once
 //! more.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -56,6 +57,8 @@ pub(crate) struct ApplyCache {
     pub namespace_ends: Option<String>,
     /// UID and generation of the ImCluster for which all owner references were set.
     pub owners_match: Option<(String, i64)>,
+    /// Hashes of the versions of claims whose labels and annotations were compared with the spec.
+    pub checked_claims: BTreeSet<String>,
     /// The revision that last passed the preflight, and when.
     pub preflight_passed: Option<(Revision, Instant)>,
     /// The revision whose preflight Pod the API server has rejected.

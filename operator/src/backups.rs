@@ -28,6 +28,7 @@ use serde_json::json;
 use tokio::sync::watch;
 use tracing::Instrument;
 
+use self::schedule::ClusterState;
 pub use self::status::summary;
 use crate::apply::{self, ApplyError};
 use crate::build::FIELD_MANAGER;
@@ -119,7 +120,15 @@ fn is_restoring(cluster: &ImCluster, store: &str, stored: &str) -> bool {
         Some(backup) => backup == stored,
         None => restore.store.trim_end_matches('/') == store.trim_end_matches('/'),
     };
-    cluster.spec.restore.as_ref().is_some_and(needs_it) && cluster.true_condition("Ready").is_none()
+    // A hibernated cluster is Ready, even if its restore must continue when it wakes.
+    let is_done = |restore: &Restore| {
+        let status = cluster.status.as_ref();
+        let id = status.and_then(|status| status.cluster_id.as_ref());
+        let is_restored = id.is_some() && id != restore.replaces_cluster.as_ref();
+        cluster.true_condition("Ready").is_some() && (is_restored || !cluster.spec.hibernated)
+    };
+    let restore = cluster.spec.restore.as_ref();
+    restore.is_some_and(|restore| needs_it(restore) && !is_done(restore))
 }
 
 impl Backups {
@@ -167,6 +176,10 @@ impl Backups {
         };
         match &result {
             Ok(()) | Err(BackupError::Cancelled) => {}
+            Err(BackupError::Admin(_)) if !backup.spec.purge && self.is_hibernating(&backup) => {
+                let status = status::hibernated(&backup, Timestamp::now());
+                return self.update(&mut backup, status).await;
+            }
             Err(error) => {
                 let is_final = matches!(
                     error,
@@ -181,6 +194,11 @@ impl Backups {
             }
         }
         result
+    }
+
+    fn is_hibernating(&self, backup: &ImBackup) -> bool {
+        let found = self.cluster_of(backup);
+        found.is_ok_and(|(cluster, _)| cluster.is_hibernating())
     }
 
     /// The cluster of a backup, and its ID.
@@ -353,7 +371,15 @@ impl Backups {
             &self.caches.clusters,
             &(namespace.clone(), resource.spec.cluster.clone()),
         );
-        let plan = schedule::plan(resource, &backups, cluster.is_some(), now);
+        let state = cluster.map_or(ClusterState::Missing, |found| {
+            let readable = found.0.as_ref().ok().and_then(StoredCluster::readable);
+            if readable.is_some_and(|cluster| cluster.is_hibernating()) {
+                ClusterState::Hibernated
+            } else {
+                ClusterState::Running
+            }
+        });
+        let plan = schedule::plan(resource, &backups, state, now);
         if let Some(backup) = &plan.create {
             self.must_lead()?;
             let api = Api::<ImBackup>::namespaced(self.client.clone(), &namespace);

@@ -6,6 +6,7 @@
 //! * Pods meet the restricted Pod Security standard, unless `spec.podTemplate` asks for more.
 //! * [`pod::revision`] contains exactly the settings whose change needs a restart.
 
+pub mod claim_metadata;
 pub mod config;
 pub mod kinds;
 pub mod names;
@@ -52,6 +53,8 @@ pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
 /// On a claim: `spec.nodePool` at its creation.
 pub const NODE_POOL_ANNOTATION: &str = "carillon.dev/node-pool";
+/// On a claim: the keys of its labels and annotations that come from `spec.storage`, as JSON.
+pub const SPEC_KEYS_ANNOTATION: &str = "carillon.dev/spec-keys";
 /// On a Pod: it may run only in a place that no other member has.
 pub const NEW_PLACE_ANNOTATION: &str = "carillon.dev/new-place";
 /// On a Pod: the set of its volumes, if a restore in place has created that.

@@ -123,6 +123,10 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             let note = format!("deleted Pod {member}: {why}");
             ("PodDeleted", Some(member), note)
         }
+        Step::StopPods { pods } => {
+            let note = format!("deleted {} Pods: spec.hibernated is true", pods.len());
+            ("HibernationStarted", None, note)
+        }
         Step::GrowVolume { member, bytes, .. } => {
             let size = carillon_crds::quantity::text(*bytes);
             let note = format!("expanding the volume of {member} to {size}");

@@ -8,7 +8,7 @@
 //!
 //! Architecture invariants:
 //! * The plan, [`rotation`], [`ca`], [`build`], [`observe`], [`ownership`], [`resolve`], [`status`],
-//!   [`known`] and [`queue`] are pure: they use no client.
+//!   [`scaling`], [`known`] and [`queue`] are pure: they use no client.
 //! * The operator changes and uses only objects that belong to the ImCluster.
 //! * No essential state is in memory only. After a restart, the operator continues from what it
 //!   observes.
@@ -40,6 +40,7 @@ pub mod queue;
 pub mod reconcile;
 pub mod resolve;
 pub mod rotation;
+pub mod scaling;
 pub mod secrets;
 mod size_limits;
 pub mod specs;

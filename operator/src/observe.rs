@@ -217,7 +217,8 @@ fn has_other_class(cluster: &ImCluster, claim: &PersistentVolumeClaim, volume: V
     pod::storage_class(cluster, volume).is_some_and(|class| Some(class) != actual)
 }
 
-fn member(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
+/// Returns the member that an object of the ImCluster belongs to.
+pub fn member(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<MemberName> {
     let is_foreign = object.namespace != cluster.metadata.namespace
         || matches!(ownership::of(cluster, object), Ownership::Foreign(_));
     ownership::member(&cluster.name_any(), kind, object).filter(|_| !is_foreign)

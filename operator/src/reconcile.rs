@@ -5,6 +5,7 @@
 //! deleted externally.
 
 mod certificates;
+mod claims;
 mod owners;
 mod preflight;
 mod shared;
@@ -30,6 +31,7 @@ use crate::apply::{self, Applier, ApplyError, NameConflict};
 use crate::apply_cache::ApplyCache;
 use crate::backups;
 use crate::build::config::{self, NodeFiles};
+use crate::build::kinds::DISRUPTION_BUDGET;
 use crate::build::objects::{self, ObjectInputs};
 use crate::build::{Context, FIELD_MANAGER};
 use crate::cluster::{Admin, AdminError, ClusterReport, Connect, MemberAddresses};
@@ -43,6 +45,7 @@ use crate::placement;
 use crate::problems::Diagnosis;
 use crate::queue::{Key, key};
 use crate::resolve::{self, NodeImages, Target};
+use crate::scaling;
 use crate::secrets::{self, SecretsError};
 use crate::specs::{self, StoredCluster};
 use crate::status::{self, Facts, Failure};
@@ -290,6 +293,7 @@ impl<C: Connect> Reconciler<C> {
         let files = config::files(&context)?;
         let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
         let (observed, kubernetes) = (&observation.observed, &observation.kubernetes);
+        let damping = scaling::damp(cluster, observed, &mut desired);
         let update_pending =
             self.hold_back_operator_changes(&context, (observed, kubernetes), &mut desired);
         if cluster.spec.topology.repair && cache.repair.allows(Instant::now()) {
@@ -308,7 +312,7 @@ impl<C: Connect> Reconciler<C> {
             cache.join_token = None;
         }
         let mut planned = plan(&desired, observed);
-        if !planned.is_empty() && !desired.paused {
+        if !planned.is_empty() && !desired.paused && !desired.stops(observed) {
             // The invalid spec may be an attempt to withdraw the rollout or the restore.
             let is_changing =
                 observed.is_replaced || members.all.iter().any(|member| member.outdated(&desired));
@@ -344,7 +348,8 @@ impl<C: Connect> Reconciler<C> {
             )
             .await
         };
-        let result = result.and(owners);
+        let claims = self.update_claim_metadata(cluster, objects, &mut cache);
+        let result = result.and(owners).and(claims.await);
         if result.as_ref().is_err_and(ReconcileError::namespace_ends) {
             tracing::info!("namespace is being deleted; creating no more objects in it");
             cache.namespace_ends = cluster.uid();
@@ -354,7 +359,7 @@ impl<C: Connect> Reconciler<C> {
         let diagnosis = observation.diagnosis.as_ref();
         // No watch reports the end of an election.
         let is_available = diagnosis.is_some_and(|diagnosis| diagnosis.is_available);
-        let after = if is_settled && is_available {
+        let after = if is_settled && (is_available || desired.hibernated) {
             IDLE
         } else {
             BUSY
@@ -363,6 +368,9 @@ impl<C: Connect> Reconciler<C> {
             reason: "InvalidSpec",
             message: mistake.to_owned(),
         });
+        if let Some(reason) = &damping.wait {
+            planned.stabilizes(reason);
+        }
         let mut certificates = cache.certificates.clone();
         if let Some(rotation) = cache.rotation.as_ref().filter(|_| !desired.paused) {
             planned.rotates(&rotation.blocker);
@@ -382,6 +390,7 @@ impl<C: Connect> Reconciler<C> {
             cluster: observation.report.as_ref(),
             kubernetes,
             update_pending,
+            scaling: damping.status,
             backups: observed
                 .cluster_made
                 .as_ref()
@@ -391,7 +400,7 @@ impl<C: Connect> Reconciler<C> {
             diagnosis,
             cold_store: specs::cold_store(cluster, kubernetes),
             valid_spec: json!(cluster.spec).to_string(),
-            good_spec: specs::next_good(&context, &desired, observed),
+            good_spec: specs::next_good(&context, &desired, observed, kubernetes),
             failure: invalid.or_else(|| result.as_ref().err().map(ReconcileError::failure)),
         };
         self.write_status(cluster, &facts).await?;
@@ -441,7 +450,11 @@ impl<C: Connect> Reconciler<C> {
             missing_kinds: &self.discovery.missing_kinds().await,
             ca: ca.as_deref(),
         };
-        let all = objects::all(context, &inputs);
+        let mut all = objects::all(context, &inputs);
+        if desired.stops(&observation.observed) {
+            // A budget without Pods counts as violated, and common alerts report that.
+            all.retain(|object| object.kind != DISRUPTION_BUDGET);
+        }
         if is_new {
             let shared = self.cluster_conflict(context, &all).await?;
             if let Some(conflict) = conflict.clone().or(shared) {

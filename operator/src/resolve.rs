@@ -1,9 +1,9 @@
 //! Derives the desired state from a spec and the operator's settings. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use carillon_crds::cluster::AutoGrow;
+use carillon_crds::duration::Duration;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
     DesiredState, MemberName, Places, Preflight, Replacement, Size, UpdateStrategy, versions,
@@ -37,8 +37,10 @@ pub fn target(
         [] => last.as_slice(),
         running => running,
     };
+    // The nodes may report another release than their Pods' spec says.
     let releases: Vec<&str> = running
         .iter()
+        .chain(&last)
         .map(|(version, _)| version.as_str())
         .collect();
     let unsupported_upgrade = versions::unsupported_reason(&version, &releases, cluster_version);
@@ -79,8 +81,8 @@ impl NodeImages {
     }
 }
 
-fn whole_seconds(duration: kube::core::Duration) -> u64 {
-    Duration::from(duration).as_secs()
+fn whole_seconds(duration: Duration) -> u64 {
+    duration.as_secs()
 }
 
 pub fn desired(
@@ -131,6 +133,7 @@ pub fn desired(
             },
         },
         paused: spec.paused,
+        hibernated: spec.hibernated,
         restores: spec.restore.is_some(),
         standby: spec.restore.as_ref().is_some_and(|restore| restore.standby),
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
@@ -166,6 +169,14 @@ mod tests {
     fn release_with_a_known_digest_is_pinned() {
         let spec = cluster("0.4.0", json!({})).spec;
         assert_eq!(images().of(&spec), "node:0.4.0@sha256:ab");
+    }
+
+    #[test]
+    fn upgrade_starts_from_the_release_that_the_nodes_report() {
+        let status = json!({"currentVersion": "0.3.0", "currentImage": "node:0.3.0"});
+        let running = [("0.4.0".to_owned(), "node:0.3.0".to_owned())];
+        let target = target(&cluster("0.5.0", status), &images(), &running, Some(1));
+        assert!(target.unsupported_upgrade.is_some(), "{target:?}");
     }
 
     /// An unsupported release must not start when the last Pod of the old one is lost.

@@ -104,11 +104,12 @@ impl StoredCluster {
     }
 
     /// Returns the ImCluster with its last valid spec. Pauses and the deletion policy protect data,
-    /// so they come from its own spec.
+    /// so they come from its own spec. So does the hibernation, which no mistake may end or prevent.
     pub fn last_valid(&self) -> Option<ImCluster> {
         let mut spec = parse(self.status.as_ref()?.last_valid_spec.as_ref()?)?;
         if let Ok(own) = self.spec() {
             spec.paused = own.paused;
+            spec.hibernated = own.hibernated;
             spec.update_strategy.paused = own.update_strategy.paused;
             spec.deletion_policy = own.deletion_policy;
         }
@@ -161,15 +162,35 @@ pub fn last_good(cluster: &ImCluster, observed: &ObservedState) -> Option<(ImClu
     Some((spec, image))
 }
 
+/// Returns the spec that most members run and are ready with, if there is one.
+fn of_majority(observed: &ObservedState, kubernetes: &Kubernetes) -> Option<String> {
+    let (_, (spec, image)) = kubernetes.specs.iter().find(|(revision, _)| {
+        let pods = observed.pods.values();
+        let ready = pods.filter(|pod| pod.revision == **revision && pod.ready_since_s.is_some());
+        2 * ready.count() > observed.claims.len()
+    })?;
+    let spec = ImClusterSpec {
+        image: Some(image.clone()),
+        ..parse(spec)?
+    };
+    Some(json!(spec).to_string())
+}
+
 /// Returns the last good spec for the status.
 pub fn next_good(
     context: &Context<'_>,
     desired: &DesiredState,
     observed: &ObservedState,
+    kubernetes: &Kubernetes,
 ) -> Option<String> {
     // A withdrawn restore needs it again. Otherwise the old cluster would wait for its stores' check.
     if observed.replacing.is_some() {
         return context.cluster.status.as_ref()?.last_good_spec.clone();
+    }
+    // All members wake with this spec. One that only a canary has run must not skip its rollout.
+    if desired.hibernated {
+        let last = last_good_text(context.cluster, observed).map(str::to_owned);
+        return last.map(|last| of_majority(observed, kubernetes).unwrap_or(last));
     }
     let mut pods = observed.pods.values();
     let runs = pods.any(|pod| {

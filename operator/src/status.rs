@@ -7,21 +7,24 @@
 //!   status, and with the texts of [`problems`].
 //! * Available is true only with a diagnosis from this reconciliation.
 
+mod hibernation;
+mod release;
+
 use std::collections::BTreeSet;
 
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{
     BackupsStatus, CertificateStatus, Condition, DeletionPolicy, MemberState, MemberStatus,
-    OperationStatus, OperationType, ProblemSeverity, ProblemStatus,
+    OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ScalingStatus,
 };
 use carillon_crds::quantity;
-use carillon_operator_plan::versions::Release;
 use carillon_operator_plan::{
     Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
     ObservedState, OperationKind, Plan,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use self::hibernation::Hibernation;
 use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
 use crate::conditions::{ConditionState, condition_state, with_times};
@@ -57,6 +60,7 @@ pub struct Facts<'a> {
     pub kubernetes: &'a Kubernetes,
     /// When the Pods of an earlier operator will restart, if there are any.
     pub update_pending: Option<&'static str>,
+    pub scaling: ScalingStatus,
     pub backups: Option<BackupsStatus>,
     pub certificates: Option<CertificateStatus>,
     /// The deletion policy that the owner references now implement, if it is known.
@@ -82,15 +86,15 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
     let (claims, warm) = (facts.observed.claims.values(), facts.observed.warm.values());
     let volume_bytes = claims.filter_map(|claim| claim.capacity_bytes).min();
     let warm_volume_bytes = warm.filter_map(|claim| claim.capacity_bytes).min();
-    let oldest = facts
-        .kubernetes
-        .running
-        .iter()
-        .min_by_key(|(version, _)| Release::parse(version));
+    let (version, image) = release::oldest(facts, &members).unzip();
     let (problems, problems_time) = problems::for_status(facts.diagnosis, before, &facts.now);
     ImClusterStatus {
         observed_generation: facts.generation,
-        selector: format!("{CLUSTER_LABEL}={}", facts.name),
+        // Only members: a preflight Pod has the first label, too.
+        selector: format!(
+            "{CLUSTER_LABEL}={},app.kubernetes.io/name=carillon",
+            facts.name
+        ),
         nodes: members.all.len() as u32,
         ready_nodes: members.all.iter().filter(serving).count() as u32,
         updated_nodes: members
@@ -103,12 +107,8 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .replacing
             .clone()
             .or_else(|| facts.observed.cluster_made.clone()),
-        current_version: oldest
-            .map(|(version, _)| version.clone())
-            .or_else(|| before.current_version.clone()),
-        current_image: oldest
-            .map(|(_, image)| image.clone())
-            .or_else(|| before.current_image.clone()),
+        current_version: version.or_else(|| before.current_version.clone()),
+        current_image: image.or_else(|| before.current_image.clone()),
         target_version: Some(facts.target.version.clone()),
         cluster_version: facts
             .cluster
@@ -120,6 +120,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         )),
         shards: facts.cluster.map(|report| report.shards.clone()),
         operation: operation(facts.plan),
+        scaling: Some(facts.scaling.clone()),
         members: members
             .all
             .iter()
@@ -171,6 +172,7 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         .find(of_member)
         .map(|blocker| blocker.reason.clone());
     let kind = match operation.kind {
+        OperationKind::Hibernating => OperationType::Hibernating,
         OperationKind::Creating => OperationType::Creating,
         OperationKind::Restoring => OperationType::Restoring,
         OperationKind::Moving => OperationType::Moving,
@@ -212,6 +214,7 @@ fn member_status(facts: &Facts<'_>, member: &Member<'_>) -> MemberStatus {
     MemberStatus {
         name: member.name.to_string(),
         state: match (member.disposition, member.node_state()) {
+            _ if member.pod.is_none() && facts.desired.hibernated => MemberState::Hibernated,
             (MemberDisposition::Lost, _) => MemberState::Lost,
             (
                 MemberDisposition::Surplus
@@ -260,17 +263,21 @@ fn conditions(
     problems: &[ProblemStatus],
     before: &[Condition],
 ) -> Vec<Condition> {
-    let states = with_kstatus(ready(facts)).into_iter().chain([
-        available(facts, problems),
-        progressing(facts),
-        degraded(facts, members, problems),
-        shards_healthy(facts, problems),
-        spread(facts, members),
-        update_pending(facts),
-    ]);
+    let hibernation = Hibernation::of(facts, before);
+    let states = with_kstatus(hibernation.explain(ready(facts)))
+        .into_iter()
+        .chain([
+            available(facts, problems),
+            progressing(facts),
+            degraded(facts, members, problems),
+            shards_healthy(facts, problems),
+            spread(facts, members),
+            update_pending(facts),
+        ]);
     let states = states
+        .map(|state| hibernation.explain(state))
         .chain(from_blockers(facts.plan))
-        .chain([certificates(facts)]);
+        .chain([certificates(facts), hibernation.condition()]);
     with_times(states, facts.generation, &facts.now, before)
 }
 
@@ -378,8 +385,9 @@ fn weight(kind: BlockerKind) -> u32 {
         | BlockerKind::PreflightRunning
         | BlockerKind::Soaking
         | BlockerKind::Terminating
+        | BlockerKind::Hibernating
         | BlockerKind::Resizing => 9,
-        BlockerKind::RotatingCA => 10,
+        BlockerKind::RotatingCA | BlockerKind::Stabilizing => 10,
     }
 }
 

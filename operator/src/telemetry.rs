@@ -11,6 +11,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use carillon_crds::cluster::status::HIBERNATED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -63,6 +64,7 @@ pub struct Telemetry {
     reconcile_duration: Histogram,
     clusters: Gauge,
     not_ready: Family<NotReady, Gauge>,
+    hibernated: Family<ClusterName, Gauge>,
     last_backup: Family<ClusterName, Gauge>,
     recoverable_since: Family<ClusterName, Gauge>,
     schedule_not_ready: Family<ScheduleNotReady, Gauge>,
@@ -108,6 +110,12 @@ impl Telemetry {
             "1 for each ImCluster that is not Ready, by reason",
             not_ready.clone(),
         );
+        let hibernated = Family::<ClusterName, Gauge>::default();
+        registry.register(
+            "cluster_hibernated",
+            "1 for each ImCluster whose Pods are stopping or stopped for a hibernation",
+            hibernated.clone(),
+        );
         let last_backup = Family::<ClusterName, Gauge>::default();
         registry.register(
             "backup_last_success_timestamp_seconds",
@@ -144,6 +152,7 @@ impl Telemetry {
             reconcile_duration,
             clusters,
             not_ready,
+            hibernated,
             last_backup,
             recoverable_since,
             schedule_not_ready,
@@ -168,6 +177,7 @@ impl Telemetry {
 
     fn read_resources(&self, caches: &Caches) {
         self.not_ready.clear();
+        self.hibernated.clear();
         self.last_backup.clear();
         self.recoverable_since.clear();
         self.schedule_not_ready.clear();
@@ -192,6 +202,10 @@ impl Telemetry {
                         .get_or_create(&name)
                         .set(last.0.as_second());
                 }
+            }
+            let known = status.ok().flatten();
+            if known.is_some_and(|status| is_hibernated(&status.conditions)) {
+                self.hibernated.get_or_create(&name).set(1);
             }
             let reason = match status {
                 Ok(status) => status.and_then(|status| not_ready_reason(&status.conditions)),
@@ -271,6 +285,11 @@ impl Telemetry {
         });
         stale.map(|(kind, _)| *kind).collect()
     }
+}
+
+fn is_hibernated(conditions: &[Condition]) -> bool {
+    let mut all = conditions.iter();
+    all.any(|condition| condition.type_ == "Available" && condition.reason == HIBERNATED)
 }
 
 fn not_ready_reason(conditions: &[Condition]) -> Option<String> {

@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use crate::build::kinds::Kind;
-use crate::build::{CLUSTER_LABEL, NODE_CONTAINER, SPEC_ANNOTATION};
+use crate::build::{CLUSTER_LABEL, NODE_CONTAINER, SPEC_ANNOTATION, SPEC_KEYS_ANNOTATION};
 use crate::known::ObjectVersions;
 use crate::queue::{Key, key};
 use crate::telemetry::Telemetry;
@@ -39,7 +39,7 @@ const KEY_PREFIXES: [&str; 3] = [
 ];
 /// Maximum number of labels, and of annotations, that the operator keeps of one object.
 const KEYS_MAX: usize = 32;
-/// Maximum length of their values in bytes, except for a spec.
+/// Maximum length of their values in bytes, except for those that come from a spec.
 const VALUE_BYTES_MAX: usize = 1_024;
 
 /// Selects all objects of a kind.
@@ -78,7 +78,7 @@ where
 /// Keeps the labels and the annotations that the operator reads.
 pub fn trim_metadata<K: Resource>(object: &mut K) {
     let is_read = |(key, value): &(String, String)| {
-        let bytes_max = if key == SPEC_ANNOTATION {
+        let bytes_max = if key == SPEC_ANNOTATION || key == SPEC_KEYS_ANNOTATION {
             // The operator adds defaults and the image.
             2 * SPEC_BYTES_MAX
         } else {

@@ -2,12 +2,13 @@
 //! restores.
 
 use kube::KubeSchema;
-use kube::core::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::schema::{DURATION_PATTERN, STORE_PATTERN};
 use super::security::{SecretKey, SecretRef};
+use crate::duration::{Duration, cel_at_least};
+use crate::limits::ARCHIVE_INTERVAL_MIN;
 
 /// Access to the object stores of backups, for ImBackups and spec.restore. If unset,
 /// the nodes use the settings of spec.cold, or the identity of the Pods. A change restarts the
@@ -51,7 +52,7 @@ pub struct LogArchive {
     /// least 1s.
     #[serde(default = "interval_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("duration(self) >= duration('1s')").message("spec.backups.logArchive.interval must be at least 1s"))]
+    #[x_kube(validation = Rule::new(cel_at_least(ARCHIVE_INTERVAL_MIN)).message("spec.backups.logArchive.interval must be at least 1s"))]
     pub interval: Duration,
     /// How far back you can restore.
     #[serde(default = "retention_default")]
@@ -60,11 +61,11 @@ pub struct LogArchive {
 }
 
 fn interval_default() -> Duration {
-    std::time::Duration::from_secs(5).into()
+    Duration::from_secs(5)
 }
 
 fn retention_default() -> Duration {
-    std::time::Duration::from_secs(7 * 24 * 3600).into()
+    Duration::from_secs(7 * 24 * 3600)
 }
 
 /// When `spec.restore` may change, as a rule of the whole object.

@@ -1,19 +1,37 @@
 //! How a cluster changes: volumes, rollouts, scale-in, replacement of lost nodes, and deletion.
 
+use std::collections::BTreeMap;
+
 use kube::KubeSchema;
-use kube::core::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::schema::{DURATION_PATTERN, yes};
+use crate::duration::{Duration, cel_at_least, cel_at_most};
+use crate::limits::{REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN};
 use crate::quantity::SIZE_PATTERN;
 use crate::schedule::SCHEDULE_PATTERN;
+
+/// Prefixes of the labels and annotations of a claim that the operator or Kubernetes sets.
+pub const RESERVED_CLAIM_PREFIXES: [&str; 4] = [
+    "carillon.dev/",
+    "app.kubernetes.io/",
+    "pv.kubernetes.io/",
+    "volume.kubernetes.io/",
+];
+
+fn no_reserved_key(field: &str) -> String {
+    let tests = RESERVED_CLAIM_PREFIXES.map(|prefix| format!("!key.startsWith('{prefix}')"));
+    let tests = tests.join(" && ");
+    format!("(!has(self.{field}) || self.{field}.all(key, {tests}))")
+}
 
 /// The volume of each node.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(
     validation = Rule::new("!has(self.autoGrow) || quantity(self.autoGrow.maxSize).compareTo(quantity(self.size)) >= 0").message("spec.storage.autoGrow.maxSize must be at least spec.storage.size"),
-    validation = Rule::new("!has(oldSelf.warm) || has(self.warm)").message("spec.storage.warm cannot be removed: these volumes have part of the data")
+    validation = Rule::new("!has(oldSelf.warm) || has(self.warm)").message("spec.storage.warm cannot be removed: these volumes have part of the data"),
+    validation = Rule::new(format!("{} && {}", no_reserved_key("labels"), no_reserved_key("annotations"))).message("spec.storage.labels and spec.storage.annotations must not begin with carillon.dev/, app.kubernetes.io/, pv.kubernetes.io/ or volume.kubernetes.io/: the operator or Kubernetes sets these")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct Storage {
@@ -35,6 +53,15 @@ pub struct Storage {
     /// automatically once the first volume is half full. You can add it later, but not remove it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warm: Option<WarmStorage>,
+    /// Additional labels of all volume claims, those of the second volumes included. A change also
+    /// applies to existing claims. Nothing restarts, and labels that others have set stay.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub labels: BTreeMap<String, String>,
+    /// Additional annotations of all volume claims, as with labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32))]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// The second volume of each node. It must be reachable from the Kubernetes node of the first one:
@@ -108,7 +135,7 @@ pub struct MaintenanceWindow {
 }
 
 fn min_ready_duration_default() -> Duration {
-    std::time::Duration::from_secs(10).into()
+    Duration::from_secs(10)
 }
 
 impl Default for UpdateStrategy {
@@ -132,8 +159,8 @@ pub struct Canary {
     pub soak: Duration,
 }
 
-/// Which nodes to remove when spec.nodes is lowered.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+/// Which nodes to remove when spec.nodes is lowered, and when.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ScaleIn {
     /// Names of members (NAME-0 and so on) to remove first, in any order. At most 12. Only
@@ -141,6 +168,25 @@ pub struct ScaleIn {
     #[serde(default)]
     #[schemars(length(max = 12), inner(length(max = 48)))]
     pub candidates: Vec<String>,
+    /// Damps a spec.nodes that goes down and up. A single scale-in begins at once, and so does each
+    /// scale-out. But if spec.nodes rises within this time after a scale-in, the next scale-in waits
+    /// until the lower number has held for this time. 0s: never wait.
+    #[serde(default = "stabilization_window_default")]
+    #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
+    pub stabilization_window: Duration,
+}
+
+fn stabilization_window_default() -> Duration {
+    Duration::from_secs(15 * 60)
+}
+
+impl Default for ScaleIn {
+    fn default() -> ScaleIn {
+        ScaleIn {
+            candidates: Vec::new(),
+            stabilization_window: stabilization_window_default(),
+        }
+    }
 }
 
 /// When the operator marks an unreachable node as lost and replaces it.
@@ -155,7 +201,7 @@ pub struct FailureReplacement {
     /// volume. Its shards get new leaders within two seconds in any case.
     #[serde(default = "after_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("duration(self) >= duration('30s') && duration(self) <= duration('168h')").message("spec.failureReplacement.after must be from 30s to 168h"))]
+    #[x_kube(validation = Rule::new(format!("{} && {}", cel_at_least(REPLACEMENT_AFTER_MIN), cel_at_most(REPLACEMENT_AFTER_MAX))).message("spec.failureReplacement.after must be from 30s to 168h"))]
     pub after: Duration,
     /// Maximum number of nodes that are lost and not yet replaced. If more nodes are unreachable,
     /// the operator waits: a failure of the network or of a zone is more likely then.
@@ -165,7 +211,7 @@ pub struct FailureReplacement {
 }
 
 fn after_default() -> Duration {
-    std::time::Duration::from_secs(600).into()
+    Duration::from_secs(600)
 }
 
 fn max_at_once_default() -> u32 {

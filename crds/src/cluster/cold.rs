@@ -1,11 +1,12 @@
 //! The cold tier: an object store for old messages.
 
 use kube::KubeSchema;
-use kube::core::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::schema::DURATION_PATTERN;
 use super::security::{SecretKey, SecretRef};
+use crate::duration::{Duration, cel_at_least};
+use crate::limits::OFFLOAD_AFTER_MIN;
 use crate::quantity::SIZE_PATTERN;
 
 /// When `spec.cold.store` may change, as a rule of the whole object.
@@ -42,7 +43,7 @@ pub struct ColdTier {
     /// Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
     /// AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
     /// AZURE_STORAGE_ACCOUNT_KEY. The nodes use changed keys without a restart. If unset, the
-    /// Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
+    /// Pods use the identity of their ServiceAccount: see podTemplate.serviceAccountName.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
     /// Private CAs of the store, in PEM. The nodes also trust the public ones.
@@ -52,7 +53,7 @@ pub struct ColdTier {
     /// (default 720h).
     #[serde(default = "offload_after_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("duration(self) >= duration('24h')").message("spec.cold.offloadAfter must be at least 24h"))]
+    #[x_kube(validation = Rule::new(cel_at_least(OFFLOAD_AFTER_MIN)).message("spec.cold.offloadAfter must be at least 24h"))]
     pub offload_after: Duration,
     /// Overrides offloadAfter for some kinds of conversations: an age, or never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,7 +74,12 @@ pub struct ColdTier {
 }
 
 /// An age, or `never`.
-const AGE_PATTERN: &str = "^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$";
+const AGE_PATTERN: &str =
+    "^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$";
+
+fn age_rule() -> String {
+    format!("self == 'never' || {}", cel_at_least(OFFLOAD_AFTER_MIN))
+}
 
 /// Age at which messages are offloaded, by kind of conversation. Messages of rooms are never
 /// offloaded.
@@ -83,32 +89,32 @@ pub struct OffloadAfterByKind {
     /// Direct conversations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("self == 'never' || duration(self) >= duration('24h')").message("spec.cold.offloadAfterByKind.direct must be at least 24h, or never"))]
+    #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.direct must be at least 24h, or never"))]
     pub direct: Option<String>,
     /// Groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("self == 'never' || duration(self) >= duration('24h')").message("spec.cold.offloadAfterByKind.group must be at least 24h, or never"))]
+    #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.group must be at least 24h, or never"))]
     pub group: Option<String>,
     /// Channels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("self == 'never' || duration(self) >= duration('24h')").message("spec.cold.offloadAfterByKind.channel must be at least 24h, or never"))]
+    #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.channel must be at least 24h, or never"))]
     pub channel: Option<String>,
     /// Support conversations of customers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("self == 'never' || duration(self) >= duration('24h')").message("spec.cold.offloadAfterByKind.support must be at least 24h, or never"))]
+    #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.support must be at least 24h, or never"))]
     pub support: Option<String>,
     /// Support teams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("self == 'never' || duration(self) >= duration('24h')").message("spec.cold.offloadAfterByKind.team must be at least 24h, or never"))]
+    #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.team must be at least 24h, or never"))]
     pub team: Option<String>,
     /// Broadcasts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = AGE_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("self == 'never' || duration(self) >= duration('24h')").message("spec.cold.offloadAfterByKind.broadcast must be at least 24h, or never"))]
+    #[x_kube(validation = Rule::new(age_rule()).message("spec.cold.offloadAfterByKind.broadcast must be at least 24h, or never"))]
     pub broadcast: Option<String>,
 }
 
@@ -129,7 +135,7 @@ impl OffloadAfterByKind {
 }
 
 fn offload_after_default() -> Duration {
-    std::time::Duration::from_secs(90 * 24 * 3600).into()
+    Duration::from_secs(90 * 24 * 3600)
 }
 
 fn hot_entries_min_default() -> u32 {

@@ -1,19 +1,20 @@
 //! The object store for uploaded files.
 
 use kube::KubeSchema;
-use kube::core::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::schema::DURATION_PATTERN;
 use super::security::{SecretKey, SecretRef};
+use crate::duration::{Duration, cel_at_least, cel_at_most, cel_seconds};
+use crate::limits::{URL_TTL_MAX, URL_TTL_MIN};
 use crate::quantity::SIZE_PATTERN;
 
 /// Lets clients upload files and refer to them in messages. Clients transfer the files directly to
 /// and from an S3 bucket, with URLs that the nodes sign. A change restarts the nodes one by one.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(
-    validation = Rule::new("duration(self.orphanTtl) >= duration(self.urlTtl)").message("spec.media.orphanTtl must be at least spec.media.urlTtl: a client may send a file until its URL expires"),
-    validation = Rule::new("!has(self.retention) || duration(self.retention) >= duration(self.orphanTtl)").message("spec.media.retention must be at least spec.media.orphanTtl; leave it unset to keep files without limit"),
+    validation = Rule::new(format!("{} >= {}", cel_seconds("self.orphanTtl"), cel_seconds("self.urlTtl"))).message("spec.media.orphanTtl must be at least spec.media.urlTtl: a client may send a file until its URL expires"),
+    validation = Rule::new(format!("!has(self.retention) || {} >= {}", cel_seconds("self.retention"), cel_seconds("self.orphanTtl"))).message("spec.media.retention must be at least spec.media.orphanTtl; leave it unset to keep files without limit"),
     validation = Rule::new("!has(self.maxUploadSizePerDay) || quantity(self.maxUploadSizePerDay).compareTo(quantity('0')) == 0 || quantity(self.maxUploadSizePerDay).compareTo(quantity(self.maxUploadSize)) >= 0").message("spec.media.maxUploadSizePerDay must be 0, or at least maxUploadSize")
 )]
 #[serde(rename_all = "camelCase")]
@@ -33,8 +34,8 @@ pub struct Media {
     #[schemars(regex(pattern = r"^https?://[^\s]+$"), length(max = 2048))]
     pub endpoint: Option<String>,
     /// Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. The nodes use changed keys
-    /// without a restart. If unset, the Pods use the identity of their ServiceAccount, which has
-    /// the name of the ImCluster.
+    /// without a restart. If unset, the Pods use the identity of their ServiceAccount: see
+    /// podTemplate.serviceAccountName.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<SecretRef>,
     /// Private CAs of the store, in PEM. The nodes also trust the public ones.
@@ -60,7 +61,7 @@ pub struct Media {
     /// Lifetime of upload and download URLs, from 1s to 168h.
     #[serde(default = "url_ttl_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("duration(self) >= duration('1s') && duration(self) <= duration('168h')").message("spec.media.urlTtl must be from 1s to 168h"))]
+    #[x_kube(validation = Rule::new(format!("{} && {}", cel_at_least(URL_TTL_MIN), cel_at_most(URL_TTL_MAX))).message("spec.media.urlTtl must be from 1s to 168h"))]
     pub url_ttl: Duration,
     /// Time after which a file is deleted that no message refers to.
     #[serde(default = "orphan_ttl_default")]
@@ -78,9 +79,9 @@ fn max_upload_size_default() -> String {
 }
 
 fn url_ttl_default() -> Duration {
-    std::time::Duration::from_secs(15 * 60).into()
+    Duration::from_secs(15 * 60)
 }
 
 fn orphan_ttl_default() -> Duration {
-    std::time::Duration::from_secs(24 * 3600).into()
+    Duration::from_secs(24 * 3600)
 }

@@ -69,6 +69,14 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub runtime_class_name: Option<String>,
+    /// An existing ServiceAccount for the Pods, for example one with a workload identity for the
+    /// buckets. If unset, the operator creates one with the name of the ImCluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"),
+        length(max = 253)
+    )]
+    pub service_account_name: Option<String>,
     /// Affinity, as in a Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "open_object")]
@@ -122,6 +130,7 @@ impl Default for PodTemplate {
             tolerations: Vec::new(),
             priority_class_name: None,
             runtime_class_name: None,
+            service_account_name: None,
             affinity: None,
             topology_spread_constraints: Vec::new(),
             security_context: None,

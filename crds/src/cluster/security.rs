@@ -1,11 +1,12 @@
 //! Certificates, authentication, and network access.
 
 use kube::KubeSchema;
-use kube::core::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::schema::{DURATION_PATTERN, yes};
+use crate::duration::{Duration, cel_at_most};
+use crate::limits::OVERLAP_MAX;
 
 /// Certificates of the nodes. The operator renews them before they expire, and the nodes reload
 /// them without a restart.
@@ -65,12 +66,12 @@ pub struct Rotation {
     /// nodes use certificates from it. At most 720h.
     #[serde(default = "overlap_default")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
-    #[x_kube(validation = Rule::new("duration(self) <= duration('720h')").message("spec.tls.rotation.overlap must be at most 720h"))]
+    #[x_kube(validation = Rule::new(cel_at_most(OVERLAP_MAX)).message("spec.tls.rotation.overlap must be at most 720h"))]
     pub overlap: Duration,
 }
 
 fn overlap_default() -> Duration {
-    std::time::Duration::from_secs(600).into()
+    Duration::from_secs(600)
 }
 
 impl Default for Rotation {

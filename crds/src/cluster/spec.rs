@@ -14,7 +14,7 @@ use super::media::Media;
 use super::pod_template::PodTemplate;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
-use super::status::{Condition, ImClusterStatus};
+use super::status::{AWAKE, Condition, HIBERNATED, ImClusterStatus};
 use super::web::Web;
 use super::webhooks::Webhooks;
 use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
@@ -39,7 +39,7 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     printcolumn(name = "Nodes", type_ = "integer", json_path = ".spec.nodes", description = "Desired number of nodes."),
     printcolumn(name = "Ready", type_ = "integer", json_path = ".status.readyNodes", description = "Number of ready nodes."),
     printcolumn(name = "Shards", type_ = "string", json_path = ".status.shards.summary", description = "Shards with a leader / all shards."),
-    printcolumn(name = "Version", type_ = "string", json_path = ".status.currentVersion", description = "Release that all nodes run."),
+    printcolumn(name = "Version", type_ = "string", json_path = ".status.currentVersion", description = "Oldest release that the nodes report."),
     printcolumn(name = "Available", type_ = "string", json_path = ".status.conditions[?(@.type=='Available')].status", description = "Whether the cluster serves clients."),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason", description = "Reason of the condition Ready."),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
@@ -142,7 +142,7 @@ pub struct ImClusterSpec {
     /// How changes reach the nodes.
     #[serde(default)]
     pub update_strategy: UpdateStrategy,
-    /// Which nodes to remove when spec.nodes is lowered.
+    /// Which nodes to remove when spec.nodes is lowered, and when.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scale_in: Option<ScaleIn>,
     /// When the operator marks an unreachable node as lost and replaces it.
@@ -168,6 +168,10 @@ pub struct ImClusterSpec {
     /// shards, but lost Pods are not recreated.
     #[serde(default)]
     pub paused: bool,
+    /// Stops all Pods, and keeps the volumes, Secrets and Services. Set it back to false to start
+    /// the same cluster again. Other changes of the spec wait until then.
+    #[serde(default)]
+    pub hibernated: bool,
 }
 
 impl ImCluster {
@@ -179,6 +183,14 @@ impl ImCluster {
                 && condition.status == "True"
                 && condition.observed_generation == self.metadata.generation
         })
+    }
+
+    /// Whether the nodes are stopping or stopped because of `spec.hibernated`, or do not serve
+    /// again yet.
+    pub fn is_hibernating(&self) -> bool {
+        let mut conditions = self.status.iter().flat_map(|status| &status.conditions);
+        let reported = conditions.find(|condition| condition.type_ == HIBERNATED);
+        self.spec.hibernated || reported.is_some_and(|condition| condition.reason != AWAKE)
     }
 }
 

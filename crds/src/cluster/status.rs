@@ -8,6 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use super::change::DeletionPolicy;
 
+/// The condition that is true while no Pod runs because of `spec.hibernated`. Also the reason of the
+/// other conditions then.
+pub const HIBERNATED: &str = "Hibernated";
+/// The reason of that condition if the cluster neither hibernates nor wakes.
+pub const AWAKE: &str = "Awake";
+
 /// Current state of the cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -31,7 +37,8 @@ pub struct ImClusterStatus {
     /// cluster serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// Release that all nodes run. During a rollout: the oldest one. If no node runs: the last one.
+    /// Release that the nodes report, whatever spec.version says. If they differ: the oldest one. If
+    /// no node answers: the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_version: Option<String>,
     /// Image of that release, as the nodes run it.
@@ -61,6 +68,9 @@ pub struct ImClusterStatus {
     /// Current operation, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<OperationStatus>,
+    /// Recent changes of spec.nodes, for spec.scaleIn.stabilizationWindow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scaling: Option<ScalingStatus>,
     /// Members of the cluster.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -96,11 +106,36 @@ pub struct ImClusterStatus {
     /// Ready: everything matches the spec. Available: each shard has just shown a quorum.
     /// Progressing: a change is in progress. Degraded: a member is missing, or there is a problem
     /// that is more severe than Info. Reconciling and Stalled are for GitOps tools. The others are
-    /// ShardsHealthy, Spread, UpdatePending, UpgradeBlocked, StorageResizing, CertificatesValid and
-    /// Paused.
+    /// ShardsHealthy, Spread, UpdatePending, UpgradeBlocked, StorageResizing, CertificatesValid,
+    /// Hibernated and Paused.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+}
+
+/// Recent changes of spec.nodes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ScalingStatus {
+    /// Number of nodes that the operator aims for. More than spec.nodes while a scale-in waits.
+    pub target_nodes: u32,
+    /// Steady: no recent scale-in. ScaledIn: a scale-in began within the window. Flapping: spec.nodes
+    /// rose again, so the next scale-in waits. Waiting: a scale-in waits.
+    pub state: ScalingState,
+    /// Start of the current stabilization window. Unset in the state Steady.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since: Option<Time>,
+    /// In the state Waiting: the highest spec.nodes of the window. The scale-in goes to this number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_nodes: Option<u32>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScalingState {
+    Steady,
+    ScaledIn,
+    Flapping,
+    Waiting,
 }
 
 /// What you can restore.
@@ -198,6 +233,7 @@ pub enum OperationType {
     Recovering,
     Resizing,
     RotatingCA,
+    Hibernating,
 }
 
 /// A member: a Pod, its volume, and the node that runs in it.
@@ -246,6 +282,8 @@ pub enum MemberState {
     Decommissioning,
     /// The node was marked as lost. The cluster rebuilds its replicas on other nodes.
     Lost,
+    /// The member has no Pod because of spec.hibernated.
+    Hibernated,
 }
 
 /// Certificates that the operator has issued.

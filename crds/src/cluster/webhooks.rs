@@ -1,11 +1,11 @@
 //! Webhook events for your backend.
 
-use kube::core::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::schema::DURATION_PATTERN;
 use super::security::SecretKey;
+use crate::duration::Duration;
 
 /// Posts events to your backend, for example missed messages for push notifications. A change
 /// restarts the nodes one by one.

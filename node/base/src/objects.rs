@@ -118,3 +118,46 @@ fn s3(url: &str, settings: &Settings, retry: RetryConfig) -> anyhow::Result<Amaz
     }
     Ok(builder.with_url(url).with_retry(retry).build()?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The variables are those that the admission webhooks of EKS and AKS give to a Pod.
+    #[test]
+    fn stores_without_keys_use_the_workload_identity() {
+        for (url, variables, provider) in [
+            (
+                "s3://bucket",
+                "AWS_ROLE_ARN=arn AWS_WEB_IDENTITY_TOKEN_FILE=/token",
+                "WebIdentityProvider",
+            ),
+            (
+                "s3://bucket",
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://169.254.170.23/v1/credentials \
+                 AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=/token",
+                "EKSPodCredentialProvider",
+            ),
+            (
+                "az://container",
+                "AZURE_STORAGE_ACCOUNT_NAME=a AZURE_CLIENT_ID=c AZURE_TENANT_ID=t \
+                 AZURE_FEDERATED_TOKEN_FILE=/token",
+                "WorkloadIdentityOAuthProvider",
+            ),
+        ] {
+            let pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
+            let sources = Sources {
+                environment: pairs
+                    .map(|(name, value)| (name.into(), value.into()))
+                    .collect(),
+                purposes: vec![COLD_VARIABLES.to_owned()],
+            };
+            let settings = sources.read().expect("valid variables");
+            let parsed = Url::parse(url).expect("valid URL");
+            let (scheme, _) = ObjectStoreScheme::parse(&parsed).expect("known scheme");
+            let store = bucket(&scheme, url, &settings, RetryConfig::default());
+            let described = format!("{:?}", store.expect("valid settings"));
+            assert!(described.contains(provider), "{variables}: {described}");
+        }
+    }
+}

@@ -117,6 +117,12 @@ async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress
             Err(status) => return Err(status),
         }
     }
+    // All nodes are being stopped. None can take the leaderships and the clients.
+    let mut others = nodes.nodes.iter().filter(|node| node.node_id != node_id);
+    let serves = |state| matches!(state, NodeState::Active | NodeState::Cordoned);
+    if is_drained && !others.any(|node| node.up && serves(node.state())) {
+        return Ok(Progress::Done);
+    }
     let request = GetDrainRequest {
         node_id,
         target_state: NodeState::Draining.into(),

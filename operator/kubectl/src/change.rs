@@ -54,7 +54,7 @@ pub struct UpgradeArguments {
 }
 
 #[derive(Debug, Args)]
-pub struct RestartArguments {
+pub struct ChangeArguments {
     /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
@@ -171,7 +171,7 @@ pub(super) async fn upgrade(
 /// Restarts all nodes.
 pub(super) async fn restart(
     connection: &Connection,
-    arguments: &RestartArguments,
+    arguments: &ChangeArguments,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -179,6 +179,19 @@ pub(super) async fn restart(
     let name = &arguments.name;
     let spec = json!({"podTemplate": {"annotations": {RESTARTED: at}}});
     let what = format!("restarting the nodes of {name}");
+    change(connection, name, spec, &what, &arguments.wait, output).await
+}
+
+/// Stops all Pods, or starts them again.
+pub(super) async fn hibernate(
+    connection: &Connection,
+    arguments: &ChangeArguments,
+    hibernated: bool,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let name = &arguments.name;
+    let verb = if hibernated { "hibernating" } else { "waking" };
+    let (spec, what) = (json!({"hibernated": hibernated}), format!("{verb} {name}"));
     change(connection, name, spec, &what, &arguments.wait, output).await
 }
 

@@ -81,7 +81,11 @@ enum KubernetesCommand {
     /// Upgrade or roll back the nodes
     Upgrade(change::UpgradeArguments),
     /// Restart all nodes one by one
-    Restart(change::RestartArguments),
+    Restart(change::ChangeArguments),
+    /// Stop all Pods and keep the volumes
+    Hibernate(change::ChangeArguments),
+    /// Start a hibernated cluster again
+    Wake(change::ChangeArguments),
     /// Replace all data of a cluster with a backup
     ///
     /// The operator verifies the backup first, and keeps the old volumes until the restored cluster
@@ -158,6 +162,12 @@ async fn run(
         }
         KubernetesCommand::Restart(arguments) => {
             return change::restart(&connection, &arguments, output).await;
+        }
+        KubernetesCommand::Hibernate(arguments) => {
+            return change::hibernate(&connection, &arguments, true, output).await;
+        }
+        KubernetesCommand::Wake(arguments) => {
+            return change::hibernate(&connection, &arguments, false, output).await;
         }
         KubernetesCommand::Restore(arguments) => {
             return change::restore(&connection, &arguments, output).await;

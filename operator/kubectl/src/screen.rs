@@ -6,6 +6,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use carillon_crds::ImCluster;
+use carillon_crds::cluster::status::HIBERNATED;
 use carillon_crds::cluster::{
     Condition, ImClusterStatus, MemberState, MemberStatus, ProblemSeverity,
 };
@@ -101,7 +102,12 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
     if let Some(target) = &status.target_version
         && status.current_version.as_ref() != Some(target)
     {
-        facts.push(format!("changing to {target}"));
+        // The image may have another release than the spec says.
+        facts.push(if is_ready(cluster) {
+            format!("spec.version is {target}")
+        } else {
+            format!("changing to {target}")
+        });
     }
     if let Some(shards) = &status.shards {
         facts.push(format!("shards {} with a leader", shards.summary));
@@ -155,6 +161,9 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
             .iter()
             .find(|condition| condition.type_ == kind)
     };
+    if is_ready(cluster) && cluster.spec.hibernated {
+        return paint.good("hibernated; `kubectl carillon wake` starts it");
+    }
     if is_ready(cluster) {
         // A standby is never available.
         let outage = of("Available")
@@ -194,7 +203,7 @@ fn members(members: &[MemberStatus]) -> comfy_table::Table {
     for member in members {
         let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".to_owned());
         let mut what = member.message.as_deref().map(printable).unwrap_or_default();
-        if what.is_empty() && !member.updated {
+        if what.is_empty() && !member.updated && member.state != MemberState::Hibernated {
             what = "update pending".to_owned();
         }
         if let Some(exit) = &member.last_exit {
@@ -227,6 +236,7 @@ fn state(state: MemberState) -> &'static str {
         MemberState::Draining => "draining",
         MemberState::Decommissioning => "decommissioning",
         MemberState::Lost => "lost",
+        MemberState::Hibernated => "hibernated",
     }
 }
 
@@ -259,7 +269,7 @@ fn foot(cluster: &ImCluster, events: &[Event], now_s: i64, paint: Paint) -> Vec<
     let concern = |condition: &&Condition| {
         let is =
             |(kind, status): &(&str, &str)| condition.type_ == *kind && condition.status == *status;
-        OF_CONCERN.iter().any(is)
+        OF_CONCERN.iter().any(is) && condition.reason != HIBERNATED
     };
     let status = cluster.status.as_ref();
     let mut lines = status.map_or_else(Vec::new, |status| problems(status, now_s, paint));

@@ -52,6 +52,19 @@ pub fn create_cluster(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
+    // Only an existing cluster has more members. A bootstrap member in a gap between them would have
+    // an empty volume, and the ID of a node that was removed.
+    let mut claims = observed.claims.iter();
+    let is_late = |name: &MemberName| name.index() >= desired.replication_factor;
+    if let Some((name, _)) = claims.find(|(name, claim)| is_late(name) && !claim.terminating) {
+        restore(desired, observed, members, plan);
+        let reason = format!(
+            "the volume of {name} is from an existing cluster, which does not answer yet. To create \
+             a new cluster, delete the old claims"
+        );
+        plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
+        return;
+    }
     let (kind, step) = if desired.restores {
         (
             OperationKind::Restoring,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::hibernation;
 use crate::observed::{MemberName, ObservedState, Revision};
 
 /// The desired state of a Carillon cluster.
@@ -30,6 +31,8 @@ pub struct DesiredState {
     pub replacement: Replacement,
     /// The operator changes no member.
     pub paused: bool,
+    /// No Pod runs. The volumes stay.
+    pub hibernated: bool,
     /// The first members start from a backup.
     pub restores: bool,
     /// The first members follow another cluster until they are promoted.
@@ -57,6 +60,11 @@ pub enum Preflight {
 }
 
 impl DesiredState {
+    /// Whether the plan only stops the Pods, or has stopped them, for a hibernation.
+    pub fn stops(&self, observed: &ObservedState) -> bool {
+        self.hibernated && !self.paused && hibernation::endangered(observed).is_none()
+    }
+
     /// Whether the members are still a standby. There is no cluster yet then.
     pub fn stands_by(&self, observed: &ObservedState) -> bool {
         self.standby && observed.cluster_made.is_none()

@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! * A plan makes at most one member unavailable, and none while another member with replicas is
-//!   unavailable (module `rolling_update`).
+//!   unavailable (module `rolling_update`). Only a hibernation stops all (module `hibernation`).
 //! * A volume is deleted only after it was released. It is released only when the cluster has no
 //!   data on it (module `leaving`). Only a confirmed restore deletes data, once the restored
 //!   cluster serves (module `restore`).
@@ -26,6 +26,7 @@
 mod bootstrap;
 mod data_loss;
 mod desired;
+mod hibernation;
 mod leaving;
 mod members;
 mod moves;
@@ -33,6 +34,7 @@ mod nodes;
 mod observed;
 mod restore;
 mod rolling_update;
+pub mod scaling;
 mod standby;
 mod steps;
 pub mod versions;
@@ -54,6 +56,13 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
     if desired.paused {
         plan.blocker(BlockerKind::Paused, None, "spec.paused is true");
         return plan;
+    }
+    if desired.stops(observed) {
+        hibernation::stop(observed, &mut plan);
+        return plan;
+    }
+    if desired.hibernated {
+        hibernation::report_delay(observed, &mut plan);
     }
     if let Some(reason) = &desired.unsupported_upgrade {
         plan.blocker(BlockerKind::UnsupportedUpgrade, None, reason.clone());

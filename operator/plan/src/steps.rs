@@ -81,6 +81,10 @@ pub enum Step {
         /// The reason, human-readable.
         why: String,
     },
+    /// Deletes these Pods together. One after the other, each would move its work to the next.
+    StopPods {
+        pods: Vec<(MemberName, Uid)>,
+    },
     SetNodeState {
         node: NodeId,
         member: Option<MemberName>,
@@ -112,6 +116,7 @@ impl Step {
     pub fn disrupts(&self) -> bool {
         match self {
             Step::DeletePod { .. }
+            | Step::StopPods { .. }
             // An outdated read could reduce the requested size.
             | Step::GrowVolume { .. }
             | Step::ReleaseVolume { .. }
@@ -180,6 +185,10 @@ pub enum BlockerKind {
     ReplacementLimitReached,
     /// A Pod or volume is being deleted.
     Terminating,
+    /// A Pod stops for a hibernation.
+    Hibernating,
+    /// A scale-in waits until the number of nodes has held.
+    Stabilizing,
     /// A volume is being expanded.
     Resizing,
     /// A CA rotation is in progress.
@@ -200,6 +209,7 @@ pub struct Operation {
 /// Kind of operation. Ordered by importance: the status shows the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperationKind {
+    Hibernating,
     Creating,
     Restoring,
     Moving,
@@ -222,6 +232,15 @@ impl Plan {
     pub fn rotates(&mut self, reason: &str) {
         self.operation(OperationKind::RotatingCA, None, "replacing the CA", None);
         self.blocker(BlockerKind::RotatingCA, None, reason);
+    }
+
+    /// Adds a scale-in that waits to the plan. All other changes continue.
+    pub fn stabilizes(&mut self, reason: &str) {
+        if self.operation.is_none() {
+            let step = "waiting for spec.nodes to stabilize";
+            self.operation(OperationKind::ScalingIn, None, step, None);
+        }
+        self.blocker(BlockerKind::Stabilizing, None, reason);
     }
 
     /// Returns the members whose Pod the plan creates.

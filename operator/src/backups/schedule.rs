@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::backup::{BackupPhase, ImBackupScheduleStatus, ImBackupSpec};
+use carillon_crds::cluster::status::HIBERNATED;
 use carillon_crds::schedule::Schedule;
 use carillon_crds::{ImBackup, ImBackupSchedule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -23,6 +24,15 @@ use crate::conditions::{self, condition_state};
 /// Number of the newest failed backups that stay, so that people can read their errors.
 const FAILED_KEPT: usize = 3;
 
+/// The state of a schedule's ImCluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClusterState {
+    Missing,
+    /// Its data does not change, and no node could copy or purge a backup.
+    Hibernated,
+    Running,
+}
+
 /// The changes that a schedule needs now.
 pub struct SchedulePlan<'a> {
     pub create: Option<ImBackup>,
@@ -34,7 +44,7 @@ pub struct SchedulePlan<'a> {
 pub fn plan<'a>(
     resource: &ImBackupSchedule,
     backups: &'a [ImBackup],
-    has_cluster: bool,
+    cluster: ClusterState,
     now: Timestamp,
 ) -> SchedulePlan<'a> {
     let (spec, before) = (&resource.spec, resource.status.clone().unwrap_or_default());
@@ -47,7 +57,8 @@ pub fn plan<'a>(
     backups.sort_by_key(|backup| Reverse((backup.creation_timestamp(), backup.name_any())));
 
     let schedule = Schedule::parse(&spec.schedule, spec.time_zone.as_deref());
-    let active = schedule.as_ref().ok().filter(|_| !spec.suspend);
+    let is_active = !spec.suspend && cluster != ClusterState::Hibernated;
+    let active = schedule.as_ref().ok().filter(|_| is_active);
     let handled = before
         .last_schedule_time
         .clone()
@@ -68,7 +79,11 @@ pub fn plan<'a>(
     let (is_ready, reason, message) = match (&schedule, failed) {
         (Err(error), _) => (false, "InvalidSpec", format!("spec.{error}")),
         (Ok(_), _) if spec.suspend => (true, "Suspended", "spec.suspend is true".to_owned()),
-        (Ok(_), _) if !has_cluster => {
+        (Ok(_), _) if cluster == ClusterState::Hibernated => {
+            let message = "the schedule continues when its cluster wakes";
+            (true, HIBERNATED, message.to_owned())
+        }
+        (Ok(_), _) if cluster == ClusterState::Missing => {
             let message = format!(
                 "the ImCluster {} does not exist in this namespace",
                 spec.cluster
@@ -219,7 +234,7 @@ mod tests {
         let plan = plan(
             resource,
             &backups,
-            true,
+            ClusterState::Running,
             night(day).parse().expect("a time"),
         );
         resource.status = Some(plan.status);
@@ -231,7 +246,7 @@ mod tests {
         let plan = plan(
             &nightly(change),
             &backups,
-            true,
+            ClusterState::Running,
             night(10).parse().expect("a time"),
         );
         plan.purge.iter().map(|backup| backup.name_any()).collect()
@@ -260,6 +275,19 @@ mod tests {
     }
 
     #[test]
+    fn schedule_rests_while_its_cluster_hibernates() {
+        let resource = &mut nightly(json!({"retention": {"keepLast": 1}}));
+        let backups = backups(&["Succeeded"; 2]);
+        let now = night(10).parse().expect("a time");
+        let plan = plan(resource, &backups, ClusterState::Hibernated, now);
+        assert!(plan.create.is_none() && plan.purge.is_empty());
+        let ready = &plan.status.conditions[0];
+        assert_eq!((&*ready.status, &*ready.reason), ("True", HIBERNATED));
+        resource.status = Some(plan.status);
+        assert!(created(resource, &[], 10).is_some());
+    }
+
+    #[test]
     fn recreated_cluster_displaces_no_backup_of_the_lost_one() {
         let mut backups = backups(&["Succeeded"; 4]);
         for (backup, id) in backups.iter_mut().zip(["lost", "lost", "new", "new"]) {
@@ -269,7 +297,7 @@ mod tests {
         let plan = plan(
             &resource,
             &backups,
-            true,
+            ClusterState::Running,
             night(10).parse().expect("a time"),
         );
         assert_eq!(plan.purge, [&backups[2], &backups[0]]);
@@ -283,7 +311,7 @@ mod tests {
         }
         let resource = nightly(json!({"retention": {"keepLast": 1}, "verify": true}));
         let now = night(10).parse().expect("a time");
-        let plan = plan(&resource, &backups, true, now);
+        let plan = plan(&resource, &backups, ClusterState::Running, now);
         assert_eq!(plan.purge, [&backups[2], &backups[0]]);
         assert!(plan.create.is_some_and(|backup| backup.spec.verify));
     }
@@ -294,7 +322,10 @@ mod tests {
         let now: Timestamp = night(10).parse().expect("a time");
         backups[0].metadata.creation_timestamp = Some(Time(now));
         let resource = nightly(json!({"retention": {"keepLast": 1}}));
-        assert_eq!(plan(&resource, &backups, true, now).purge, [&backups[0]]);
+        assert_eq!(
+            plan(&resource, &backups, ClusterState::Running, now).purge,
+            [&backups[0]]
+        );
     }
 
     #[test]
@@ -306,7 +337,12 @@ mod tests {
                 backup.status.get_or_insert_default().conditions[0].reason = "Damaged".to_owned();
             }
             let now = night(10).parse().expect("a time");
-            assert_eq!(plan(&resource, &backups, true, now).purge.len(), purged);
+            assert_eq!(
+                plan(&resource, &backups, ClusterState::Running, now)
+                    .purge
+                    .len(),
+                purged
+            );
         }
     }
 

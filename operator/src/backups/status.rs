@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::cluster::BackupsStatus;
+use carillon_crds::cluster::status::HIBERNATED;
 use carillon_crds::{ImBackup, quantity};
 use carillon_proto::admin::Backup;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -90,6 +91,15 @@ fn in_phase(
 pub fn waiting(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
     let why = ("Waiting", "another backup of the cluster runs");
     retried(backup).unwrap_or_else(|| in_phase(backup, BackupPhase::Pending, why, now))
+}
+
+/// The status while the cluster hibernates. That time does not count as a stall.
+pub fn hibernated(backup: &ImBackup, now: Timestamp) -> ImBackupStatus {
+    let why = (HIBERNATED, "the backup continues when its cluster wakes");
+    ImBackupStatus {
+        last_progress_time: None,
+        ..in_phase(backup, BackupPhase::Pending, why, now)
+    }
 }
 
 /// The status of a backup that has had an attempt.

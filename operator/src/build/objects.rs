@@ -42,17 +42,12 @@ pub struct ObjectInputs<'a> {
 }
 
 pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
-    let mut all = vec![
-        Object::new(
-            SERVICE_ACCOUNT,
-            context.name.to_owned(),
-            context.metadata(context.name),
-            json!({"automountServiceAccountToken": false}),
-        ),
+    let mut all = Vec::from_iter(service_account(context));
+    all.extend([
         client_service(context),
         admin_service(context),
         config(context, inputs.files),
-    ];
+    ]);
     all.extend(
         inputs
             .members
@@ -76,6 +71,20 @@ pub fn stays(context: &Context<'_>, inputs: &ObjectInputs<'_>, kind: Kind, name:
         && in_use
             .map(|hash| names::config(context.name, hash))
             .any(|used| used == name)
+}
+
+/// The Pods' own ServiceAccount, unless the spec names one. That may even have the same name. An
+/// earlier one is not pruned: Pods of older revisions need it.
+fn service_account(context: &Context<'_>) -> Option<Object> {
+    let given = &context.cluster.spec.pod_template.service_account_name;
+    given.is_none().then(|| {
+        Object::new(
+            SERVICE_ACCOUNT,
+            context.name.to_owned(),
+            context.metadata(context.name),
+            json!({"automountServiceAccountToken": false}),
+        )
+    })
 }
 
 fn client_service(context: &Context<'_>) -> Object {

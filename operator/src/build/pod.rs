@@ -16,7 +16,7 @@ use super::{
     HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION,
     PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION, REVISION_ANNOTATION,
     SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT,
-    ZONE_KEY_ANNOTATION, names, stores,
+    ZONE_KEY_ANNOTATION, claim_metadata, names, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -321,7 +321,7 @@ fn spec(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start: &S
         }
     }
     let mut pod = json!({
-        "serviceAccountName": context.name,
+        "serviceAccountName": template.service_account_name.as_deref().unwrap_or(context.name),
         "automountServiceAccountToken": false,
         "enableServiceLinks": false,
         "restartPolicy": "Always",
@@ -371,7 +371,10 @@ fn spread(context: &Context<'_>) -> Value {
             "nodeTaintsPolicy": "Honor",
         })
     };
-    json!([over(&topology.zone_key), over("kubernetes.io/hostname")])
+    // The API server rejects two constraints with the same key.
+    let mut keys = vec![topology.zone_key.as_str(), "kubernetes.io/hostname"];
+    keys.dedup();
+    keys.into_iter().map(over).collect()
 }
 
 fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value {
@@ -559,6 +562,7 @@ pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: 
     let is_owned = super::owns_volumes(context.cluster);
     let mut metadata = context.retainable_metadata(&name, is_owned);
     metadata["labels"][MEMBER_LABEL] = json!(member.as_str());
+    claim_metadata::add(&context.cluster.spec.storage, &mut metadata);
     if let Some(pool) = &context.cluster.spec.node_pool {
         metadata["annotations"][NODE_POOL_ANNOTATION] = json!(pool);
     }

@@ -22,18 +22,26 @@ struct Access<'a> {
     endpoint: Option<&'a str>,
     secret: Option<&'a SecretRef>,
     ca: Option<&'a SecretKey>,
+    /// The ServiceAccount of the spec, if the credentials come from it.
+    identity: Option<&'a str>,
 }
 
 macro_rules! access {
-    ($purpose:literal, $section:expr) => {
-        $section.as_ref().map(|section| Access {
+    ($purpose:literal, $spec:ident.$section:ident) => {
+        $spec.$section.as_ref().map(|section| Access {
             purpose: $purpose,
             region: section.region.as_deref(),
             endpoint: section.endpoint.as_deref(),
             secret: section.secret.as_ref(),
             ca: section.ca.as_ref(),
+            identity: identity($spec, section.secret.as_ref()),
         })
     };
+}
+
+fn identity<'a>(spec: &'a ImClusterSpec, secret: Option<&SecretRef>) -> Option<&'a str> {
+    let account = spec.pod_template.service_account_name.as_deref();
+    account.filter(|_| secret.is_none())
 }
 
 fn all(spec: &ImClusterSpec) -> impl Iterator<Item = Access<'_>> {

@@ -29,9 +29,12 @@ fn used_by(
         (SERVICE, member.to_string()),
         (SECRET, names::member_tls(member)),
         (SECRET, names::join_secret(context.name)),
-        (SERVICE_ACCOUNT, context.name.to_owned()),
         (CONFIG_MAP, names::config(context.name, &files.hash())),
     ];
+    let template = &context.cluster.spec.pod_template;
+    if template.service_account_name.is_none() {
+        all.push((SERVICE_ACCOUNT, context.name.to_owned()));
+    }
     let warm = context.cluster.spec.storage.warm.as_ref();
     all.extend(warm.map(|_| (CLAIM, names::claim_in(set, member, Volume::Warm))));
     all
@@ -126,7 +129,7 @@ impl<C: Connect> Reconciler<C> {
 pub(super) fn skip_disruptions(planned: &mut Plan, has_ended: impl Fn(&MemberName) -> bool) {
     planned.steps.retain(|step| match step {
         Step::DeletePod { member, .. } => has_ended(member),
-        Step::GrowVolume { .. } => true,
+        Step::GrowVolume { .. } | Step::StopPods { .. } => true,
         step => !step.disrupts(),
     });
 }

@@ -42,6 +42,9 @@ fn member_to_check(
     (desired, observed): (&DesiredState, &ObservedState),
     kubernetes: &Kubernetes,
 ) -> Option<MemberName> {
+    if desired.stops(observed) {
+        return None;
+    }
     if let Some(member) = needs_check(desired, observed) {
         return Some(member.clone());
     }

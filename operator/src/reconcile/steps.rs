@@ -24,6 +24,7 @@ use crate::cluster::{Admin, AdminError, Connect};
 use crate::observe::Objects;
 use crate::placement;
 use crate::resolve::{self, Target};
+use crate::scaling;
 use crate::specs::{self, StoredCluster};
 use crate::watches;
 
@@ -184,7 +185,8 @@ impl<C: Connect> Reconciler<C> {
         let target = self.target(cluster, observation);
         let context = context(cluster, &name, &namespace, &target);
         let files = config::files(&context)?;
-        let desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
+        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade.clone());
+        scaling::damp(cluster, &observation.observed, &mut desired);
         Ok((desired, files, target))
     }
 
@@ -381,6 +383,11 @@ impl<C: Connect> Reconciler<C> {
             } => {
                 let grace_s = force.then_some(0);
                 apply::delete(client, namespace, POD, member.as_str(), uid, grace_s).await?;
+            }
+            Step::StopPods { pods } => {
+                for (member, uid) in pods {
+                    apply::delete(client, namespace, POD, member.as_str(), uid, None).await?;
+                }
             }
             Step::SetNodeState {
                 node, state, force, ..

@@ -18,6 +18,8 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
             "storage": {
                 "size": "10Gi",
                 "className": "fast",
+                "labels": {"team": "im"},
+                "annotations": {"example.com/backup": "no"},
                 "warm": {"size": "1Ti", "className": "large"}
             },
             "resources": {"requests": {"cpu": 1}},
@@ -54,7 +56,7 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
                 "maxUploadSize": "1Gi",
                 "maxUploadSizePerDay": "1536Mi",
                 "types": ["image/*"],
-                "retention": "8760h"
+                "retention": "365d"
             },
             "cold": {
                 "store": "s3://chat/old",

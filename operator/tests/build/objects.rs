@@ -2,7 +2,7 @@
 
 use carillon_crds::ImCluster;
 use carillon_operator::build::kinds::{DISRUPTION_BUDGET, Kind, Object};
-use carillon_operator::build::pod;
+use carillon_operator::build::{claim_metadata, pod};
 use carillon_operator_plan::{MemberName, Volume};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::{Ingress, NetworkPolicy};
@@ -104,6 +104,35 @@ fn claims_have_no_instance_label_and_are_owned_with_the_policy_delete() {
     let metadata = &claim.body["metadata"];
     assert_eq!(metadata["ownerReferences"][0]["uid"], "1-2-3");
     assert_eq!(metadata["labels"].get("app.kubernetes.io/instance"), None);
+}
+
+#[test]
+fn claims_get_and_lose_only_the_keys_of_the_spec() {
+    let (old, member) = (cluster(|_| ()), MemberName::new("chat", 0));
+    let mut claim = pod::claim(&context(&old), &member, Volume::Warm, 1).body;
+    let metadata = &mut claim["metadata"];
+    assert_eq!(metadata["labels"]["team"], "im");
+    assert_eq!(metadata["annotations"]["example.com/backup"], "no");
+    metadata["labels"]["of-others"] = json!("stays");
+    let patch = |labels: Value, annotations: Value, metadata: &Value| {
+        let storage = json!({"size": "1Gi", "labels": labels, "annotations": annotations});
+        let storage = serde_json::from_value(storage).expect("valid storage");
+        let metadata = serde_json::from_value(metadata.clone()).expect("valid metadata");
+        claim_metadata::patch(&storage, &metadata).map(|mut patch| patch["metadata"].take())
+    };
+    let backup = json!({"example.com/backup": "no"});
+    assert_eq!(patch(json!({"team": "im"}), backup.clone(), metadata), None);
+    let changed = patch(json!({"tier": "1"}), backup, metadata).expect("a patch");
+    assert_eq!(changed["labels"], json!({"team": null, "tier": "1"}));
+    let removed = json!({
+        "labels": {"team": null},
+        "annotations": {"example.com/backup": null, "carillon.dev/spec-keys": null},
+    });
+    assert_eq!(patch(json!({}), json!({}), metadata), Some(removed));
+    assert_eq!(
+        patch(json!({}), json!({}), &json!({"labels": {"team": "im"}})),
+        None
+    );
 }
 
 #[test]

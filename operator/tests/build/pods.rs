@@ -41,9 +41,10 @@ fn revision(change: impl Fn(&mut Value)) -> String {
 fn revision_changes_only_with_settings_that_need_a_restart() {
     let before = revision(|_| ());
     assert_eq!(before, revision(|_| ()));
-    let same: [(&str, Value); 9] = [
+    let same: [(&str, Value); 10] = [
         ("nodes", json!(5)),
         ("paused", json!(true)),
+        ("hibernated", json!(true)),
         ("deletionPolicy", json!("Delete")),
         ("updateStrategy", json!({"paused": true})),
         ("scaleIn", json!({"candidates": ["chat-1"]})),
@@ -58,6 +59,10 @@ fn revision_changes_only_with_settings_that_need_a_restart() {
     }
     let grown = revision(|object| object["spec"]["storage"]["size"] = json!("20Gi"));
     assert_eq!(before, grown, "volumes expand without a restart");
+    let labelled = revision(|object| object["spec"]["storage"]["labels"] = json!({"a": "b"}));
+    assert_eq!(before, labelled, "claims change without a restart");
+    let in_hours = revision(|object| object["spec"]["media"]["retention"] = json!("8760h"));
+    assert_eq!(before, in_hours, "that is the same duration");
     let other: [(&str, Value); 10] = [
         ("web", json!(null)),
         ("storage", json!({"size": "10Gi", "className": "fast"})),
@@ -77,6 +82,40 @@ fn revision_changes_only_with_settings_that_need_a_restart() {
         let after = revision(|object| object["spec"][field] = value.clone());
         assert_ne!(before, after, "{field} must cause a restart");
     }
+}
+
+/// The API server rejects a Pod with two constraints of one key.
+#[test]
+fn hosts_as_zones_give_one_spread_constraint() {
+    let key = "kubernetes.io/hostname";
+    let cluster = cluster(|object| object["spec"]["topology"] = json!({"zoneKey": key}));
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let pod = pod::pod(&context, &files(&context), &member, &Start::Join);
+    let spread = &pod.body["spec"]["topologySpreadConstraints"];
+    assert_eq!(spread[0]["topologyKey"], key);
+    assert_eq!(spread[1], Value::Null);
+}
+
+#[test]
+fn members_and_their_preflight_use_the_service_account_of_the_spec() {
+    let cluster = cluster(|object| {
+        object["spec"]["podTemplate"]["serviceAccountName"] = json!("buckets");
+    });
+    let (context, member) = (context(&cluster), MemberName::new("chat", 0));
+    let files = files(&context);
+    for pod in [
+        pod::pod(&context, &files, &member, &Start::Join),
+        pod::preflight(&context, &files, &member, false, Some(&files)),
+    ] {
+        assert_eq!(pod.body["spec"]["serviceAccountName"], "buckets");
+        // AKS selects the Pods with an identity by a label.
+        assert_eq!(pod.body["metadata"]["labels"]["team"], "im");
+    }
+    let all = all(&cluster);
+    assert!(
+        all.iter()
+            .all(|object| object.kind.kind != "ServiceAccount")
+    );
 }
 
 #[test]

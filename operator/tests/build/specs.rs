@@ -60,6 +60,8 @@ fn last_valid_spec_replaces_each_kind_of_invalid_one() {
     }
     let paused = changed("paused", json!(true)).last_valid();
     assert!(paused.expect("a spec").spec.paused);
+    let hibernated = changed("hibernated", json!(true)).last_valid();
+    assert!(hibernated.expect("a spec").spec.hibernated);
 }
 
 #[test]
@@ -90,6 +92,19 @@ fn preflight_tries_only_stores_that_no_pod_has() {
         tried(one, "cold", "region", "mars"),
         Some([false, true, true])
     );
+}
+
+#[test]
+fn preflight_tries_stores_without_keys_again_for_another_service_account() {
+    let with_account = |name: &str| {
+        cluster(|object| {
+            object["spec"]["media"]["secret"] = Value::Null;
+            object["spec"]["podTemplate"]["serviceAccountName"] = json!(name);
+        })
+    };
+    let (objects, new) = (pod_of(&with_account("old")), with_account("new"));
+    let tried = unchecked_stores(&new, &observe::parse(&new, &objects)).expect("a store");
+    assert!(tried.media.is_some() && tried.cold.is_none());
 }
 
 #[test]

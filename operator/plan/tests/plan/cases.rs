@@ -1,6 +1,7 @@
 //! Tests of single decisions of `plan`. The observed state changes only when a test changes it.
 
 mod data_loss;
+mod hibernation;
 mod moves;
 mod placement;
 mod volumes;
@@ -43,6 +44,7 @@ pub fn desired(nodes: u32) -> DesiredState {
             at_once: 1,
         },
         paused: false,
+        hibernated: false,
         standby: false,
         unsupported_upgrade: None,
         tolerated: Default::default(),

@@ -7,12 +7,14 @@
 mod cases;
 mod cluster;
 mod faults;
+mod hibernation;
 mod invariants;
 mod kubernetes;
 mod operator;
 mod restores;
 #[path = "../../../../node/control/tests/controller/rng.rs"]
 mod rng;
+mod scaling;
 mod world;
 
 use std::cell::Cell;

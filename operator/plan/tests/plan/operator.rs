@@ -168,6 +168,16 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
         Step::DeletePod {
             member, uid, force, ..
         } => delete_pod(world, &member, &uid, force),
+        Step::StopPods { pods } => {
+            assert!(world.desired.hibernated, "{}", world.told());
+            for (member, uid) in pods {
+                // Nothing needs a quorum now.
+                if let Some(pod) = world.pods.get_mut(&member).filter(|pod| pod.uid == uid) {
+                    pod.running = false;
+                }
+                delete_pod(world, &member, &uid, false);
+            }
+        }
         Step::SetNodeState {
             node, state, force, ..
         } => {

@@ -100,6 +100,7 @@ impl World {
                     at_once: 1,
                 },
                 paused: false,
+                hibernated: false,
                 standby: false,
                 unsupported_upgrade: None,
                 tolerated: Default::default(),

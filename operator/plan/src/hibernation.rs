@@ -1,0 +1,59 @@
+//! Stops all Pods, and changes nothing else (decision 0073). Waking needs no rule of its own: the
+//! members have volumes and no Pods, as after a power cut.
+//!
+//! Invariants:
+//! * While the Pods stop, and until the spec wakes them, no step changes a volume or a node.
+//! * The Pods stop whatever the health of the cluster. Only a volume that would be deleted with its
+//!   Pod delays that.
+
+use crate::bootstrap;
+use crate::observed::{HostName, MemberName, ObservedState};
+use crate::steps::{BlockerKind, OperationKind, Plan, Step};
+
+/// Returns a member whose claim is being deleted, and only its Pod keeps the volume.
+pub fn endangered(observed: &ObservedState) -> Option<&MemberName> {
+    let found = observed.claims.iter().find(|(name, claim)| {
+        let warm = observed.warm.get(*name);
+        let is_deleted = claim.terminating || warm.is_some_and(|warm| warm.terminating);
+        let pod = observed.pods.get(*name);
+        let is_used = pod.is_some_and(|pod| pod.host.is_some() && !pod.terminating && !pod.ended);
+        is_deleted && is_used && !claim.released
+    });
+    found.map(|(name, _)| name)
+}
+
+/// Says why the Pods still run.
+pub fn report_delay(observed: &ObservedState, plan: &mut Plan) {
+    if let Some(member) = endangered(observed) {
+        let reason = "its volume claim was deleted; the cluster hibernates when its data has moved";
+        plan.blocker(BlockerKind::DisruptionNotAllowed, Some(member), reason);
+    }
+}
+
+/// Deletes all Pods. The plan is empty when there are none.
+pub fn stop(observed: &ObservedState, plan: &mut Plan) {
+    bootstrap::clear_ended(observed, plan);
+    let mut pods = Vec::new();
+    for (member, pod) in observed.pods.iter().chain(&observed.inactive.pods) {
+        plan.operation(OperationKind::Hibernating, None, "stopping all Pods", None);
+        if !pod.terminating && !plan.deletes(member) {
+            pods.push((member.clone(), pod.uid.clone()));
+        }
+        let is_down = |name: &&HostName| observed.hosts.get(*name).is_some_and(|host| !host.ready);
+        let (kind, reason) = match pod.host.as_ref().filter(is_down) {
+            Some(host) => (
+                BlockerKind::KubernetesNodeNotReady,
+                format!(
+                    "its Kubernetes node {} is not ready, and cannot confirm that the Pod has \
+                     stopped",
+                    host.0
+                ),
+            ),
+            None => (BlockerKind::Hibernating, "its Pod is stopping".to_owned()),
+        };
+        plan.blocker(kind, Some(member), reason);
+    }
+    if !pods.is_empty() {
+        plan.step(Step::StopPods { pods });
+    }
+}

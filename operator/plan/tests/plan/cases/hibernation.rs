@@ -1,0 +1,69 @@
+//! Hibernation, and volumes that come back without their marks.
+
+use super::*;
+
+fn hibernated() -> DesiredState {
+    DesiredState {
+        hibernated: true,
+        ..desired(3)
+    }
+}
+
+fn stops_all() -> Step {
+    let pods = (0..3).map(|index| (member(index), pod(index).uid));
+    Step::StopPods {
+        pods: pods.collect(),
+    }
+}
+
+#[test]
+fn unhealthy_cluster_hibernates_with_a_spec_that_cannot_start() {
+    let mut seen = observed(3);
+    seen.cluster = Err("no member answers".to_owned());
+    pod_of(&mut seen, 1).ready_since_s = None;
+    pod_of(&mut seen, 1).trouble = Some("CrashLoopBackOff".to_owned());
+    let spec = DesiredState {
+        nodes: 5,
+        revision: Revision("newer".to_owned()),
+        preflight: Preflight::Failed("no image".to_owned()),
+        ..hibernated()
+    };
+    assert_eq!(plan(&spec, &seen).steps, [stops_all()]);
+    seen.pods.clear();
+    assert!(plan(&spec, &seen).is_empty());
+}
+
+#[test]
+fn paused_operator_does_not_hibernate() {
+    let spec = DesiredState {
+        paused: true,
+        ..hibernated()
+    };
+    assert_eq!(plan(&spec, &observed(3)).steps, []);
+}
+
+#[test]
+fn hibernation_waits_for_the_data_of_a_deleted_claim() {
+    let mut seen = observed(3);
+    let claim = seen.claims.get_mut(&member(1)).expect("a claim");
+    claim.terminating = true;
+    let planned = plan(&hibernated(), &seen);
+    assert_eq!(planned.steps, plan(&desired(3), &seen).steps);
+    assert!(planned.blockers[0].reason.contains("hibernates when"));
+}
+
+#[test]
+fn unmarked_volumes_of_later_members_create_no_cluster() {
+    let mut seen = observed(4);
+    (seen.cluster, seen.cluster_made) = (Err("no member answers".to_owned()), None);
+    seen.pods.clear();
+    seen.claims.remove(&member(1));
+    for claim in seen.claims.values_mut() {
+        claim.node = None;
+    }
+    let starts = [0, 2, 3].map(|index| Step::CreatePod {
+        member: member(index),
+        start: Start::Join,
+    });
+    assert_eq!(plan(&desired(3), &seen).steps, starts);
+}

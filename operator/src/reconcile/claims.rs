@@ -1,0 +1,62 @@
+//! Gives existing claims the labels and annotations of `spec.storage`.
+
+use std::collections::BTreeSet;
+
+use carillon_crds::ImCluster;
+use carillon_operator_plan::Uid;
+use kube::ResourceExt;
+use serde_json::json;
+
+use super::{ReconcileError, Reconciler};
+use crate::apply;
+use crate::apply_cache::ApplyCache;
+use crate::build::kinds::CLAIM;
+use crate::build::{SPEC_KEYS_ANNOTATION, claim_metadata, hash};
+use crate::cluster::Connect;
+use crate::observe::{self, Objects};
+
+impl<C: Connect> Reconciler<C> {
+    /// Reads each claim that has changed, or whose part of the spec has, and corrects it. The cache
+    /// of the watch lacks these keys.
+    pub(super) async fn update_claim_metadata(
+        &self,
+        cluster: &ImCluster,
+        objects: &Objects,
+        cache: &mut ApplyCache,
+    ) -> Result<(), ReconcileError> {
+        if cluster.spec.paused {
+            return Ok(());
+        }
+        let storage = &cluster.spec.storage;
+        let has_keys = !storage.labels.is_empty() || !storage.annotations.is_empty();
+        let namespace = cluster.namespace().unwrap_or_default();
+        let mut checked = BTreeSet::new();
+        for claim in &objects.claims {
+            let is_affected = has_keys || claim.annotations().contains_key(SPEC_KEYS_ANNOTATION);
+            if !is_affected
+                || claim.metadata.deletion_timestamp.is_some()
+                || observe::member(cluster, CLAIM, &claim.metadata).is_none()
+            {
+                continue;
+            }
+            let (name, version) = (claim.name_any(), claim.resource_version());
+            let state = json!([name, version, storage.labels, storage.annotations]);
+            let state = hash(state.to_string().as_bytes());
+            if !cache.checked_claims.contains(&state)
+                && let Some(found) = self.applier.check(cluster, CLAIM, &name).await?
+                && let Some(change) = claim_metadata::patch(storage, &found)
+            {
+                self.must_lead()?;
+                let uid = Uid(found.uid.unwrap_or_default());
+                match apply::merge(&self.client, &namespace, CLAIM, &name, &uid, change).await {
+                    // The watch reports its deletion.
+                    Err(error) if error.is_overtaken() => {}
+                    result => result?,
+                }
+            }
+            checked.insert(state);
+        }
+        cache.checked_claims = checked;
+        Ok(())
+    }
+}
