@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops soak planted-bugs fuzz bench generate docs lint lint-charts test-release dist clean
+.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench generate docs lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -11,6 +11,7 @@ help:
 	@echo 'make test-clients  test the SDKs, and play their scenarios; SUITE=short for Rust and Node.js'
 	@echo 'make e2e    start Kubernetes on this machine, and run the tests that need it; SUITE=short for some'
 	@echo 'make e2e-gitops  run the example with ten clusters in Git; GITOPS=argocd uses Argo CD'
+	@echo 'make e2e-autoscaling  run the example with a HorizontalPodAutoscaler on real metrics'
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
@@ -60,6 +61,13 @@ e2e-gitops:
 	@scripts/build/install-tools.sh charts
 	@scripts/build/dev.sh all
 	@tests/kubernetes/gitops/run.sh
+
+# Runs docs/examples/kubernetes/autoscaling on a test bed of its own.
+e2e-autoscaling:
+	@scripts/build/install-tools.sh e2e
+	@scripts/build/install-tools.sh charts
+	@scripts/build/dev.sh all
+	@tests/kubernetes/autoscaling/run.sh
 
 soak: MINUTES ?= 120
 soak:

@@ -7,6 +7,13 @@ groups:
   # wait until a problem has outlasted an election or a restart.
   - name: carillon-problems
     rules:
+      - record: carillon:hibernated
+        # With the job of the cluster's PodMonitor. It outlasts a restart of the operator, and the start
+        # of the nodes.
+        expr: |
+          max by (namespace, job) (label_replace(
+            label_join(max_over_time(carillon_operator_cluster_hibernated[10m]), "job", "/", "cluster_namespace", "cluster"),
+            "namespace", "$1", "cluster_namespace", "(.*)"))
       - record: carillon:problems
         # In a partition each side has a diagnosis. Use the one that most nodes have answered: an isolated
         # node reports shards as unavailable that work. While another node takes over the diagnosis, keep
@@ -17,7 +24,8 @@ groups:
               carillon_diagnosis_nodes == on (namespace, job) group_left () max by (namespace, job) (carillon_diagnosis_nodes)))
           or (carillon:problems
             and on (namespace, job) max_over_time(carillon_diagnosis_nodes[3m]) > 0
-            unless on (namespace, job) carillon_diagnosis_nodes > 0)
+            unless on (namespace, job) carillon_diagnosis_nodes > 0
+            unless on (namespace, job) carillon:hibernated)
       - alert: CarillonClusterNotStarted
         expr: carillon:problems{kind="ClusterNotStarted"}
         for: 10m
@@ -62,6 +70,7 @@ groups:
         expr: |
           count by (namespace, job) (max_over_time(carillon_nodes_reachable[6h]))
             unless on (namespace, job) carillon_nodes_reachable
+            unless on (namespace, job) carillon:hibernated
         for: 2m
         labels:
           severity: critical
@@ -277,7 +286,8 @@ groups:
           description: The operator retries, but changes to clusters are not made.
           runbook_url: docs/operate/runbooks/CarillonOperatorReconcileErrors.md
       - alert: CarillonClusterNotReady
-        expr: max by (namespace, cluster_namespace, cluster, reason) (carillon_operator_cluster_not_ready) > 0
+        # A scale-in waits on purpose for as long as an autoscaler flaps.
+        expr: max by (namespace, cluster_namespace, cluster, reason) (carillon_operator_cluster_not_ready{reason!="Stabilizing"}) > 0
         for: 30m
         labels:
           severity: warning

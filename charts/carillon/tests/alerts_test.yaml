@@ -159,6 +159,25 @@ tests:
               runbook_url: docs/operate/runbooks/CarillonClusterDown.md
       - {eval_time: 10m, alertname: CarillonDiskPressure}
 
+  - name: a cluster hibernates for 20 minutes, and its nodes do not come back
+    interval: 1m
+    input_series:
+      - series: carillon_nodes_reachable{namespace="im", job="im/chat", instance="chat-0"}
+        values: 3x4 stale
+      - series: carillon_operator_cluster_hibernated{namespace="n", job="o", cluster_namespace="im", cluster="chat"}
+        values: _x5 1x19 stale
+    alert_rule_test:
+      - {eval_time: 10m, alertname: CarillonClusterDown}
+      - {eval_time: 30m, alertname: CarillonClusterDown}
+      - eval_time: 40m
+        alertname: CarillonClusterDown
+        exp_alerts:
+          - exp_labels: {namespace: im, job: im/chat, severity: critical}
+            exp_annotations:
+              summary: no node of im/chat in im responds to Prometheus
+              description: All nodes are down, or Prometheus cannot reach them.
+              runbook_url: docs/operate/runbooks/CarillonClusterDown.md
+
   - name: a fifth of the sends fail for a while; elsewhere clients are rejected, or a quiet cluster has few errors
     interval: 1m
     input_series:
@@ -454,6 +473,8 @@ tests:
         values: 1x60
       - series: carillon_operator_cluster_not_ready{namespace="n", pod="o-1", cluster_namespace="im", cluster="other", reason="Reconciling"}
         values: 1x20
+      - series: carillon_operator_cluster_not_ready{namespace="n", pod="o-1", cluster_namespace="im", cluster="flaps", reason="Stabilizing"}
+        values: 1x60
     alert_rule_test:
       - eval_time: 45m
         alertname: CarillonClusterNotReady

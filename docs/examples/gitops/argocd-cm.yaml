@@ -13,7 +13,7 @@ data:
             return {status = "Degraded", message = condition.message}
           elseif condition.type == "Ready" then
             health.message = condition.message
-            if condition.reason == "Paused" or condition.reason == "Suspended" then
+            if condition.reason == "Paused" or condition.reason == "Suspended" or condition.reason == "Hibernated" then
               health.status = "Suspended"
             elseif condition.status == "True" then
               health.status = "Healthy"

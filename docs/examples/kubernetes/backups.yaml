@@ -11,7 +11,7 @@ spec:
   verify: true
   retention:
     keepLast: 7
-    keepWithin: 720h
+    keepWithin: 30d
 ---
 # One backup now. It stays until you set spec.purge.
 apiVersion: carillon.dev/v1alpha1

@@ -22,6 +22,7 @@ cluster="version: $NEW_VERSION, nodes: 1, replicationFactor: 1, storage: {size: 
 store="store: $BACKUP_STORE-health"
 add Degraded ImCluster no-secret "$cluster, auth: {apiKeys: {name: missing, key: keys.toml}}"
 add Suspended ImCluster paused "$cluster, paused: true"
+add Suspended ImCluster hibernated "$cluster, hibernated: true"
 add Healthy ImBackup complete "cluster: chat, $store"
 add Progressing ImBackup waiting "cluster: paused, $store"
 add Degraded ImBackup no-bucket "cluster: chat, store: s3://missing/chat" team-06

@@ -52,6 +52,10 @@ fn wrong_from_the_start() -> Vec<(Value, &'static str)> {
             "must be from 30s to 168h",
         ),
         (
+            json!({"failureReplacement": {"after": "7d1s"}}),
+            "must be from 30s to 168h",
+        ),
+        (
             json!({"podTemplate": {"labels": {"carillon.dev/member": "x"}}}),
             "must not begin with carillon.dev/",
         ),
@@ -186,9 +190,9 @@ async fn pods_that_cannot_start_are_reported_and_replace_no_running_one() -> any
             json!({"resources": {"requests": {"memory": "128Mi"}}}),
         ),
         (
-            json!({"topology": {"zoneKey": "kubernetes.io/hostname"}}),
+            json!({"podTemplate": {"serviceAccountName": "typo"}}),
             "rejects the Pods of this spec",
-            json!({"topology": {"zoneKey": null}}),
+            json!({"podTemplate": {"serviceAccountName": null}}),
         ),
     ] {
         chat.change(wrong).await?;

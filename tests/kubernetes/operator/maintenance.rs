@@ -57,7 +57,7 @@ async fn pod_of_an_earlier_operator_restarts_only_in_the_maintenance_window() ->
         .await?;
     ensure!(pod_uids(&chat).await? == before, "the member has restarted");
 
-    let always = json!({"schedule": "@daily", "duration": "25h", "timeZone": "Asia/Tokyo"});
+    let always = json!({"schedule": "@daily", "duration": "1d1h", "timeZone": "Asia/Tokyo"});
     let seen = chat
         .becomes(json!({"updateStrategy": {"maintenanceWindow": always}}))
         .await?;

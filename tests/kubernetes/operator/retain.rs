@@ -1,21 +1,102 @@
-//! Deletion of a cluster, with and without its data.
+//! Hibernation, and deletion of a cluster with and without its data.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
-use carillon_e2e::chat::{ChatCluster, NAME, spec};
-use carillon_e2e::{Cluster, Order, turn, until_gone};
+use carillon_e2e::chat::{ChatCluster, NAME, is, reason, spec};
+use carillon_e2e::{Cluster, Order, turn, until, until_gone};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
 use kube::api::DeleteParams;
 use serde_json::json;
+use tokio::process::Command;
 use tokio::time::{Instant, sleep};
+
+use crate::command::command;
 
 const GONE_LIMIT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SOME_MESSAGES: u64 = 60;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+const CLAIM: &str = "data-chat-0";
+/// The script of docs/kubernetes/reattach.md.
+const REATTACH: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/examples/kubernetes/volumes/reattach.sh"
+);
+
+async fn run(command: &mut Command) -> anyhow::Result<()> {
+    let output = command.output().await;
+    let output = output.with_context(|| format!("cannot run {command:?}"))?;
+    let [stdout, stderr] =
+        [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
+    ensure!(output.status.success(), "{command:?}: {stdout}{stderr}");
+    Ok(())
+}
+
+/// Runs `carillon kubernetes VERB chat --wait`, and returns the cluster after it.
+async fn carillon(chat: &ChatCluster, verb: &str) -> anyhow::Result<ImCluster> {
+    let mut command = command()?;
+    command.args(["kubernetes", "--namespace", &chat.namespace.name]);
+    run(command.args([verb, NAME, "--wait", "--timeout", "300"])).await?;
+    chat.ready().await
+}
+
+async fn set_reclaim_policy(volume: &str, policy: &str) -> anyhow::Result<()> {
+    let patch = json!({"spec": {"persistentVolumeReclaimPolicy": policy}}).to_string();
+    let arguments = ["patch", "persistentvolume", volume, "--patch", &patch];
+    run(Command::new("kubectl").args(arguments)).await
+}
+
+/// Waits until the claim has this value of the label `team`.
+async fn claim_has_team(chat: &ChatCluster, team: Option<&str>) -> anyhow::Result<()> {
+    let has =
+        |claim: &PersistentVolumeClaim| claim.labels().get("team").map(String::as_str) == team;
+    let (claims, what) = (chat.namespace.api(), format!("to have the team {team:?}"));
+    until(&claims, CLAIM, &what, PROGRESS_LIMIT, has)
+        .await
+        .map(drop)
+}
+
+async fn hibernates_and_wakes(chat: &ChatCluster) -> anyhow::Result<()> {
+    let identities = |seen: &ImCluster| -> Vec<_> {
+        let members = seen.status.iter().flat_map(|status| &status.members);
+        members
+            .map(|member| (member.name.clone(), member.node_id))
+            .collect()
+    };
+    let before = identities(&chat.ready().await?);
+    let asleep = carillon(chat, "hibernate").await?;
+    ensure!(
+        reason(&asleep) == "Hibernated"
+            && is(&asleep, "Hibernated", "True")
+            && is(&asleep, "Degraded", "False"),
+        "{:?}",
+        asleep.status
+    );
+    ensure!(chat.pods().await?.is_empty(), "a Pod remains");
+    let budgets = chat.namespace.api::<PodDisruptionBudget>();
+    until_gone(&budgets, NAME, PROGRESS_LIMIT).await?;
+
+    // The operator still manages certificates and claims.
+    let secrets = chat.namespace.api::<Secret>();
+    secrets
+        .delete("chat-1-tls", &DeleteParams::default())
+        .await?;
+    chat.change(json!({"storage": {"labels": {"team": "night"}}}))
+        .await?;
+    claim_has_team(chat, Some("night")).await?;
+
+    let awake = carillon(chat, "wake").await?;
+    ensure!(identities(&awake) == before, "{:?}", awake.status);
+    ensure!(is(&awake, "Hibernated", "False"), "{:?}", awake.status);
+    until(&budgets, NAME, "to exist again", PROGRESS_LIMIT, |_| true)
+        .await
+        .map(drop)
+}
 
 /// Creates a Service that is not the operator's, so it stays when the cluster is deleted.
 async fn own_service(chat: &ChatCluster) -> anyhow::Result<String> {
@@ -56,11 +137,15 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
     let Some(cluster) = Cluster::with_operators(test).await? else {
         return Ok(());
     };
-    let retain = json!({"deletionPolicy": "Retain"});
-    let delete = json!({"deletionPolicy": "Delete"});
+    let hosts = json!({"zoneKey": "kubernetes.io/hostname"});
+    let retain = json!({"deletionPolicy": "Retain", "topology": hosts});
+    let storage = json!({"labels": {"team": "day"}});
+    let delete = json!({"deletionPolicy": "Delete", "topology": hosts, "storage": storage});
     let chat = ChatCluster::create(&cluster, "retain", &delete).await?;
     let before = chat.ready().await?.status.context("no status")?;
     let load = chat.load(own_service(&chat).await?).await?;
+    claim_has_team(&chat, Some("day")).await?;
+    hibernates_and_wakes(&chat).await?;
     // The deletion follows before the operator has seen the new policy.
     chat.change(retain.clone()).await?;
     deleted(&chat).await?;
@@ -70,6 +155,7 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
         after.cluster_id == before.cluster_id,
         "the new cluster has another id"
     );
+    claim_has_team(&chat, None).await?;
     // The clients have tried to send all the time, and trust the new cluster.
     load.wait_acknowledged(SOME_MESSAGES, PROGRESS_LIMIT)
         .await?;
@@ -86,7 +172,15 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
     let Some(cluster) = Cluster::with_operators(test).await? else {
         return Ok(());
     };
-    let wanted = json!({"nodes": 1, "replicationFactor": 1, "shards": 2});
+    // The image has another release.
+    let (series, _) = RELEASE.rsplit_once('.').context("no patch number")?;
+    let wanted = json!({
+        "nodes": 1,
+        "replicationFactor": 1,
+        "shards": 2,
+        "version": format!("{series}.9999"),
+        "podTemplate": {"serviceAccountName": "default"},
+    });
     let chat = ChatCluster::create(&cluster, "deleted", &wanted).await?;
     chat.ready().await?;
     let pods = chat.namespace.api::<Pod>();
@@ -103,12 +197,37 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
         owners.map(|owner| &owner.uid).eq(&owner.metadata.uid),
         "the Pod was not adopted"
     );
+    let account = after.spec.and_then(|spec| spec.service_account_name);
+    ensure!(account.as_deref() == Some("default"), "{account:?}");
+    let status = owner.status.context("no status")?;
+    let version = status.current_version.as_deref();
+    ensure!(version == Some(RELEASE), "{status:?}");
 
-    deleted(&chat).await?;
     let claims = chat.namespace.api::<PersistentVolumeClaim>();
-    let claim = "data-chat-0";
-    until_gone(&claims, claim, GONE_LIMIT).await?;
+    let volume = claims.get(CLAIM).await?.spec;
+    let volume = volume.and_then(|spec| spec.volume_name);
+    let volume = volume.context("the claim has no volume")?;
+    set_reclaim_policy(&volume, "Retain").await?;
+    deleted(&chat).await?;
+    until_gone(&claims, CLAIM, GONE_LIMIT).await?;
     until_gone(&chat.namespace.api::<Secret>(), "chat-ca", GONE_LIMIT).await?;
     until_gone(&chat.namespace.api::<Service>(), "chat-client", GONE_LIMIT).await?;
-    chat.namespace.remove().await
+
+    // Only the PersistentVolume is left.
+    let released = [
+        "--for",
+        "jsonpath={.status.phase}=Released",
+        "--timeout",
+        "2m",
+    ];
+    run(Command::new("kubectl")
+        .args(["wait", "persistentvolume", &volume])
+        .args(released))
+    .await?;
+    run(Command::new(REATTACH).arg(&volume)).await?;
+    chat.apply(&spec(&wanted)?).await?;
+    let reattached = chat.ready().await?.status.context("no status")?;
+    ensure!(reattached.cluster_id == status.cluster_id, "{reattached:?}");
+    set_reclaim_policy(&volume, "Delete").await?;
+    chat.remove().await
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
-use carillon_crds::cluster::MemberState;
+use carillon_crds::cluster::{MemberState, ScalingState};
 use carillon_e2e::chat::{Kind, READY_LIMIT, Test};
 use carillon_e2e::while_operators_are_killed;
 use serde_json::json;
@@ -83,8 +83,19 @@ async fn cluster_scales_out_and_keeps_zones_when_it_scales_in_during_a_rollout()
                     .chat
                     .until("to restart a member", READY_LIMIT, restarts)
                     .await?;
+                // The number has gone down and up, so this scale-in waits until it is told not to.
                 let three = json!({"nodes": 3, "scaleIn": {"candidates": [candidate]}});
-                trial.chat.becomes(three).await
+                trial.chat.change(three).await?;
+                let waits = |seen: &ImCluster| {
+                    let scaling = seen.status.as_ref().and_then(|s| s.scaling.as_ref());
+                    scaling.is_some_and(|scaling| {
+                        scaling.state == ScalingState::Waiting && scaling.target_nodes == 5
+                    })
+                };
+                let what = "to delay the scale-in";
+                trial.chat.until(what, MOVE_LIMIT, waits).await?;
+                let now = json!({"scaleIn": {"stabilizationWindow": "0s"}});
+                trial.chat.becomes(now).await
             };
             let what = "two members leave during a rollout";
             let seen = while_operators_are_killed(what, SHORTEST, leaves).await?;
