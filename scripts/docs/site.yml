@@ -128,12 +128,15 @@ nav:
           - kubernetes/commands.md
           - kubernetes/status.md
           - kubernetes/scale.md
+          - kubernetes/autoscaling.md
+          - kubernetes/hibernate.md
           - kubernetes/preflight.md
           - kubernetes/move.md
           - kubernetes/measure.md
           - kubernetes/backups.md
           - kubernetes/failures.md
           - kubernetes/delete.md
+          - kubernetes/reattach.md
   - Reference:
       - reference/api.md
       - reference/admin-api.md
