@@ -30,7 +30,8 @@ pub use spec::{
 };
 pub use status::{
     BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,
-    OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ShardsStatus,
+    OperationStatus, OperationType, ProblemSeverity, ProblemStatus, ScalingState, ScalingStatus,
+    ShardsStatus,
 };
 pub use status::{RoleStatus, StandbyStatus};
 pub use web::{Web, WebIngress, WebRoute};

@@ -83,7 +83,7 @@ pub struct DemoteArguments {
 }
 
 #[derive(Debug, Args)]
-pub struct RestartArguments {
+pub struct ChangeArguments {
     /// Name of the ImCluster
     #[arg(value_name = "NAME")]
     name: String,
@@ -237,7 +237,7 @@ pub(super) async fn demote(
 /// Restarts all nodes.
 pub(super) async fn restart(
     connection: &Connection,
-    arguments: &RestartArguments,
+    arguments: &ChangeArguments,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
@@ -245,6 +245,19 @@ pub(super) async fn restart(
     let name = &arguments.name;
     let spec = json!({"podTemplate": {"annotations": {RESTARTED: at}}});
     let what = format!("restarting the nodes of {name}");
+    change(connection, name, spec, &what, &arguments.wait, output).await
+}
+
+/// Stops all Pods, or starts them again.
+pub(super) async fn hibernate(
+    connection: &Connection,
+    arguments: &ChangeArguments,
+    hibernated: bool,
+    output: Output,
+) -> anyhow::Result<ExitCode> {
+    let name = &arguments.name;
+    let verb = if hibernated { "hibernating" } else { "waking" };
+    let (spec, what) = (json!({"hibernated": hibernated}), format!("{verb} {name}"));
     change(connection, name, spec, &what, &arguments.wait, output).await
 }
 

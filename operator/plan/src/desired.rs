@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::observed::{MemberName, Promotion, Revision};
 use crate::canary::{CanaryClients};
+use crate::{hibernation};
 
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -31,6 +32,8 @@ pub struct DesiredState {
     pub replacement: Replacement,
     /// The operator changes no member.
     pub paused: bool,
+    /// No Pod runs. The volumes stay.
+    pub hibernated: bool,
     /// The first members start from a backup.
     pub restores: bool,
     /// How a standby is promoted.
@@ -57,6 +60,13 @@ pub enum Preflight {
     Running,
     /// With the reason. No Pod is replaced.
     Failed(String),
+}
+
+impl DesiredState {
+    /// Whether the plan only stops the Pods, or has stopped them, for a hibernation.
+    pub fn stops(&self, observed: &ObservedState) -> bool {
+        self.hibernated && !self.paused && hibernation::endangered(observed).is_none()
+    }
 }
 
 /// Size of volumes.

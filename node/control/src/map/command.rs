@@ -48,7 +48,7 @@ pub enum MetaCommand {
     #[codec(tag = 5)]
     UpdateClusterSettings(UpdateClusterSettings),
     /// See [`SetCanary`].
-    #[codec(tag = 40)]
+    #[codec(tag = 43)]
     SetCanary(SetCanary),
     /// See [`SetNodeState`].
     #[codec(tag = 6)]

@@ -2,6 +2,7 @@
 
 mod canary;
 mod data_loss;
+mod hibernation;
 mod moves;
 mod placement;
 mod roles;
@@ -48,6 +49,7 @@ pub fn desired(nodes: u32) -> DesiredState {
         paused: false,
         promotion: None,
         demoted: false,
+        hibernated: false,
         unsupported_upgrade: None,
         tolerated: Default::default(),
         preflight: Preflight::Passed,

@@ -106,6 +106,7 @@ impl World {
                 paused: false,
                 promotion: None,
                 demoted: false,
+                hibernated: false,
                 unsupported_upgrade: None,
                 tolerated: Default::default(),
                 preflight: Preflight::Passed,
