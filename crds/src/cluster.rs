@@ -5,6 +5,7 @@ pub mod backups;
 pub mod change;
 pub mod cold;
 pub mod media;
+pub mod placement;
 pub mod pod_template;
 pub(crate) mod schema;
 pub mod security;
@@ -20,6 +21,7 @@ pub use change::{
 };
 pub use cold::ColdTier;
 pub use media::Media;
+pub use placement::{Placement, PlacementRule, Rebalancing, RemainingWork, Splitting};
 pub use pod_template::PodTemplate;
 pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,

@@ -15,15 +15,22 @@ pub mod limits;
 pub mod quantity;
 pub mod reference;
 pub mod schedule;
+pub mod shard;
 pub mod validate;
 
 pub use backup::{ImBackup, ImBackupSchedule};
 pub use cluster::{ImCluster, ImClusterSpec, ImClusterStatus};
+pub use shard::ImShard;
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 
 /// The definitions of all resources.
-pub fn definitions() -> [CustomResourceDefinition; 3] {
-    [ImCluster::crd(), ImBackup::crd(), ImBackupSchedule::crd()]
+pub fn definitions() -> [CustomResourceDefinition; 4] {
+    [
+        ImCluster::crd(),
+        ImBackup::crd(),
+        ImBackupSchedule::crd(),
+        shard::definition(),
+    ]
 }

@@ -11,7 +11,7 @@ pub const SPEC_BYTES_MAX: usize = 64 << 10;
 pub const SPEC_VALUES_MAX: usize = 2_000;
 /// Maximum number of nodes of a cluster.
 pub const NODES_MAX: u32 = 100;
-/// Maximum initial number of shards.
+/// Maximum number of shards.
 pub const SHARDS_MAX: u32 = 4_095;
 /// Maximum number of replicas of a shard.
 pub const REPLICATION_FACTOR_MAX: u32 = 7;

@@ -52,9 +52,27 @@ pub fn text(bytes: u64) -> String {
     exact.unwrap_or_else(|| bytes.to_string())
 }
 
+/// Formats bytes for people, rounded up, such as `12Mi` or `1.5Gi`.
+pub fn rounded(bytes: u64) -> String {
+    let large = [("Ti", 1_u64 << 40), ("Gi", 1 << 30)];
+    match large.into_iter().find(|(_, unit)| bytes >= *unit) {
+        Some((suffix, unit)) => {
+            let tenths = (u128::from(bytes) * 10).div_ceil(u128::from(unit));
+            format!("{}.{}{suffix}", tenths / 10, tenths % 10)
+        }
+        None => format!("{}Mi", bytes.div_ceil(1 << 20)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{bytes, text};
+    use super::{bytes, rounded, text};
+
+    #[test]
+    fn rounds_sizes_up() {
+        let sizes = [0, 1, 12 << 20, 3 << 29, (1 << 40) + 1];
+        assert_eq!(sizes.map(rounded), ["0Mi", "1Mi", "12Mi", "1.5Gi", "1.1Ti"]);
+    }
 
     #[test]
     fn formats_sizes_with_the_largest_exact_suffix() {

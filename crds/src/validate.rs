@@ -4,10 +4,11 @@
 //!
 //! `tests/rules.rs` checks that both give the same results.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ImCluster;
-use crate::cluster::{Media, ServiceType, Tls, TlsMode};
+use crate::cluster::{Media, Placement, ServiceType, Tls, TlsMode};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
     REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,
@@ -70,6 +71,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         "spec.shards",
         "must be from 1 to 4095",
     );
+    if let Some(placement) = &spec.placement {
+        check_placement(placement, spec.shards, &mut check);
+    }
     let size = quantity::bytes(&spec.storage.size);
     check(
         size.is_some_and(|size| size > 0),
@@ -242,6 +246,50 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
         check(false, field, &error.to_string());
     }
     broken
+}
+
+fn check_placement(
+    placement: &Placement,
+    shards: Option<u32>,
+    check: &mut impl FnMut(bool, &'static str, &str),
+) {
+    let zones = &placement.preferred_leader_zones;
+    check(
+        zones.iter().collect::<BTreeSet<_>>().len() == zones.len(),
+        "spec.placement.preferredLeaderZones",
+        "must list each zone once",
+    );
+    if let Some(splitting) = &placement.splitting {
+        check(
+            splitting.max_shards.is_none() || shards <= splitting.max_shards,
+            "spec.placement.splitting.maxShards",
+            "must be at least spec.shards",
+        );
+        check(
+            !matches!(splitting.commands_per_second, Some(1..100)),
+            "spec.placement.splitting.commandsPerSecond",
+            "must be 0, or at least 100",
+        );
+    }
+    if let Some(rebalancing) = &placement.rebalancing {
+        check(
+            rebalancing.max_moves_per_node <= rebalancing.max_moves,
+            "spec.placement.rebalancing.maxMovesPerNode",
+            "needs a maxMoves that is at least as high",
+        );
+    }
+    for rule in &placement.rules {
+        check(
+            rule.conversation.is_some() != rule.user.is_some(),
+            "spec.placement.rules",
+            "a rule needs either conversation or user",
+        );
+        check(
+            !rule.members.is_empty() || (rule.isolate && !rule.exclusive),
+            "spec.placement.rules",
+            "a rule needs members, unless it only isolates",
+        );
+    }
 }
 
 fn check_media(media: &Media, check: &mut impl FnMut(bool, &'static str, &str)) {

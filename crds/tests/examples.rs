@@ -11,7 +11,7 @@ fn examples() -> Vec<(String, Value)> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(folder).expect("docs/examples/kubernetes exists") {
         let path = entry.expect("directory entry is readable").path();
-        if path.is_dir() {
+        if path.extension().is_none_or(|extension| extension != "yaml") {
             continue;
         }
         let text = std::fs::read_to_string(&path).expect("example is readable");

@@ -108,6 +108,42 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "spec.replicationFactor must be odd",
         ),
         (
+            vec![
+                ("spec/shards", json!(8)),
+                ("spec/placement/splitting/maxShards", json!(7)),
+            ],
+            "spec.placement.splitting.maxShards must be at least",
+        ),
+        (
+            vec![("spec/placement/splitting/commandsPerSecond", json!(99))],
+            "spec.placement.splitting.commandsPerSecond must be",
+        ),
+        (
+            vec![(
+                "spec/placement/preferredLeaderZones",
+                json!(["a", "b", "a"]),
+            )],
+            "must list each zone once",
+        ),
+        (
+            vec![("spec/placement/rebalancing/maxMovesPerNode", json!(3))],
+            "maxMovesPerNode needs a maxMoves",
+        ),
+        (
+            vec![(
+                "spec/placement/rules",
+                json!([{"name": "a", "isolate": true}]),
+            )],
+            "a rule needs either conversation or user",
+        ),
+        (
+            vec![(
+                "spec/placement/rules",
+                json!([{"name": "a", "user": "ann"}]),
+            )],
+            "a rule needs members",
+        ),
+        (
             vec![("spec/storage/autoGrow", json!({"maxSize": "9Gi"}))],
             "spec.storage.autoGrow.maxSize must be at least",
         ),
@@ -271,6 +307,23 @@ fn cel_and_rust_rules_reject_the_same_objects() {
 }
 
 #[test]
+fn replicas_and_shards_of_an_existing_cluster_can_change() {
+    let created = ("status/clusterId", json!("one"));
+    let rule = json!({"name": "hall", "conversation": "hall", "members": ["chat-4"]});
+    let grown = with(&[
+        created.clone(),
+        ("spec/nodes", json!(5)),
+        ("spec/replicationFactor", json!(5)),
+        ("spec/shards", json!(12)),
+        ("spec/placement/preferredLeaderZones", json!(["a", "b"])),
+        ("spec/placement/rules", json!([rule])),
+    ]);
+    let small = with(&[created]);
+    assert_eq!(violations(&grown, Some(&small)), Vec::<String>::new());
+    assert_eq!(violations(&small, Some(&grown)), Vec::<String>::new());
+}
+
+#[test]
 fn rejects_changes_of_immutable_fields() {
     let cases: Vec<(Changes, Changes, &str)> = vec![
         (
@@ -279,17 +332,18 @@ fn rejects_changes_of_immutable_fields() {
                 ("spec/nodes", json!(5)),
                 ("spec/replicationFactor", json!(5)),
             ],
-            "spec.replicationFactor cannot be changed",
+            "spec.replicationFactor cannot be changed while",
         ),
         (
-            vec![],
-            vec![("spec/shards", json!(32))],
-            "spec.shards cannot be changed",
-        ),
-        (
-            vec![("spec/shards", json!(6))],
-            vec![("spec/shards", json!(12))],
-            "spec.shards cannot be changed",
+            vec![
+                ("status/clusterId", json!("one")),
+                (
+                    "status/operation",
+                    json!({"type": "Restoring", "step": "", "summary": ""}),
+                ),
+            ],
+            vec![("spec/replicationFactor", json!(1))],
+            "spec.replicationFactor cannot be changed while",
         ),
         (
             vec![],

@@ -11,7 +11,7 @@ fn schema() -> Value {
 }
 
 /// The schemas of all resources.
-fn schemas() -> [Value; 3] {
+fn schemas() -> [Value; 4] {
     carillon_crds::definitions().map(|crd| {
         let crd = serde_json::to_value(crd).expect("definition converts to JSON");
         crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].clone()

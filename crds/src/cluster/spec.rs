@@ -11,6 +11,7 @@ use super::backups::{Backups, RESTORE_CHANGE_RULE, Restore};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
 use super::cold::{COLD_CHANGE_RULE, ColdTier};
 use super::media::Media;
+use super::placement::{Placement, REPLICATION_FACTOR_CHANGE_RULE};
 use super::pod_template::PodTemplate;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
@@ -49,14 +50,14 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new("!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + '-ca'").message("spec.tls.secret.name must not be the name of the ImCluster and -ca: the operator stores its own CA there"),
     validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the ImCluster, '-' and a number"),
     validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves"),
+    validation = Rule::new(REPLICATION_FACTOR_CHANGE_RULE).message("spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again"),
     validation = Rule::new(COLD_CHANGE_RULE).message("spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages"),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
 #[x_kube(
     validation = Rule::new("self.nodes >= self.replicationFactor").message("spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node"),
-    validation = Rule::new("self.replicationFactor == oldSelf.replicationFactor").message("spec.replicationFactor cannot be changed after the cluster is created"),
-    validation = Rule::new("has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)").message("spec.shards cannot be changed: it is the initial number; the cluster splits and merges shards automatically, and so does 'carillon admin'")
+    validation = Rule::new("!has(self.shards) || !has(self.placement) || !has(self.placement.splitting) || !has(self.placement.splitting.maxShards) || self.shards <= self.placement.splitting.maxShards").message("spec.placement.splitting.maxShards must be at least spec.shards")
 )]
 #[serde(rename_all = "camelCase")]
 pub struct ImClusterSpec {
@@ -81,17 +82,22 @@ pub struct ImClusterSpec {
     #[schemars(range(min = 1, max = NODES_MAX))]
     pub nodes: u32,
     /// Replicas of each shard, an odd number. With 3, the cluster survives the loss of one node,
-    /// with 5 of two. 1 is only for tests: a lost volume is lost data. Cannot be changed.
+    /// with 5 of two. 1 is only for tests: a lost volume is lost data. A change restarts no
+    /// node: the cluster adds or removes replicas while it serves.
     #[serde(default = "replication_factor_default")]
     #[schemars(range(min = 1, max = 7))]
     #[x_kube(validation = Rule::new("self % 2 == 1").message("spec.replicationFactor must be odd: one more replica does not survive more failures"))]
     pub replication_factor: u32,
-    /// Initial number of shards. If unset: twice the replicationFactor, or more on nodes with more
-    /// than five cores. With more than six nodes, set twice their number. The cluster later splits
-    /// and merges shards by load. Cannot be changed.
+    /// Number of shards. After a change, the cluster splits or merges shards while it serves. It has
+    /// more if shards are too large or too busy (see placement.splitting), or isolated by a rule.
+    /// With more than six nodes, set twice their number. If unset, a cluster keeps its number, and
+    /// a new one gets twice the replicationFactor, or more on nodes with more than five cores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 4095))]
     pub shards: Option<u32>,
+    /// Automatic splitting, leader zones, rebalancing, and rules for single conversations or users.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
     /// Failure domains, and how the nodes are spread over them.
     #[serde(default)]
     pub topology: Topology,

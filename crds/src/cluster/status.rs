@@ -1,5 +1,7 @@
-//! The status of an `ImCluster`, as the operator last observed it. The admin API has the
-//! details of each shard.
+//! The status of an `ImCluster`, as the operator last observed it. Each shard has its
+//! details in an `ImShard`.
+
+use std::collections::BTreeMap;
 
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -7,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::DeletionPolicy;
+use super::placement::RemainingWork;
 
 /// Current state of the cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -50,6 +53,15 @@ pub struct ImClusterStatus {
     /// Shards. Unset while the cluster does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardsStatus>,
+    /// Number of replicas that every shard has. While the cluster does not answer: the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication_factor: Option<u32>,
+    /// Splits, merges and moves that remain, rebalancing included. Unset if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remaining_work: Option<RemainingWork>,
+    /// For each member in spec.placement.rules: that member, or the successor that has its place.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rule_members: BTreeMap<String, String>,
     /// What the nodes report as wrong, as in 'carillon admin status': at most 16 problems, outages
     /// first. Unset also while no member answers; the condition Available is False then.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -96,8 +108,8 @@ pub struct ImClusterStatus {
     /// Ready: everything matches the spec. Available: each shard has just shown a quorum.
     /// Progressing: a change is in progress. Degraded: a member is missing, or there is a problem
     /// that is more severe than Info. Reconciling and Stalled are for GitOps tools. The others are
-    /// ShardsHealthy, Spread, UpdatePending, UpgradeBlocked, StorageResizing, CertificatesValid and
-    /// Paused.
+    /// ShardsHealthy, Placed, Spread, UpdatePending, UpgradeBlocked, StorageResizing,
+    /// CertificatesValid and Paused.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -196,6 +208,7 @@ pub enum OperationType {
     RollingUpdate,
     Replacing,
     Recovering,
+    Placing,
     Resizing,
     RotatingCA,
 }
