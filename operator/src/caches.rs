@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use carillon_crds::{ImBackup, ImBackupSchedule};
+use carillon_crds::{ImBackup, ImBackupSchedule, ImShard};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Resource;
 use kube::core::DeserializeGuard;
@@ -22,6 +22,7 @@ pub struct Caches {
     pub clusters: Resources<StoredCluster>,
     pub backups: Resources<ImBackup>,
     pub schedules: Resources<ImBackupSchedule>,
+    pub shards: Resources<ImShard>,
     pub pods: Store<Pod>,
     pub claims: Store<PersistentVolumeClaim>,
     pub hosts: Store<Node>,
@@ -37,6 +38,9 @@ impl Caches {
                 .claims
                 .state_filter(|claim| is_its(cluster_label(claim))),
             hosts: self.hosts.state(),
+            shards: self
+                .shards
+                .state_filter(|shard| is_its(cluster_label(shard))),
             backups: self.backups(&key.0, |backup| backup.spec.cluster == key.1),
         }
     }

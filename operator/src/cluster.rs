@@ -1,14 +1,16 @@
 //! The operator's client for the admin API of a Carillon cluster.
 
 pub mod grpc;
-mod report;
+pub mod report;
+pub mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::IpAddr;
 
-use carillon_crds::cluster::ShardsStatus;
-use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState};
+use carillon_crds::cluster::{RemainingWork, ShardsStatus};
+use carillon_crds::shard::ImShardStatus;
+use carillon_operator_plan::{ClusterObservation, ClusterSettings, MemberName, NodeId, NodeState};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::problems::Diagnosis;
@@ -42,8 +44,22 @@ pub struct ClusterReport {
     pub cluster: ClusterObservation,
     pub cluster_version: u32,
     pub shards: ShardsStatus,
+    /// The shards without the meta group.
+    pub shard_list: Vec<ShardReport>,
+    pub remaining_work: Option<RemainingWork>,
+    /// Where the placement differs from the settings for a good reason, human-readable.
+    pub placement_notes: Vec<String>,
     /// Release and zone of each node.
     pub nodes: BTreeMap<NodeId, (String, String)>,
+}
+
+/// The state of one shard.
+#[derive(Debug, Clone)]
+pub struct ShardReport {
+    pub shard_id: u32,
+    /// The size of `status` before its rounding.
+    pub size_bytes: u64,
+    pub status: ImShardStatus,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -95,8 +111,8 @@ pub trait Admin: Send + Sync {
 
     fn update_cluster_settings(
         &self,
-        lost_after_s: u32,
-        lost_nodes_max: u32,
+        addresses: &MemberAddresses<'_>,
+        next: &ClusterSettings,
     ) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     fn join_token(&self) -> impl Future<Output = Result<String, AdminError>> + Send;

@@ -31,6 +31,8 @@ const BACKUPS_LIMIT: Limit = Limit::Soft(32);
 const SMALL_TASKS_LIMIT: Limit = Limit::Hard(4);
 /// Number of Kubernetes nodes in one page of a list. There may be thousands.
 const PAGE_HOSTS: u32 = 100;
+/// The same for ImShards. They are small, and tenants cannot write them.
+const PAGE_SHARDS: u32 = 200;
 
 /// Namespaces whose ImClusters the operator manages.
 #[derive(Debug, Clone)]
@@ -235,6 +237,16 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         changed,
     );
 
+    let ((shards, writer), to) = (store(), queues.clone());
+    let changed = move |shard: &_| to.touch_cluster_of(shard);
+    watches.cache(
+        "ImShard",
+        (scope.api(client), ours().page_size(PAGE_SHARDS)),
+        writer,
+        watches::trim_metadata,
+        changed,
+    );
+
     let ((pods, writer), to) = (store(), queues.clone());
     let changed = move |pod: &_| to.pod_changed(pod);
     watches.cache(
@@ -279,6 +291,7 @@ fn start_caches(watches: &Watches, scope: &Scope, client: &Client, queues: &Arc<
         clusters,
         backups,
         schedules,
+        shards,
         pods,
         claims,
         hosts,

@@ -171,6 +171,12 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             let note = format!("{who} (node {}) {text}", node.0);
             (reason, member.as_ref(), note)
         }
+        Step::UpdateClusterSettings(settings) => {
+            let (factor, rules) = (settings.replication_factor, settings.rules.len());
+            let note =
+                format!("changed the cluster settings: replication factor {factor}, {rules} rules");
+            ("SettingsChanged", None, note)
+        }
         Step::RemoveNode { node } => {
             let note = format!("removed node {} from the cluster", node.0);
             ("NodeRemoved", None, note)
@@ -179,8 +185,7 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
         | Step::DeleteVolume { .. }
         | Step::MarkVolume { .. }
         | Step::SealPod { .. }
-        | Step::ReleaseVolume { .. }
-        | Step::UpdateClusterSettings { .. } => return None,
+        | Step::ReleaseVolume { .. } => return None,
     };
     Some(StepEvent {
         reason,

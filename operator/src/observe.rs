@@ -8,8 +8,9 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::ResourceExt;
+use kube::core::DeserializeGuard;
 
-use carillon_crds::{ImBackup, ImCluster, quantity};
+use carillon_crds::{ImBackup, ImCluster, ImShard, quantity};
 use carillon_operator_plan::volume_sets::{self, Selection, SetMarks, VolumeSet};
 use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revision, Uid, Volume};
 
@@ -37,6 +38,7 @@ pub struct Objects {
     /// At least the Kubernetes nodes of [`Objects::host_names`] that exist.
     pub hosts: Vec<Arc<Node>>,
     pub backups: Vec<ImBackup>,
+    pub shards: Vec<Arc<DeserializeGuard<ImShard>>>,
 }
 
 impl Objects {
@@ -77,6 +79,34 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
+    /// The input of a plan, with this answer of the members.
+    pub fn observed(
+        &self,
+        now_s: u64,
+        cluster: Result<plan::ClusterObservation, String>,
+    ) -> plan::ObservedState {
+        let selection = &self.selection;
+        let answered = cluster.as_ref().ok().map(|cluster| cluster.id.clone());
+        let cluster_made = selection.cluster_made(answered.as_deref());
+        let other_cluster = answered.filter(|id| selection.rejects(id));
+        plan::ObservedState {
+            now_s,
+            cluster_made,
+            is_replaced: selection.is_replaced,
+            replacing: selection.replacing.clone(),
+            inactive: self.inactive.clone(),
+            claims: self.claims.clone(),
+            warm: self.warm.clone(),
+            pods: self.pods.clone(),
+            hosts: self.hosts.clone(),
+            cluster: match &other_cluster {
+                Some(other) => Err(format!("the members belong to another cluster, {other}")),
+                None => cluster,
+            },
+            other_cluster,
+        }
+    }
+
     pub fn members(&self) -> BTreeSet<MemberName> {
         self.pods
             .keys()
@@ -99,6 +129,7 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         let is_owned = ownership::of(owner, &pod.metadata) == Ownership::Owned;
         if is_owned && pod.labels().contains_key(PREFLIGHT_LABEL) {
             kubernetes.preflight_pods.push(pod.clone());
+            kubernetes.files.extend(files(cluster, pod));
         }
         let Some(member) = member(owner, POD, &pod.metadata) else {
             continue;

@@ -7,6 +7,7 @@
 mod certificates;
 mod owners;
 mod preflight;
+mod shards;
 mod shared;
 mod steps;
 
@@ -50,6 +51,8 @@ use crate::status::{self, Facts, Failure};
 /// Interval between reconciliations without and with open work.
 const IDLE: Duration = Duration::from_secs(30);
 const BUSY: Duration = Duration::from_secs(3);
+/// Interval between two attempts with settings that the cluster rejects, without other work.
+const REJECTED: Duration = Duration::from_secs(10);
 /// Maximum length of the text about an invalid spec, in characters. It quotes the spec's keys.
 const MISTAKE_MAX: usize = 800;
 
@@ -71,6 +74,8 @@ pub enum ReconcileError {
         "the API server has no {0} in version v1; install the Gateway API 1.4 or later, or remove spec.web.route"
     )]
     MissingApi(&'static str),
+    #[error("the cluster keeps its settings, because it rejects those of the spec: {0}")]
+    SettingsRejected(String),
     #[error("this operator is not the leader")]
     NotLeading,
 }
@@ -125,6 +130,7 @@ impl ReconcileError {
             reason: match self {
                 ReconcileError::NotExpandable(_) => "VolumeNotExpandable",
                 ReconcileError::MissingApi(_) => "MissingApi",
+                ReconcileError::SettingsRejected(_) => status::INVALID_PLACEMENT,
                 error if error.is_name_conflict() => "NameConflict",
                 _ => "ReconcileFailed",
             },
@@ -354,8 +360,13 @@ impl<C: Connect> Reconciler<C> {
         let diagnosis = observation.diagnosis.as_ref();
         // No watch reports the end of an election.
         let is_available = diagnosis.is_some_and(|diagnosis| diagnosis.is_available);
-        let after = if is_settled && is_available {
+        let report = observation.report.as_ref();
+        let rebalances = report.is_some_and(|report| report.remaining_work.is_some());
+        let is_rejected = matches!(result, Err(ReconcileError::SettingsRejected(_)));
+        let after = if is_settled && is_available && !rebalances {
             IDLE
+        } else if is_rejected && planned.steps.len() == 1 && planned.blockers.is_empty() {
+            REJECTED
         } else {
             BUSY
         };
@@ -394,13 +405,18 @@ impl<C: Connect> Reconciler<C> {
             good_spec: specs::next_good(&context, &desired, observed),
             failure: invalid.or_else(|| result.as_ref().err().map(ReconcileError::failure)),
         };
+        // Before the status, so that the shards of a small cluster are current when it is Ready.
+        self.update_shards(&context, report, objects).await?;
         self.write_status(cluster, &facts).await?;
         // This rollout stops no member, so another one may have its turn. One that has broken its
         // cluster keeps it: the operator's change may break other clusters, too.
         if is_settled || desired.paused || matches!(desired.preflight, Preflight::Failed(_)) {
             self.rollouts.end(&(namespace, name));
         }
-        result?;
+        // The back-off after an error would delay the repair of members.
+        if !is_rejected {
+            result?;
+        }
         Ok(if desired.paused {
             after
         } else {
@@ -526,35 +542,17 @@ impl<C: Connect> Reconciler<C> {
                 Err(error) => report = Err(error.to_string()),
             }
         }
-        let selection = &kubernetes.selection;
-        let answered = report.as_ref().ok().map(|report| report.cluster.id.clone());
-        let cluster_made = selection.cluster_made(answered.as_deref());
-        let other_cluster = answered.filter(|id| selection.rejects(id));
-        if let Some(other) = &other_cluster {
+        let answer = report.as_ref().map(|report| report.cluster.clone());
+        let observed = kubernetes.observed(now_s(), answer.map_err(Clone::clone));
+        let mut report = report.ok();
+        if observed.other_cluster.is_some() {
             // Nothing of that cluster may reach the status, the claims or the join token.
-            report = Err(format!("the members belong to another cluster, {other}"));
-            (admin, diagnosis) = (None, None);
+            (report, admin, diagnosis) = (None, None, None);
         }
-        let observed = ObservedState {
-            now_s: now_s(),
-            cluster_made,
-            is_replaced: selection.is_replaced,
-            replacing: selection.replacing.clone(),
-            other_cluster,
-            inactive: kubernetes.inactive.clone(),
-            claims: kubernetes.claims.clone(),
-            warm: kubernetes.warm.clone(),
-            pods: kubernetes.pods.clone(),
-            hosts: kubernetes.hosts.clone(),
-            cluster: report
-                .as_ref()
-                .map(|report| report.cluster.clone())
-                .map_err(Clone::clone),
-        };
         Observation {
             kubernetes,
             observed,
-            report: report.ok(),
+            report,
             diagnosis,
             admin,
         }
@@ -575,7 +573,14 @@ impl<C: Connect> Reconciler<C> {
     ) -> Result<(), ReconcileError> {
         let before = cluster.status.clone().unwrap_or_default();
         let status = status::status(facts, &before);
-        self.patch_status(cluster, &before, &status).await
+        self.patch_status(cluster, &before, &status).await?;
+        let mistake = status::placement_mistake(&status);
+        if let Some(note) = mistake.filter(|_| mistake != status::placement_mistake(&before)) {
+            self.events
+                .warning(cluster, status::INVALID_PLACEMENT, note)
+                .await;
+        }
+        Ok(())
     }
 
     async fn patch_status(

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_crds::cluster::AutoGrow;
+use carillon_crds::cluster::{AutoGrow, PlacementRule};
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Places, Preflight, Replacement, Size, UpdateStrategy, versions,
+    DesiredState, MemberName, Placement, Places, Preflight, Replacement, Rule, ShardSettings, Size,
+    Subject, UpdateStrategy, versions,
 };
 
 use crate::build::config::NodeFiles;
@@ -83,6 +84,51 @@ fn whole_seconds(duration: kube::core::Duration) -> u64 {
     Duration::from(duration).as_secs()
 }
 
+fn rule(rule: &PlacementRule) -> Rule<String> {
+    Rule {
+        subject: match &rule.conversation {
+            Some(id) => Subject::Conversation(id.clone()),
+            None => Subject::User(rule.user.clone().unwrap_or_default()),
+        },
+        places: rule.members.iter().cloned().collect(),
+        isolate: rule.isolate,
+        exclusive: rule.exclusive,
+    }
+}
+
+fn placement(context: &Context<'_>) -> Placement {
+    let (spec, status) = (&context.cluster.spec, context.cluster.status.as_ref());
+    let placement = spec.placement.clone().unwrap_or_default();
+    let splitting = placement.splitting.unwrap_or_default();
+    let rebalancing = placement.rebalancing.unwrap_or_default();
+    let in_units = |size: Option<String>, unit_bytes: u64| {
+        u32::try_from(quantity::bytes(&size?)? / unit_bytes).ok()
+    };
+    let rule_members = status.into_iter().flat_map(|status| &status.rule_members);
+    let rule_members = rule_members.filter_map(|(name, member)| {
+        Some((name.clone(), MemberName::parse(context.name, member)?))
+    });
+    let rules = placement.rules.iter();
+    // The cluster rejects its default of two for each node if it allows only one in all.
+    let only_one = rebalancing.max_moves.filter(|moves| *moves == 1);
+    Placement {
+        shards: ShardSettings {
+            shards_min: spec.shards,
+            shards_max: splitting.max_shards,
+            split_size_gib: in_units(splitting.size, 1 << 30),
+            split_load_commands_per_s: splitting.commands_per_second,
+            preferred_leader_zones: placement.preferred_leader_zones,
+            rebalance: rebalancing.paused.map(|paused| !paused),
+            snapshot_kib_per_s_max: in_units(rebalancing.rate, 1 << 10),
+            concurrent_moves_max: rebalancing.max_moves,
+            concurrent_moves_per_node_max: rebalancing.max_moves_per_node.or(only_one),
+        },
+        rules: rules.map(|one| (one.name.clone(), rule(one))).collect(),
+        rule_members: rule_members.collect(),
+        last_replicas: status.and_then(|status| status.replication_factor),
+    }
+}
+
 pub fn desired(
     context: &Context<'_>,
     files: &NodeFiles,
@@ -104,6 +150,7 @@ pub fn desired(
         cluster: context.name.to_owned(),
         nodes: spec.nodes,
         replication_factor: spec.replication_factor,
+        placement: placement(context),
         revision: pod::revision(context, files),
         tolerated: BTreeSet::new(),
         volume: size(&storage.size, &storage.auto_grow),

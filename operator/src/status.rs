@@ -7,6 +7,8 @@
 //!   status, and with the texts of [`problems`].
 //! * Available is true only with a diagnosis from this reconciliation.
 
+mod placement;
+
 use std::collections::BTreeSet;
 
 use carillon_crds::ImClusterStatus;
@@ -22,6 +24,7 @@ use carillon_operator_plan::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+pub use self::placement::{INVALID_PLACEMENT, placement_mistake};
 use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
 use crate::conditions::{ConditionState, condition_state, with_times};
@@ -32,8 +35,9 @@ use crate::resolve::Target;
 /// Reason of the conditions of a standby.
 const STANDBY: &str = "Standby";
 /// The reasons of `Ready` that end only when a user acts.
-const STALLING: [&str; 9] = [
+const STALLING: [&str; 10] = [
     "InvalidSpec",
+    INVALID_PLACEMENT,
     "MissingApi",
     "NameConflict",
     "VolumeNotExpandable",
@@ -119,6 +123,14 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             names::host(&names::client_service(facts.name), facts.namespace)
         )),
         shards: facts.cluster.map(|report| report.shards.clone()),
+        replication_factor: facts
+            .cluster
+            .map(|report| report.cluster.placement.replicas_min)
+            .or(before.replication_factor),
+        remaining_work: facts
+            .cluster
+            .and_then(|report| report.remaining_work.clone()),
+        rule_members: placement::rule_members(facts, &members, before),
         operation: operation(facts.plan),
         members: members
             .all
@@ -179,6 +191,7 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         OperationKind::ScalingOut => OperationType::ScalingOut,
         OperationKind::RollingUpdate => OperationType::RollingUpdate,
         OperationKind::Recovering => OperationType::Recovering,
+        OperationKind::Placing => OperationType::Placing,
         OperationKind::Resizing => OperationType::Resizing,
         OperationKind::RotatingCA => OperationType::RotatingCA,
     };
@@ -265,6 +278,7 @@ fn conditions(
         progressing(facts),
         degraded(facts, members, problems),
         shards_healthy(facts, problems),
+        placement::placed(facts),
         spread(facts, members),
         update_pending(facts),
     ]);
@@ -367,7 +381,7 @@ fn weight(kind: BlockerKind) -> u32 {
     match kind {
         BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
-        BlockerKind::UnsupportedUpgrade => 2,
+        BlockerKind::UnsupportedUpgrade | BlockerKind::InvalidPlacement => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
         BlockerKind::ClusterUnreachable | BlockerKind::Restoring => 4,
         BlockerKind::Starting => 5,
@@ -379,7 +393,7 @@ fn weight(kind: BlockerKind) -> u32 {
         | BlockerKind::Soaking
         | BlockerKind::Terminating
         | BlockerKind::Resizing => 9,
-        BlockerKind::RotatingCA => 10,
+        BlockerKind::Placing | BlockerKind::PlacementUnmet | BlockerKind::RotatingCA => 10,
     }
 }
 
@@ -480,6 +494,14 @@ fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionSta
     {
         let message = problems::describe(problem);
         return condition_state("ShardsHealthy", false, &problem.kind, message);
+    }
+    let factor = facts.desired.replication_factor;
+    let replicas = facts
+        .cluster
+        .map(|report| report.cluster.placement.replicas_min);
+    if let Some(replicas) = replicas.filter(|replicas| *replicas < factor) {
+        let message = format!("a shard has {replicas} of the spec's {factor} replicas");
+        return condition_state("ShardsHealthy", false, "ShardsDegraded", message);
     }
     match facts.cluster.map(|report| &report.shards) {
         None if facts.desired.stands_by(facts.observed) => {

@@ -63,7 +63,7 @@ LAYERS = {
     ),
     "Kubernetes": (
         ["clients and commands"],
-        [["crds", "operator/plan"], ["operator", "operator/kubectl"]],
+        [["crds", "operator/plan"], ["operator"], ["operator/kubectl"]],
     ),
     "tests": (
         ["clients and commands", "Kubernetes"],

@@ -13,6 +13,9 @@
 - apiGroups: [carillon.dev]
   resources: [imclusters/status, imbackups/status, imbackupschedules/status]
   verbs: [get, update, patch]
+- apiGroups: [carillon.dev]
+  resources: [imshards]
+  verbs: [get, list, watch, create, patch, delete]
 # For owner references with blockOwnerDeletion.
 - apiGroups: [carillon.dev]
   resources: [imclusters/finalizers]

@@ -132,6 +132,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules]
+    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules, imshards]
     verbs: [get, list, watch]
 {{- end }}

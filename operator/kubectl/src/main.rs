@@ -14,6 +14,7 @@ mod forward;
 mod lines;
 mod logs;
 mod members;
+mod plan;
 mod pods;
 mod screen;
 mod support_bundle;
@@ -74,6 +75,10 @@ struct KubernetesArguments {
 enum KubernetesCommand {
     /// Show a cluster's state and current operation
     Status(NameArguments),
+    /// Show what a changed ImCluster would restart and move
+    ///
+    /// Nothing is changed. If the change is not possible, the command fails and says why.
+    Plan(plan::PlanArguments),
     /// Change the number of nodes
     ///
     /// The data of a node moves to other nodes before the node is removed.
@@ -145,10 +150,14 @@ async fn run(
         context,
         command,
     } = arguments;
+    let has_namespace = namespace.is_some();
     let connection = Connection::open(context, namespace).await?;
     match command {
         KubernetesCommand::Status(arguments) => {
             screen::show(&connection, &arguments.name, output).await?;
+        }
+        KubernetesCommand::Plan(arguments) => {
+            plan::run(connection, has_namespace, &arguments, given, output).await?;
         }
         KubernetesCommand::Scale(arguments) => {
             return change::scale(&connection, &arguments, output).await;

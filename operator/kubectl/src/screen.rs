@@ -114,6 +114,12 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
             }
         }
     }
+    if let Some(work) = &status.remaining_work {
+        facts.push(format!(
+            "remaining: {} splits, {} merges, {} moves, {}, about {} min",
+            work.splits, work.merges, work.moves, work.size, work.minutes
+        ));
+    }
     if let Some(address) = &status.client_address {
         facts.push(format!("clients {address}"));
     }

@@ -34,6 +34,8 @@ pub fn report(
             && !member.pod.is_some_and(|pod| pod.lacks_data)
     };
     let survivors = members.all.iter().filter(may_have_data).count();
+    // The spec's factor may not be in effect.
+    let replicas = desired.placement.last_replicas.unwrap_or(1);
     if let Some(other) = &observed.other_cluster {
         let reason = format!(
             "the members have the data of another cluster, {other}. Give them their own volumes \
@@ -46,7 +48,7 @@ pub fn report(
              was restored or has lost its labels, the data is gone: {RESTORE}"
         );
         plan.blocker(BlockerKind::DataLost, None, reason);
-    } else if 2 * survivors <= desired.replication_factor as usize {
+    } else if 2 * survivors <= replicas as usize {
         let reason = format!(
             "most members have lost their volumes. If you cannot get them back, {}, or {RESTORE}",
             recover(desired)

@@ -1,8 +1,8 @@
 //! The desired state, with all defaults and the operator's own settings filled in.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::observed::{MemberName, ObservedState, Revision};
+use crate::observed::{MemberName, ObservedState, Revision, Rule, ShardSettings};
 
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -13,6 +13,7 @@ pub struct DesiredState {
     pub nodes: u32,
     /// Number of replicas of each shard. As many members create the cluster.
     pub replication_factor: u32,
+    pub placement: Placement,
     /// Revision of new Pods. Pods of other revisions are outdated.
     pub revision: Revision,
     /// Other revisions that match the spec, too: an earlier operator has built them. Their Pods
@@ -39,6 +40,31 @@ pub struct DesiredState {
     pub preflight: Preflight,
 }
 
+/// The placement of the shards, and what the status has stored about it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Placement {
+    pub shards: ShardSettings,
+    /// The rules by name, with the names of their members.
+    pub rules: BTreeMap<String, Rule<String>>,
+    /// The last result of [`Capacity::rule_members`](crate::Capacity::rule_members).
+    pub rule_members: BTreeMap<String, MemberName>,
+    /// The number of replicas that every shard had when the cluster last answered.
+    pub last_replicas: Option<u32>,
+}
+
+impl Placement {
+    /// The names of members in the rules.
+    pub(crate) fn named(&self) -> impl Iterator<Item = &String> {
+        self.rules.values().flat_map(|rule| &rule.places)
+    }
+
+    /// Whether a rule names this member, or one that it has succeeded.
+    pub(crate) fn needs(&self, member: &MemberName) -> bool {
+        self.named()
+            .any(|name| name == member.as_str() || self.rule_members.get(name) == Some(member))
+    }
+}
+
 /// The numbers of Kubernetes nodes and of zones that may run members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Places {
@@ -57,6 +83,13 @@ pub enum Preflight {
 }
 
 impl DesiredState {
+    /// The number of replicas to make room for. The cluster's own factor may still be higher.
+    pub(crate) fn replicas_needed(&self, observed: &ObservedState) -> u32 {
+        let cluster = observed.cluster.as_ref();
+        let current = cluster.map_or(0, |cluster| cluster.settings.replication_factor);
+        self.replication_factor.max(current)
+    }
+
     /// Whether the members are still a standby. There is no cluster yet then.
     pub fn stands_by(&self, observed: &ObservedState) -> bool {
         self.standby && observed.cluster_made.is_none()

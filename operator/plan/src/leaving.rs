@@ -29,10 +29,10 @@ pub fn plan(
         .staying()
         .filter(|member| member.up() && member.node_state() == Some(NodeState::Active))
         .count();
+    let needed = desired.replicas_needed(observed) as usize;
     for member in members.leaving() {
         // If it makes room, other leaving members take its replicas.
-        let may_drain =
-            active >= desired.replication_factor as usize || makes_room == Some(&member.name);
+        let may_drain = active >= needed || makes_room == Some(&member.name);
         match member.node {
             None => remove(member, observed, plan),
             Some(node) if gone(node) && !node.up => withdraw(member, node, observed, plan),
@@ -45,7 +45,7 @@ pub fn plan(
                 plan.operation(kind(member), name, "waiting for its successor", None);
                 plan.blocker(blocker, name, reason);
             }
-            Some(node) => empty(desired, member, node, (!may_drain).then_some(active), plan),
+            Some(node) => empty(member, node, (!may_drain).then_some((active, needed)), plan),
         }
     }
 }
@@ -57,7 +57,7 @@ fn makes_room<'a>(
     members: &'a Members<'_>,
     useful: usize,
 ) -> Option<&'a MemberName> {
-    let factor = desired.replication_factor as usize;
+    let factor = desired.replicas_needed(observed) as usize;
     let is_stuck = useful < factor
         && members.staying().count() < factor
         && members.room(desired, observed) == 0
@@ -102,12 +102,11 @@ fn kind(member: &Member<'_>) -> OperationKind {
 }
 
 /// The node still has replicas, or its process still runs. `too_few` is the number of members that
-/// could take its replicas, if they are not enough.
+/// could take its replicas, and the number that they need, if those are not enough.
 fn empty(
-    desired: &DesiredState,
     member: &Member<'_>,
     node: &NodeObservation,
-    too_few: Option<usize>,
+    too_few: Option<(usize, usize)>,
     plan: &mut Plan,
 ) {
     let name = Some(&member.name);
@@ -151,15 +150,12 @@ fn empty(
                 force: true,
             });
         }
-        _ if let Some(active) = too_few => {
+        _ if let Some((active, needed)) = too_few => {
             plan.operation(kind(member), name, "waiting for other members", None);
             plan.blocker(
                 BlockerKind::DisruptionNotAllowed,
                 name,
-                format!(
-                    "its replicas need {} other active members, and there are {active}",
-                    desired.replication_factor
-                ),
+                format!("its replicas need {needed} other active members, and there are {active}"),
             );
         }
         _ => {

@@ -33,19 +33,21 @@ mod nodes;
 mod observed;
 mod restore;
 mod rolling_update;
+mod settings;
 mod standby;
 mod steps;
 pub mod versions;
 pub mod volume_sets;
 mod volumes;
 
-pub use desired::{DesiredState, Places, Preflight, Replacement, Size, UpdateStrategy};
+pub use desired::{DesiredState, Placement, Places, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
     Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, Inactive,
-    InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Pod, Revision,
-    Uid, Volume, WarmClaim,
+    InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, PlacementState,
+    Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
+pub use settings::{Capacity, Obstacle};
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, Start, Step};
 
 /// Returns the steps that are safe now, in order, and the blockers of the others.
@@ -117,7 +119,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
                 data_loss::report(desired, observed, &members, &mut plan);
             }
             volumes::mark(desired, &members, cluster, &mut plan);
-            nodes::settings(desired, cluster, &mut plan);
+            settings::plan(desired, observed, cluster, &members, &mut plan);
             nodes::stale_nodes(&members, cluster, &mut plan);
             moves::clear_unplaced(&members, &mut plan);
             leaving::plan(desired, observed, &members, &mut plan);

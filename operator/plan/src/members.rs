@@ -334,7 +334,8 @@ fn choose_surplus(desired: &DesiredState, observed: &ObservedState, all: &mut [M
                         .filter(|other| other.zone(observed) == zone)
                         .count(),
                 ),
-                Reverse(on_host),
+                // After the spread, whose repair would otherwise remove its own new members.
+                (desired.placement.needs(&member.name), Reverse(on_host)),
                 member.whole(),
                 Reverse(member.name.index()),
             )

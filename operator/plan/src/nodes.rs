@@ -1,21 +1,9 @@
-//! Cluster settings, nodes without a member, and reasons why members are not ready.
+//! Nodes without a member, and reasons why members are not ready.
 
 use crate::desired::DesiredState;
 use crate::members::Members;
 use crate::observed::{ClusterObservation, Drain, NodeObservation, NodeState, ObservedState};
 use crate::steps::{Blocker, BlockerKind, OperationKind, Plan, Step};
-
-pub fn settings(desired: &DesiredState, cluster: &ClusterObservation, plan: &mut Plan) {
-    let wanted = &desired.replacement;
-    if cluster.settings.lost_after_s != wanted.after_s
-        || cluster.settings.lost_nodes_max != wanted.at_once
-    {
-        plan.step(Step::UpdateClusterSettings {
-            lost_after_s: wanted.after_s,
-            lost_nodes_max: wanted.at_once,
-        });
-    }
-}
 
 /// Handles nodes whose member no longer exists, or has a new volume and so a new node. They are
 /// marked as lost when their volume is gone, and removed when they have no replicas.

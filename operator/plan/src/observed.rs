@@ -1,6 +1,6 @@
 //! The observed state of Kubernetes and of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Name of a member. Its Pod and its Service have the same name, and its volume claims have the
@@ -189,6 +189,7 @@ pub struct ClusterObservation {
     pub id: String,
     pub nodes: Vec<NodeObservation>,
     pub settings: ClusterSettings,
+    pub placement: PlacementState,
     /// Number of shards without a leader, including the meta group.
     pub leaderless: u32,
     /// The node that leads the meta group.
@@ -196,12 +197,63 @@ pub struct ClusterObservation {
 }
 
 /// The cluster settings that the operator controls.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClusterSettings {
     /// Seconds until an unreachable node is marked as lost.
     pub lost_after_s: u32,
     /// Maximum number of lost nodes that are not replaced yet.
     pub lost_nodes_max: u32,
+    pub replication_factor: u32,
+    pub shards: ShardSettings,
+    /// The operator's rules by name. Administrators may have added others.
+    pub rules: BTreeMap<String, Rule<NodeId>>,
+}
+
+/// The cluster settings that the operator controls only if the spec has them. The fields are those
+/// of the admin API.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ShardSettings {
+    pub shards_min: Option<u32>,
+    pub shards_max: Option<u32>,
+    pub split_size_gib: Option<u32>,
+    pub split_load_commands_per_s: Option<u32>,
+    /// Empty if the operator does not control them.
+    pub preferred_leader_zones: Vec<String>,
+    pub rebalance: Option<bool>,
+    pub snapshot_kib_per_s_max: Option<u32>,
+    pub concurrent_moves_max: Option<u32>,
+    pub concurrent_moves_per_node_max: Option<u32>,
+}
+
+/// A placement rule. Its places are names of members in the spec, and nodes in the cluster.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Rule<Place> {
+    pub subject: Subject,
+    pub places: BTreeSet<Place>,
+    pub isolate: bool,
+    pub exclusive: bool,
+}
+
+/// The ID of the conversation or user whose shard a rule places.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Subject {
+    Conversation(String),
+    User(String),
+}
+
+/// How far the shards are from the cluster's settings.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct PlacementState {
+    /// The ImCluster is the manager of the settings.
+    pub is_managed: bool,
+    /// The shards follow those of another cluster until a promotion.
+    pub is_standby: bool,
+    /// The number of replicas of the shard that has the fewest.
+    pub replicas_min: u32,
+    /// The work that the settings and the rules require, human-readable. Rebalancing is none.
+    pub required_work: Option<String>,
+    /// Why the cluster cannot meet a setting or a rule, human-readable.
+    pub unmet: Option<String>,
 }
 
 /// A node of the Carillon cluster.

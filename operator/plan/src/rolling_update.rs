@@ -18,6 +18,9 @@ use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 /// Time for clients to leave a node of a cluster with one replica per shard, in seconds.
 const SOLE_DRAIN_S: u64 = 30;
 
+/// A shard with fewer replicas has no quorum while one of them restarts.
+const RESTART_REPLICAS_MIN: u32 = 3;
+
 /// Minimum number of failed client requests at the first changed member before it counts as failed.
 /// Some requests always fail while shards change their leaders.
 const CANARY_FAILED_MIN: u64 = 20;
@@ -115,7 +118,11 @@ pub fn plan(
     if desired.preflight != Preflight::Passed {
         return release(members, None, plan);
     }
-    let turn = if desired.update_strategy.paused || members.leaving().next().is_some() {
+    // A drained member gets no replicas, so a rising replication factor comes first.
+    let awaits_replicas = desired.replicas_needed(observed) > 1
+        && cluster.placement.replicas_min < RESTART_REPLICAS_MIN;
+    let waits = desired.update_strategy.paused || awaits_replicas;
+    let turn = if waits || members.leaving().next().is_some() {
         None
     } else {
         next_restart(&due, cluster)
@@ -147,6 +154,11 @@ pub fn plan(
                 "spec.updateStrategy.paused is true; {} members need a restart",
                 due.len()
             ),
+        ),
+        None if awaits_replicas => plan.blocker(
+            BlockerKind::DisruptionNotAllowed,
+            None,
+            format!("restarts wait until each shard has {RESTART_REPLICAS_MIN} replicas"),
         ),
         None => plan.blocker(
             BlockerKind::DisruptionNotAllowed,
@@ -249,7 +261,7 @@ fn advance(
         return;
     }
     // With one replica per shard, a restart always interrupts the service.
-    let sole = desired.replication_factor == 1;
+    let sole = desired.replicas_needed(observed) == 1;
     if !node.restart_violations.is_empty() && !sole {
         plan.blocker(
             BlockerKind::DisruptionNotAllowed,
@@ -304,7 +316,7 @@ fn restart_blocker(
 
 fn may_stop(desired: &DesiredState, observed: &ObservedState, drain: &Drain) -> bool {
     let long_enough = observed.now_s >= drain.since_s.saturating_add(SOLE_DRAIN_S);
-    let sole = desired.replication_factor == 1;
+    let sole = desired.replicas_needed(observed) == 1;
     drain.done || (sole && (drain.sessions_remaining == 0 || long_enough))
 }
 

@@ -1,6 +1,6 @@
 //! A plan: steps, blockers, and the current operation.
 
-use crate::observed::{MemberName, NodeId, NodeState, Uid, Volume};
+use crate::observed::{ClusterSettings, MemberName, NodeId, NodeState, Uid, Volume};
 
 /// The steps that are safe now, and the blockers of the others.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -91,10 +91,8 @@ pub enum Step {
     RemoveNode {
         node: NodeId,
     },
-    UpdateClusterSettings {
-        lost_after_s: u32,
-        lost_nodes_max: u32,
-    },
+    /// Makes the ImCluster the manager of exactly these settings and rules.
+    UpdateClusterSettings(Box<ClusterSettings>),
 }
 
 /// How a node with an empty volume starts. A node with data always continues with its identity.
@@ -119,6 +117,8 @@ impl Step {
             | Step::BeginRestore { .. }
             | Step::CompleteRestore { .. }
             | Step::DeleteInactiveVolume { .. }
+            // An outdated spec could remove replicas.
+            | Step::UpdateClusterSettings(_)
             | Step::RemoveNode { .. } => true,
             Step::SetNodeState { state, .. } => {
                 !matches!(state, NodeState::Active | NodeState::Cordoned)
@@ -126,8 +126,7 @@ impl Step {
             Step::CreateVolume { .. }
             | Step::MarkVolume { .. }
             | Step::CreatePod { .. }
-            | Step::SealPod { .. }
-            | Step::UpdateClusterSettings { .. } => false,
+            | Step::SealPod { .. } => false,
         }
     }
 }
@@ -182,6 +181,12 @@ pub enum BlockerKind {
     Terminating,
     /// A volume is being expanded.
     Resizing,
+    /// The spec names a member or a zone that the cluster does not have.
+    InvalidPlacement,
+    /// The shards do not meet the spec yet.
+    Placing,
+    /// The cluster cannot meet a setting or a rule with its members.
+    PlacementUnmet,
     /// A CA rotation is in progress.
     RotatingCA,
 }
@@ -208,6 +213,7 @@ pub enum OperationKind {
     ScalingOut,
     RollingUpdate,
     Recovering,
+    Placing,
     Resizing,
     RotatingCA,
 }

@@ -58,6 +58,13 @@ pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
     let unsupported_field = remove_newer(&mut common, &context.version, NEW_SETTINGS);
     let mut bootstrap = common.clone();
     bootstrap.insert("initial_peers".to_owned(), initial_peers(context));
+    // Only a new cluster reads these values. Later the operator changes the cluster settings.
+    let spec = &context.cluster.spec;
+    let mut shape = json!({"replication_factor": spec.replication_factor});
+    if let Some(shards) = spec.shards {
+        shape["shards"] = json!(shards);
+    }
+    bootstrap.insert("cluster".to_owned(), shape);
     let mut join = common;
     let service = names::host(&names::admin_service(context.name), context.namespace);
     // The join token comes from the environment, once it exists. A node that has its ID on its
@@ -120,11 +127,6 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         set("web", json!({"origins": web.origins}));
     }
     set("listen", listen);
-    let mut shape = json!({"replication_factor": spec.replication_factor});
-    if let Some(shards) = spec.shards {
-        shape["shards"] = json!(shards);
-    }
-    set("cluster", shape);
     set(
         "placement",
         json!({"zones_file": format!("{ZONES_DIR}/zones")}),

@@ -73,6 +73,12 @@ pub const BACKUP_SCHEDULE: Kind = Kind {
     ..BACKUP
 };
 
+pub const SHARD: Kind = Kind {
+    kind: "ImShard",
+    plural: "imshards",
+    ..BACKUP
+};
+
 /// Kinds whose API may not be installed.
 pub const OPTIONAL: [Kind; 3] = [POD_MONITOR, HTTP_ROUTE, BACKEND_TLS_POLICY];
 

@@ -39,8 +39,14 @@ const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi"
 /// member, and in how they start with an empty volume.
 pub fn revision(context: &Context<'_>, files: &NodeFiles) -> Revision {
     let placeholder = MemberName::new(context.name, 0);
+    // All that only the bootstrap file has is for the creation of the cluster.
+    let files = NodeFiles {
+        bootstrap: String::new(),
+        join: files.join.clone(),
+        unsupported_field: None,
+    };
     let pod = json!({
-        "spec": spec(context, files, &placeholder, &Start::Join),
+        "spec": spec(context, &files, &placeholder, &Start::Join),
         "labels": context.cluster.spec.pod_template.labels,
         "annotations": context.cluster.spec.pod_template.annotations,
     });

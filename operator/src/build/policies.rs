@@ -13,7 +13,10 @@ const SCRAPE_INTERVAL: &str = "15s";
 /// block evictions permanently.
 pub fn disruption_budget(context: &Context<'_>, members: usize) -> Option<Object> {
     let spec = &context.cluster.spec;
-    if spec.replication_factor == 1 {
+    // A lower factor may not be in effect yet.
+    let status = context.cluster.status.as_ref();
+    let replicas = status.and_then(|status| status.replication_factor);
+    if spec.replication_factor.max(replicas.unwrap_or_default()) == 1 {
         return None;
     }
     // An absolute number instead of maxUnavailable, which Kubernetes supports only for Pods with a

@@ -5,7 +5,7 @@ mod backups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_operator_plan::{MemberName, NodeId, NodeState};
+use carillon_operator_plan::{ClusterSettings, MemberName, NodeId, NodeState};
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
 use k8s_openapi::jiff::Timestamp;
@@ -15,7 +15,9 @@ use tonic::{Code, Request, Status};
 
 pub use self::backups::BackupProgress;
 use super::report::{self, Answers};
-use super::{Admin, AdminError, ClusterReport, Connect, Credentials, Endpoint, MemberAddresses};
+use super::{
+    Admin, AdminError, ClusterReport, Connect, Credentials, Endpoint, MemberAddresses, settings,
+};
 use crate::build::{ADMIN_PORT, FIELD_MANAGER};
 use crate::problems::{self, Diagnosis};
 
@@ -172,12 +174,25 @@ fn admin_error(status: Status) -> AdminError {
     }
 }
 
+impl GrpcAdmin {
+    async fn cluster_settings(&self) -> Result<proto::ClusterSettings, AdminError> {
+        let mut client = self.client.clone();
+        let answer = client
+            .get_cluster_settings(request(proto::GetClusterSettingsRequest {}))
+            .await;
+        let settings = answer.map_err(admin_error)?.into_inner().settings;
+        Ok(settings.unwrap_or_default())
+    }
+}
+
 impl Admin for GrpcAdmin {
     async fn observe(
         &self,
         addresses: &MemberAddresses<'_>,
         restarts: &BTreeSet<MemberName>,
     ) -> Result<ClusterReport, AdminError> {
+        // First, so that no other answer is older than the settings.
+        let settings = self.cluster_settings().await;
         let mut client = self.client.clone();
         let cluster = client
             .get_cluster(request(proto::GetClusterRequest {}))
@@ -197,9 +212,6 @@ impl Admin for GrpcAdmin {
         let nodes = client.list_nodes(request(proto::ListNodesRequest {})).await;
         let shards = client
             .list_shards(request(proto::ListShardsRequest { shard_id: None }))
-            .await;
-        let settings = client
-            .get_cluster_settings(request(proto::GetClusterSettingsRequest {}))
             .await;
         let moves = client.list_moves(request(proto::ListMovesRequest {})).await;
         let nodes = nodes.map_err(admin_error)?.into_inner().nodes;
@@ -225,11 +237,7 @@ impl Admin for GrpcAdmin {
             cluster,
             nodes,
             shards: shards.map_err(admin_error)?.into_inner().shards,
-            settings: settings
-                .map_err(admin_error)?
-                .into_inner()
-                .settings
-                .unwrap_or_default(),
+            settings: settings?,
             moves: moves.map_err(admin_error)?.into_inner().moves.len(),
             drains,
         };
@@ -282,15 +290,11 @@ impl Admin for GrpcAdmin {
 
     async fn update_cluster_settings(
         &self,
-        lost_after_s: u32,
-        lost_nodes_max: u32,
+        addresses: &MemberAddresses<'_>,
+        next: &ClusterSettings,
     ) -> Result<(), AdminError> {
         let mut client = self.client.clone();
-        let asked = proto::UpdateClusterSettingsRequest {
-            lost_after_s: Some(lost_after_s),
-            lost_nodes_max: Some(lost_nodes_max),
-            ..Default::default()
-        };
+        let asked = settings::request(addresses, &self.cluster_settings().await?, next);
         client
             .update_cluster_settings(request(asked))
             .await

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::cluster::ShardsStatus;
+use carillon_crds::quantity;
+use carillon_crds::shard::{ImShardStatus, ShardReplica, ShardState};
 use carillon_operator_plan::{
-    ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
-    NodeState,
+    ClusterObservation, Disk, Drain, MemberName, NodeId, NodeObservation, NodeState,
 };
 use carillon_proto::admin as proto;
 use proto::replica_status::Role;
 
-use super::{ClusterReport, MemberAddresses};
+use super::{ClusterReport, MemberAddresses, ShardReport, settings};
 use crate::build::names;
 
 /// Maximum lag of a replica that counts as caught up, in log entries. Under load, this many are
@@ -57,6 +58,11 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
         }
     }
     shards.summary = format!("{}/{}", shards.total - shards.leaderless, shards.total);
+    let names = answers.nodes.iter();
+    let names = names.filter_map(|node| Some((node.node_id, member(addresses, node)?)));
+    let names: BTreeMap<u64, MemberName> = names.collect();
+    let listed = answers.shards.iter().filter(|shard| shard.shard_id != 0);
+    let work = answers.cluster.placement.as_ref();
     let nodes = answers.nodes.iter();
     ClusterReport {
         cluster: ClusterObservation {
@@ -67,10 +73,13 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                     observe_node(addresses, node, !behind.contains(&node.node_id), drain)
                 })
                 .collect(),
-            settings: ClusterSettings {
-                lost_after_s: answers.settings.lost_after_s,
-                lost_nodes_max: answers.settings.lost_nodes_max,
-            },
+            settings: settings::parse(addresses, &answers.settings),
+            placement: settings::placement(
+                addresses,
+                &answers.settings,
+                &answers.cluster,
+                &answers.shards,
+            ),
             leaderless,
             meta_leader: match answers.cluster.meta_leader_node_id {
                 0 => None,
@@ -79,6 +88,9 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
         },
         cluster_version: answers.cluster.cluster_version,
         shards,
+        shard_list: listed.map(|shard| shard_report(shard, &names)).collect(),
+        remaining_work: work.and_then(settings::remaining_work),
+        placement_notes: work.map(|work| work.notes.clone()).unwrap_or_default(),
         nodes: answers
             .nodes
             .iter()
@@ -89,6 +101,51 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 )
             })
             .collect(),
+    }
+}
+
+fn shard_report(shard: &proto::ShardStatus, names: &BTreeMap<u64, MemberName>) -> ShardReport {
+    let describe = |replica: &proto::PlacedReplica| {
+        let name = names.get(&replica.node_id).map(ToString::to_string);
+        ShardReplica {
+            member: name.unwrap_or_else(|| format!("node-{}", replica.node_id)),
+            zone: replica.zone.clone(),
+        }
+    };
+    let replicas: Vec<ShardReplica> = shard.placed_replicas.iter().map(describe).collect();
+    let mut placed = shard.placed_replicas.iter();
+    let leader = placed.find(|replica| replica.node_id == shard.leader_node_id);
+    let (leader, leader_zone) = leader
+        .map(describe)
+        .map(|leader| (leader.member, leader.zone))
+        .unwrap_or_default();
+    let summary = replicas.iter().map(|replica| match replica.zone.as_str() {
+        "" => replica.member.clone(),
+        zone => format!("{}({zone})", replica.member),
+    });
+    let status = ImShardStatus {
+        state: match shard.state() {
+            proto::ShardState::Healthy => ShardState::Healthy,
+            proto::ShardState::Moving => ShardState::Moving,
+            proto::ShardState::Splitting => ShardState::Splitting,
+            proto::ShardState::Merging => ShardState::Merging,
+            proto::ShardState::OverReplicated => ShardState::OverReplicated,
+            proto::ShardState::UnderReplicated => ShardState::UnderReplicated,
+            proto::ShardState::Recovering => ShardState::Recovering,
+            proto::ShardState::Unavailable => ShardState::Unavailable,
+            proto::ShardState::Unspecified => ShardState::Unknown,
+        },
+        slots: format!("{}-{}", shard.slot_first, shard.slot_last),
+        leader,
+        leader_zone,
+        summary: summary.collect::<Vec<_>>().join(","),
+        size: quantity::rounded(shard.size_bytes),
+        replicas,
+    };
+    ShardReport {
+        shard_id: shard.shard_id,
+        size_bytes: shard.size_bytes,
+        status,
     }
 }
 

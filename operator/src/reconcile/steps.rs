@@ -20,7 +20,7 @@ use crate::build::{
     CLUSTER_ID_ANNOTATION, Context, LEAVING_LABEL, NODE_ANNOTATION, RELEASED_ANNOTATION,
     REPLACES_ANNOTATION, WARM_ANNOTATION, names, objects, pod, restore_in_place,
 };
-use crate::cluster::{Admin, AdminError, Connect};
+use crate::cluster::{Admin, AdminError, Connect, MemberAddresses};
 use crate::observe::Objects;
 use crate::placement;
 use crate::resolve::{self, Target};
@@ -144,6 +144,8 @@ impl<C: Connect> Reconciler<C> {
                     tracing::info!(%error, "object changed; reconciling again");
                 }
                 Err(error) if error.namespace_ends() => return Err(error),
+                // The status reports it. The other steps do not depend on the settings.
+                Err(error @ ReconcileError::SettingsRejected(_)) => failure = Some(error),
                 Err(error) => {
                     self.events
                         .warning(cluster, "StepFailed", &error.to_string())
@@ -154,6 +156,7 @@ impl<C: Connect> Reconciler<C> {
                     let is_alone = matches!(
                         step,
                         Step::GrowVolume { .. }
+                            | Step::UpdateClusterSettings(_)
                             | Step::CreateVolume {
                                 volume: Volume::Warm,
                                 ..
@@ -386,13 +389,17 @@ impl<C: Connect> Reconciler<C> {
                 node, state, force, ..
             } => admin?.set_node_state(*node, *state, *force).await?,
             Step::RemoveNode { node } => admin?.remove_node(*node).await?,
-            Step::UpdateClusterSettings {
-                lost_after_s,
-                lost_nodes_max,
-            } => {
-                admin?
-                    .update_cluster_settings(*lost_after_s, *lost_nodes_max)
-                    .await?;
+            Step::UpdateClusterSettings(settings) => {
+                let addresses = MemberAddresses {
+                    cluster: &name,
+                    namespace,
+                };
+                match admin?.update_cluster_settings(&addresses, settings).await {
+                    Err(AdminError::Rejected(why)) => {
+                        return Err(ReconcileError::SettingsRejected(why));
+                    }
+                    result => result?,
+                }
             }
         }
         Ok(())

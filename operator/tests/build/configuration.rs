@@ -46,8 +46,9 @@ fn only_bootstrap_members_get_initial_peers() {
             failure_policy = "reject"
         };
         assert_eq!(webhooks, toml::Value::Table(wanted));
-        assert_eq!(one["cluster"]["replication_factor"].as_integer(), Some(3));
     }
+    assert_eq!(found["cluster"]["replication_factor"].as_integer(), Some(3));
+    assert!(join.get("cluster").is_none());
 }
 
 /// Returns the `media` section of the configuration, and the environment variables for the store.

@@ -5,4 +5,5 @@ mod example;
 mod objects;
 mod observation;
 mod pods;
+mod shards;
 mod specs;

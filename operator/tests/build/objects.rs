@@ -190,4 +190,8 @@ fn single_replica_cluster_has_no_disruption_budget() {
         object["spec"]["nodes"] = json!(1);
         object["spec"]["replicationFactor"] = json!(1);
     })));
+    assert!(has(&cluster(|object| {
+        object["spec"]["replicationFactor"] = json!(1);
+        object["status"] = json!({"replicationFactor": 3});
+    })));
 }

@@ -41,8 +41,11 @@ fn revision(change: impl Fn(&mut Value)) -> String {
 fn revision_changes_only_with_settings_that_need_a_restart() {
     let before = revision(|_| ());
     assert_eq!(before, revision(|_| ()));
-    let same: [(&str, Value); 9] = [
+    let same: [(&str, Value); 12] = [
         ("nodes", json!(5)),
+        ("replicationFactor", json!(1)),
+        ("shards", json!(12)),
+        ("placement", json!({"preferredLeaderZones": ["a"]})),
         ("paused", json!(true)),
         ("deletionPolicy", json!("Delete")),
         ("updateStrategy", json!({"paused": true})),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use carillon_crds::ImShard;
 use futures_util::AsyncReadExt as _;
 use k8s_openapi::api::core::v1::{
     ConfigMap, ContainerStatus, Node, PersistentVolumeClaim, Pod, Service,
@@ -72,6 +73,7 @@ pub(super) async fn objects(
         "configmaps.json",
         objects.list::<ConfigMap>("configmaps").await,
     )?;
+    bundle.object("imshards.json", objects.list::<ImShard>("imshards").await)?;
     let policies = objects.list::<NetworkPolicy>("networkpolicies");
     bundle.object("networkpolicies.json", policies.await)?;
     bundle.object("nodes.json", kubernetes_nodes(connection).await)

@@ -3,14 +3,16 @@
 mod data_loss;
 mod moves;
 mod placement;
+mod settings;
 mod volumes;
 
 use std::collections::BTreeMap;
 
 use carillon_operator_plan::{
     BlockerKind, Claim, ClusterObservation, ClusterSettings, DesiredState, Disk, Drain, Host,
-    HostName, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Plan, Pod, Preflight,
-    Replacement, Revision, Size, Start, Step, Uid, UpdateStrategy, Volume, plan,
+    HostName, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Placement,
+    PlacementState, Plan, Pod, Preflight, Replacement, Revision, Size, Start, Step, Uid,
+    UpdateStrategy, Volume, plan,
 };
 
 const NOW_S: u64 = 100_000;
@@ -19,11 +21,19 @@ fn member(index: u32) -> MemberName {
     MemberName::new("chat", index)
 }
 
+fn replication_factor(nodes: u32) -> u32 {
+    if nodes < 3 { 1 } else { 3 }
+}
+
 pub fn desired(nodes: u32) -> DesiredState {
     DesiredState {
         cluster: "chat".to_owned(),
         nodes,
-        replication_factor: if nodes < 3 { 1 } else { 3 },
+        replication_factor: replication_factor(nodes),
+        placement: Placement {
+            last_replicas: Some(replication_factor(nodes)),
+            ..Placement::default()
+        },
         revision: Revision("new".to_owned()),
         volume: Size {
             bytes: 10 << 30,
@@ -137,6 +147,13 @@ pub fn observed(nodes: u32) -> ObservedState {
             settings: ClusterSettings {
                 lost_after_s: 600,
                 lost_nodes_max: 1,
+                replication_factor: replication_factor(nodes),
+                ..ClusterSettings::default()
+            },
+            placement: PlacementState {
+                is_managed: true,
+                replicas_min: replication_factor(nodes),
+                ..PlacementState::default()
             },
             leaderless: 0,
             meta_leader: Some(NodeId(1)),

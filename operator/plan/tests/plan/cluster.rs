@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_operator_plan::{
     ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
-    NodeState, Start,
+    NodeState, PlacementState, Start,
 };
 
 use crate::kubernetes::Pod;
@@ -23,8 +23,10 @@ pub struct Cluster {
     pub nodes: BTreeMap<NodeId, Node>,
     pub shards: Vec<BTreeSet<NodeId>>,
     pub last_id: u64,
-    pub after_s: u32,
-    pub lost_max: u32,
+    pub settings: ClusterSettings,
+    pub is_managed: bool,
+    /// The number of members that have created the cluster.
+    bootstrap_members: u32,
     /// Processes that started before this time have nearly reached their memory limit.
     pub memory_full_before_s: u64,
 }
@@ -43,6 +45,28 @@ pub struct Node {
 }
 
 impl Cluster {
+    pub fn factor(&self) -> usize {
+        self.settings.replication_factor as usize
+    }
+
+    fn shards_target(&self) -> usize {
+        let min = self.settings.shards.shards_min;
+        min.map_or(self.shards.len(), |min| min as usize)
+    }
+
+    fn placement(&self) -> PlacementState {
+        let replicas = || self.shards.iter().map(BTreeSet::len);
+        let is_done = replicas().all(|count| count == self.factor())
+            && self.shards.len() == self.shards_target();
+        PlacementState {
+            is_managed: self.is_managed,
+            is_standby: false,
+            replicas_min: replicas().min().unwrap_or_default() as u32,
+            required_work: (!is_done).then(|| "shards change".to_owned()),
+            unmet: None,
+        }
+    }
+
     pub fn replicas(&self, id: NodeId) -> usize {
         self.shards
             .iter()
@@ -91,7 +115,7 @@ impl World {
     /// its old node. The new node is down until the next start. Returns why the process does not run.
     fn rebuild(&mut self, name: &MemberName) -> String {
         let nodes = || self.cluster.nodes.iter();
-        let is_peer = |member: &MemberName| member.index() < self.desired.replication_factor;
+        let is_peer = |member: &MemberName| member.index() < self.cluster.bootstrap_members;
         if !nodes().any(|(id, node)| self.up(*id) && is_peer(&node.member)) {
             return NO_DATA.to_owned();
         }
@@ -152,6 +176,13 @@ impl World {
         for _ in 0..MOVES_PER_TICK {
             self.move_one();
         }
+        // One split or merge.
+        let (target, shards) = (self.cluster.shards_target(), &mut self.cluster.shards);
+        if shards.len() < target {
+            shards.push(shards[0].clone());
+        } else if shards.len() > target {
+            shards.pop();
+        }
     }
 
     /// Creates the cluster if all bootstrap members have started once.
@@ -169,8 +200,13 @@ impl World {
         self.note("the cluster is created".to_owned());
         self.cluster.made = true;
         self.cluster.last_id = factor;
-        self.cluster.after_s = 600;
-        self.cluster.lost_max = 1;
+        self.cluster.bootstrap_members = self.desired.replication_factor;
+        self.cluster.settings = ClusterSettings {
+            lost_after_s: 600,
+            lost_nodes_max: 1,
+            replication_factor: self.desired.replication_factor,
+            ..ClusterSettings::default()
+        };
         self.cluster.shards = vec![bootstrap_members.keys().copied().collect(); SHARDS];
         for (id, name) in bootstrap_members {
             let node = self.new_node(&name);
@@ -237,9 +273,10 @@ impl World {
             .collect();
         for id in &silent {
             let node = &self.cluster.nodes[id];
-            let due = now_s - node.silent_since_s > u64::from(self.cluster.after_s);
+            let due = now_s - node.silent_since_s > u64::from(self.cluster.settings.lost_after_s);
             let half = silent.len() * 2 >= self.cluster.nodes.len();
-            if due && !half && lost < self.cluster.lost_max as usize && self.may_lose(*id) {
+            let lost_max = self.cluster.settings.lost_nodes_max as usize;
+            if due && !half && lost < lost_max && self.may_lose(*id) {
                 lost += 1;
                 self.note(format!("node {} is marked as lost", id.0));
                 self.cluster.nodes.get_mut(id).expect("node exists").state = NodeState::Lost;
@@ -284,12 +321,18 @@ impl World {
                     None | Some(NodeState::Lost | NodeState::Decommissioning)
                 )
             });
+            if shard.len() > self.cluster.factor() {
+                let silent = shard.iter().copied().find(|id| !self.serves(*id));
+                let extra = silent.or(from).or(shard.first().copied());
+                self.cluster.shards[index].retain(|id| Some(*id) != extra);
+                return;
+            }
             let to = targets
                 .iter()
                 .copied()
                 .filter(|id| !shard.contains(id))
                 .min_by_key(|id| self.cluster.replicas(*id));
-            let is_short = shard.len() < self.desired.replication_factor as usize;
+            let is_short = shard.len() < self.cluster.factor();
             if let Some(to) = to.filter(|_| is_short) {
                 self.cluster.shards[index].insert(to);
                 return;
@@ -324,7 +367,7 @@ impl World {
             .filter(|(other, node)| **other != id && node.state == NodeState::Active);
         let is_rejected = match state {
             NodeState::Draining => !self.may_lose(id),
-            NodeState::Decommissioning => others.count() < self.desired.replication_factor as usize,
+            NodeState::Decommissioning => others.count() < self.cluster.factor(),
             NodeState::Lost => self.up(id) || !self.may_lose(id),
             NodeState::Active | NodeState::Cordoned => false,
         };
@@ -375,10 +418,8 @@ impl World {
                 .iter()
                 .map(|(id, node)| self.node_seen(*id, node))
                 .collect(),
-            settings: ClusterSettings {
-                lost_after_s: self.cluster.after_s,
-                lost_nodes_max: self.cluster.lost_max,
-            },
+            settings: self.cluster.settings.clone(),
+            placement: self.cluster.placement(),
             leaderless: leaderless.count() as u32,
             meta_leader: self.cluster.nodes.keys().copied().find(|id| self.up(*id)),
         })
@@ -417,7 +458,7 @@ impl World {
             requests_failed: 0,
             drain: drained.then(|| Drain {
                 // With one replica per shard, a node cannot transfer its leaderships.
-                done: done && (self.desired.replication_factor > 1 || replicas == 0),
+                done: done && (self.cluster.factor() > 1 || replicas == 0),
                 percent: 50,
                 phase: "moving replicas".to_owned(),
                 blockers: Vec::new(),

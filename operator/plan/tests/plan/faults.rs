@@ -1,7 +1,7 @@
 //! Random faults and changes by users. Data is lost only where the cluster can tolerate it: one
 //! volume at a time, while everything else is healthy.
 
-use carillon_operator_plan::{HostName, MemberName, NodeState, Preflight, Revision};
+use carillon_operator_plan::{HostName, MemberName, NodeState, Preflight, Revision, Rule, Subject};
 
 use crate::kubernetes::Host;
 use crate::world::{WARM, World};
@@ -64,6 +64,11 @@ pub fn end(world: &mut World) {
     world.desired.paused = false;
     world.desired.update_strategy.paused = false;
     world.desired.replacement.at_once = 1;
+    let placement = &mut world.desired.placement;
+    let is_known = |name: &String| placement.rule_members.contains_key(name);
+    placement
+        .rules
+        .retain(|_, rule| rule.places.iter().all(is_known));
     world.note("no further faults".to_owned());
 }
 
@@ -93,7 +98,7 @@ pub fn apply_invalid_spec(world: &mut World) {
 fn edit(world: &mut World) {
     let number = world.rng.below(1_000);
     let factor = world.desired.replication_factor;
-    match world.rng.below(10) {
+    match world.rng.below(14) {
         0 | 1 => world.desired.nodes = factor + world.rng.below(4) as u32,
         2 | 3 => apply(world, format!("good-{number}")),
         4 => apply(world, format!("bad-{number}")),
@@ -108,20 +113,45 @@ fn edit(world: &mut World) {
         }
         7 => world.desired.volume.bytes += 1 << 30,
         8 => apply_invalid_spec(world),
+        9 | 10 => change_replication_factor(world),
+        11 => world.desired.placement.shards.shards_min = Some(4 + world.rng.below(8) as u32),
+        12 => {
+            // The member may not exist.
+            let rule = Rule {
+                subject: Subject::User("ann".to_owned()),
+                places: [format!("chat-{}", world.rng.below(5))].into(),
+                isolate: false,
+                exclusive: false,
+            };
+            world.desired.placement.rules.insert("ann".to_owned(), rule);
+        }
         _ => {
             world.desired.paused = world.rng.chance(20);
             world.desired.replacement.at_once = world.rng.below(3) as u32;
         }
     }
     let spec = format!(
-        "edit: {} nodes, {}, candidates {:?}, updates paused {}, paused {}",
+        "edit: {} nodes, {} replicas, {}, candidates {:?}, updates paused {}, paused {}, {:?}",
         world.desired.nodes,
+        world.desired.replication_factor,
         world.desired.revision.0,
         world.desired.candidates,
         world.desired.update_strategy.paused,
-        world.desired.paused
+        world.desired.paused,
+        world.desired.placement
     );
     world.note(spec);
+}
+
+/// Changes the replicas and the nodes in one edit. The API server allows that once the cluster
+/// exists. No user asks for fewer replicas while some may be lost.
+fn change_replication_factor(world: &mut World) {
+    let factor = 1 + 2 * world.rng.below(3) as u32;
+    let is_intact = world.cluster.nodes.keys().all(|id| world.up(*id)) && has_no_fault(world);
+    if world.status_id.is_some() && (is_intact || factor > world.desired.replication_factor) {
+        world.desired.replication_factor = factor;
+        world.desired.nodes = factor + world.rng.below(2) as u32;
+    }
 }
 
 /// Changes the node pool, or sets the old one again.
@@ -180,7 +210,7 @@ fn host_comes_back(world: &mut World) {
 fn whole(world: &World) -> bool {
     let factor = world.desired.replication_factor as usize;
     factor > 1
-        && world.cluster.made
+        && world.cluster.factor() == factor
         && world
             .cluster
             .nodes
@@ -190,8 +220,13 @@ fn whole(world: &World) -> bool {
             .cluster
             .shards
             .iter()
-            .all(|shard| shard.iter().filter(|id| world.serves(**id)).count() == factor)
-        && world.hosts.values().all(|host| host.up)
+            .all(|shard| shard.len() == factor && shard.iter().all(|id| world.serves(*id)))
+        && has_no_fault(world)
+}
+
+/// Whether all Kubernetes nodes run, and no volume is being deleted.
+fn has_no_fault(world: &World) -> bool {
+    world.hosts.values().all(|host| host.up)
         && world.claims.values().all(|claim| !claim.terminating)
         && world.warm.values().all(|claim| !claim.terminating)
 }

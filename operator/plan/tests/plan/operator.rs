@@ -2,8 +2,8 @@
 //! disruptive steps, and can stop after any step.
 
 use carillon_operator_plan::{
-    DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState, Plan,
-    Preflight, Step, Uid, Volume, WarmClaim, plan,
+    Capacity, DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState,
+    Plan, Preflight, Step, Uid, Volume, WarmClaim, plan,
 };
 
 use crate::invariants;
@@ -44,6 +44,17 @@ pub fn reconcile(world: &mut World) {
             return;
         }
     }
+    store_rule_members(world);
+}
+
+/// Writes that part of the status. An operator that has stopped after a step does not.
+fn store_rule_members(world: &mut World) {
+    if world.desired.placement.rules.is_empty() || !world.answers() {
+        return;
+    }
+    let (desired, observed) = (&world.desired, &world.observe());
+    let capacity = Capacity::of(desired, observed, &Members::of(desired, observed));
+    world.desired.placement.rule_members = capacity.rule_members(desired);
 }
 
 /// Plans twice, and checks that both plans are equal.
@@ -175,12 +186,9 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
             world.set_node_state(node, state, force);
         }
         Step::RemoveNode { node } => world.remove_node(node),
-        Step::UpdateClusterSettings {
-            lost_after_s,
-            lost_nodes_max,
-        } => {
-            world.cluster.after_s = lost_after_s;
-            world.cluster.lost_max = lost_nodes_max;
+        Step::UpdateClusterSettings(settings) => {
+            invariants::settings::check(world, &settings);
+            (world.cluster.settings, world.cluster.is_managed) = (*settings, true);
         }
     }
 }

@@ -81,6 +81,7 @@ impl World {
                 cluster: "chat".to_owned(),
                 nodes,
                 replication_factor,
+                placement: Default::default(),
                 revision: Revision("good-0".to_owned()),
                 volume: Size {
                     bytes: 10 << 30,

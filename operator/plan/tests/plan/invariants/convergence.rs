@@ -109,6 +109,23 @@ fn matches_spec(world: &World) {
     }
     for shard in &world.cluster.shards {
         let serving = shard.iter().filter(|id| world.serves(**id)).count();
-        assert_eq!(serving, desired.replication_factor as usize);
+        assert_eq!((serving, shard.len()), (factor, factor));
+    }
+    let shards = world.cluster.shards.len() as u32;
+    assert_eq!(
+        shards,
+        desired.placement.shards.shards_min.unwrap_or(shards)
+    );
+    let rules = &world.cluster.settings.rules;
+    assert!(rules.keys().eq(desired.placement.rules.keys()), "{rules:?}");
+    for (rule, spec) in rules.values().zip(desired.placement.rules.values()) {
+        let members = rule.places.iter().map(|id| &world.cluster.nodes[id].member);
+        let members: BTreeSet<String> = members.map(ToString::to_string).collect();
+        let exist = |name: &String| world.pods.keys().any(|member| member.as_str() == name);
+        assert_eq!(members.len(), spec.places.len(), "{rule:?}");
+        assert!(
+            members == spec.places || !spec.places.iter().all(exist),
+            "{rule:?}"
+        );
     }
 }

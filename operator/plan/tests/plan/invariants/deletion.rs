@@ -24,9 +24,11 @@ pub fn check(world: &mut World) {
     for _ in 0..DELETED_TICKS {
         world.tick();
     }
-    // Recreate it with another number of nodes and an empty status.
+    // Recreate it with another number of nodes and of replicas, and an empty status.
     world.is_deleted = false;
     world.status_id = None;
+    world.desired.placement = Default::default();
+    world.desired.replication_factor = if world.rng.chance(30) { 1 } else { 3 };
     world.desired.nodes = world.desired.replication_factor + world.rng.below(3) as u32;
     let last_id = world.cluster.last_id;
     convergence::check(world);

@@ -12,8 +12,9 @@ pub fn check(world: &World, node: NodeId, state: NodeState) {
     let others = world.cluster.nodes.iter().filter(|(id, other)| {
         **id != node && !matches!(other.state, NodeState::Lost | NodeState::Decommissioning)
     });
+    let factor = world.desired.replication_factor as usize;
     assert!(
-        others.count() >= world.desired.replication_factor as usize,
+        others.count() >= factor.max(world.cluster.factor()),
         "node {} is decommissioned although it is required\n{}",
         node.0,
         world.told()

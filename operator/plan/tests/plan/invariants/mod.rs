@@ -5,3 +5,4 @@ pub mod data;
 pub mod deletion;
 pub mod membership;
 pub mod quorum;
+pub mod settings;

@@ -1,0 +1,121 @@
+//! The replication factor, the shards and the placement rules.
+
+use carillon_operator_plan::{Capacity, Members, Rule, Subject};
+
+use super::*;
+
+fn cluster(seen: &mut ObservedState) -> &mut ClusterObservation {
+    seen.cluster.as_mut().expect("cluster is reachable")
+}
+
+fn sent(planned: &Plan) -> Option<ClusterSettings> {
+    planned.steps.iter().find_map(|step| match step {
+        Step::UpdateClusterSettings(settings) => Some((**settings).clone()),
+        _ => None,
+    })
+}
+
+fn with_rule(nodes: u32, name: &str) -> DesiredState {
+    let rule = Rule {
+        subject: Subject::Conversation("hall".to_owned()),
+        places: [name.to_owned()].into(),
+        isolate: true,
+        exclusive: false,
+    };
+    let mut spec = desired(nodes);
+    spec.placement.rules.insert("hall".to_owned(), rule);
+    spec
+}
+
+#[test]
+fn factor_rises_after_the_members_have_joined_and_before_restarts() {
+    let mut seen = observed(1);
+    let planned = plan(&desired(5), &seen);
+    assert_eq!((planned.created_pods().len(), sent(&planned)), (4, None));
+    let single = cluster(&mut seen).clone();
+    let mut seen = observed(5);
+    (cluster(&mut seen).settings, cluster(&mut seen).placement) =
+        (single.settings, single.placement);
+    pod_of(&mut seen, 0).revision = Revision("old".to_owned());
+    let planned = plan(&desired(5), &seen);
+    let settings = sent(&planned).expect("the factor rises");
+    assert_eq!((settings.replication_factor, planned.steps.len()), (3, 1));
+    cluster(&mut seen).settings = settings;
+    let planned = plan(&desired(5), &seen);
+    assert!(planned.steps.is_empty() && is_blocked_by(&planned, BlockerKind::Placing));
+}
+
+#[test]
+fn members_leave_only_after_the_factor_is_lower() {
+    let mut seen = observed(5);
+    cluster(&mut seen).settings.replication_factor = 5;
+    let planned = plan(&desired(3), &seen);
+    let settings = sent(&planned).expect("the factor falls");
+    assert_eq!((settings.replication_factor, planned.steps.len()), (3, 1));
+    cluster(&mut seen).settings = settings;
+    let leave = [3, 4].map(|index| set_state(index, NodeState::Decommissioning));
+    assert_eq!(plan(&desired(3), &seen).steps, leave);
+}
+
+#[test]
+fn unknown_member_or_zone_changes_no_setting_and_stops_no_repair() {
+    let mut in_zone = desired(3);
+    in_zone.placement.shards.preferred_leader_zones = vec!["moon".to_owned()];
+    for mut spec in [with_rule(3, "chat-9"), in_zone] {
+        spec.placement.shards.shards_min = Some(12);
+        let mut seen = observed(3);
+        let planned = plan(&spec, &seen);
+        assert!(planned.steps.is_empty() && is_blocked_by(&planned, BlockerKind::InvalidPlacement));
+        seen.pods.remove(&member(1));
+        spec.replacement.after_s = 60;
+        let planned = plan(&spec, &seen);
+        let settings = sent(&planned).expect("the replacement changes");
+        assert_eq!(
+            (settings.lost_after_s, settings.shards.shards_min),
+            (60, None)
+        );
+        assert_eq!(planned.created_pods(), [member(1)]);
+    }
+}
+
+#[test]
+fn rule_waits_for_a_member_that_joins() {
+    let planned = plan(&with_rule(5, "chat-4"), &observed(3));
+    assert!(sent(&planned).is_none() && !is_blocked_by(&planned, BlockerKind::InvalidPlacement));
+}
+
+#[test]
+fn rule_follows_a_lost_member_to_its_successor() {
+    let mut spec = with_rule(3, "chat-1");
+    let seen = observed(3);
+    let capacity = Capacity::of(&spec, &seen, &Members::of(&spec, &seen));
+    spec.placement.rule_members = capacity.rule_members(&spec);
+    let settings = sent(&plan(&spec, &seen)).expect("the rule is sent");
+    assert_eq!(settings.rules["hall"].places, [NodeId(2)].into());
+    for (members, places) in [(3, None), (4, Some([NodeId(4)].into()))] {
+        let mut seen = observed(members);
+        cluster(&mut seen).settings = settings.clone();
+        let lost = of(&mut seen, 1);
+        (lost.up, lost.state) = (false, NodeState::Lost);
+        let next = sent(&plan(&spec, &seen));
+        assert_eq!(next.map(|next| next.rules["hall"].places.clone()), places);
+    }
+}
+
+#[test]
+fn scale_in_spares_the_member_of_a_rule() {
+    let (spec, seen) = (with_rule(3, "chat-3"), observed(4));
+    let members = Members::of(&spec, &seen);
+    let leaving: Vec<_> = members.leaving().map(|one| one.name.clone()).collect();
+    assert_eq!(leaving, [member(2)]);
+}
+
+#[test]
+fn standby_gets_shards_and_rules_after_its_promotion() {
+    let (mut spec, mut seen) = (with_rule(3, "chat-1"), observed(3));
+    spec.placement.shards.shards_min = Some(12);
+    cluster(&mut seen).placement.is_standby = true;
+    assert!(plan(&spec, &seen).is_empty());
+    cluster(&mut seen).placement.is_standby = false;
+    assert!(sent(&plan(&spec, &seen)).is_some());
+}

@@ -1,0 +1,204 @@
+//! What a new spec would do to the members, for `kubectl carillon plan`. Pure. It uses the code that
+//! builds and plans, so it has no list of fields of its own.
+
+use std::collections::BTreeMap;
+
+use carillon_crds::ImCluster;
+use carillon_operator_plan::{
+    BlockerKind, Capacity, ClusterObservation, ClusterSettings, DesiredState, Host, Member,
+    MemberName, Members, NodeId, ObservedState, Revision,
+};
+use kube::ResourceExt as _;
+use serde_json::{Value, json};
+
+use crate::build::{Context, config, pod};
+use crate::cluster::ClusterReport;
+use crate::observe::{self, Kubernetes, Objects};
+use crate::resolve::{self, NodeImages};
+
+/// The changes of the members.
+#[derive(Debug)]
+pub struct Preview {
+    /// A restore replaces all members and their data. Nothing else is predicted then.
+    pub restores: bool,
+    pub added: Vec<MemberName>,
+    pub removed: Vec<MemberName>,
+    /// The members that move to another storage class or node pool.
+    pub replaced: Vec<MemberName>,
+    /// The members that restart, each with the fields of the spec that cause it.
+    pub restarted: BTreeMap<MemberName, Vec<String>>,
+    /// The members whose volumes grow.
+    pub grown: Vec<MemberName>,
+    /// The members that join: first the added ones, then the successors.
+    pub joining: Vec<MemberName>,
+    /// The nodes of the removed and the replaced members.
+    pub leaving_nodes: Vec<NodeId>,
+    /// New preferred leader zones in which a joining member would have to start.
+    pub new_zones: Vec<String>,
+    desired: DesiredState,
+    capacity: Capacity,
+}
+
+/// The revision of a spec. The operator's image repository is the same before and after.
+fn revision(cluster: &ImCluster, spec: &Value) -> Option<Revision> {
+    let cluster = ImCluster {
+        spec: serde_json::from_value(spec.clone()).ok()?,
+        ..cluster.clone()
+    };
+    let context = Context {
+        cluster: &cluster,
+        name: cluster.metadata.name.as_deref()?,
+        namespace: cluster.metadata.namespace.as_deref()?,
+        version: cluster.spec.version.clone(),
+        image: NodeImages::default().of(&cluster.spec),
+    };
+    Some(pod::revision(&context, &config::files(&context).ok()?))
+}
+
+/// The fields for which a Pod that was built from `old` restarts; `None` if it does not.
+pub fn restart_causes(cluster: &ImCluster, old: &Value) -> Option<Vec<String>> {
+    let new = json!(cluster.spec);
+    let (before, after) = (revision(cluster, old), revision(cluster, &new));
+    if before == after {
+        return None;
+    }
+    let mut fields = old.as_object()?.clone();
+    fields.extend(new.as_object()?.clone());
+    // A field may matter only together with another one, so each is tried in both directions.
+    let matters = |field: &&String| {
+        let mixed = |base: &Value, other: &Value| {
+            let mut spec = base.as_object()?.clone();
+            spec.remove(*field);
+            spec.extend(
+                other
+                    .get(*field)
+                    .map(|value| ((*field).clone(), value.clone())),
+            );
+            revision(cluster, &Value::Object(spec))
+        };
+        old.get(*field) != new.get(*field)
+            && (mixed(old, &new) != before || mixed(&new, old) != after)
+    };
+    let causes = fields.keys().filter(matters);
+    Some(causes.map(|field| format!("spec.{field}")).collect())
+}
+
+/// Users may not read Kubernetes nodes. So these are derived from the nodes of the cluster.
+fn observed(kubernetes: &Kubernetes, report: &ClusterReport) -> ObservedState {
+    let hosts = report.cluster.nodes.iter().filter_map(|node| {
+        let pod = kubernetes.pods.get(node.member.as_ref()?)?;
+        let host = Host {
+            zone: report.nodes.get(&node.id)?.1.clone(),
+            ready: node.up,
+            out_of_service: false,
+        };
+        Some((pod.host.clone()?, host))
+    });
+    ObservedState {
+        hosts: hosts.collect(),
+        ..kubernetes.observed(0, Ok(report.cluster.clone()))
+    }
+}
+
+impl Preview {
+    /// `cluster` has the new spec and the current status.
+    ///
+    /// # Errors
+    /// Why the operator would not apply the spec.
+    pub fn of(
+        cluster: &ImCluster,
+        objects: &Objects,
+        report: &ClusterReport,
+    ) -> Result<Preview, String> {
+        let kubernetes = observe::parse(cluster, objects);
+        let (images, version) = (NodeImages::default(), Some(report.cluster_version));
+        let target = resolve::target(cluster, &images, &kubernetes.running, version);
+        let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+        let context = Context {
+            cluster,
+            name: &name,
+            namespace: &namespace,
+            version: target.version,
+            image: target.image,
+        };
+        let files = config::files(&context).map_err(|error| format!("spec.config: {error}"))?;
+        let mut desired = resolve::desired(&context, &files, target.unsupported_upgrade);
+        if let Some(reason) = desired.unsupported_upgrade.take() {
+            return Err(reason);
+        }
+        // So no member counts as removed only because its move begins.
+        desired.update_strategy.paused = true;
+        let observed = observed(&kubernetes, report);
+        let members = Members::of(&desired, &observed);
+        let names = |all: &[&Member<'_>]| -> Vec<MemberName> {
+            all.iter().map(|member| member.name.clone()).collect()
+        };
+        let removed: Vec<_> = members.leaving().collect();
+        let (replaced, kept): (Vec<_>, Vec<_>) =
+            members.staying().partition(|member| member.is_superseded());
+        let restarted = kept.iter().filter_map(|member| {
+            let (spec, _) = kubernetes.specs.get(&member.pod?.revision)?;
+            let causes = restart_causes(cluster, &serde_json::from_str(spec).ok()?)?;
+            Some((member.name.clone(), causes))
+        });
+        let grown = kept.iter().filter(|member| {
+            let data = member.claim.map(|claim| claim.requested_bytes);
+            let warm = member.warm.map(|claim| claim.requested_bytes);
+            let mut sizes = data
+                .zip(Some(desired.volume))
+                .into_iter()
+                .chain(warm.zip(desired.warm));
+            sizes.any(|(bytes, size)| bytes < size.bytes)
+        });
+        let free = (0..).map(|index| MemberName::new(&name, index));
+        let free = free.filter(|name| members.all.iter().all(|member| member.name != *name));
+        let missing = (desired.nodes as usize).saturating_sub(kept.len());
+        let joining: Vec<MemberName> = free.take(missing).collect();
+        let mut capacity = Capacity::of(&desired, &observed, &members);
+        // The operator stores these before the first member leaves.
+        let rule_members = capacity.rule_members(&desired);
+        for member in &replaced {
+            capacity.nodes.remove(&member.name);
+        }
+        let mut new_zones = desired.placement.shards.preferred_leader_zones.clone();
+        let accepted = &report.cluster.settings.shards.preferred_leader_zones;
+        new_zones.retain(|zone| !capacity.zones.contains(zone) && !accepted.contains(zone));
+        new_zones.truncate(joining.len());
+        let leaving = removed.iter().chain(&replaced);
+        desired.placement.rule_members = rule_members;
+        Ok(Preview {
+            restores: observed.is_replaced,
+            added: joining[..missing.saturating_sub(replaced.len())].to_vec(),
+            removed: names(&removed),
+            replaced: names(&replaced),
+            restarted: restarted.collect(),
+            grown: grown.map(|member| member.name.clone()).collect(),
+            leaving_nodes: leaving.filter_map(|member| Some(member.node?.id)).collect(),
+            joining,
+            new_zones,
+            desired,
+            capacity,
+        })
+    }
+
+    /// The settings that the cluster gets once the joining members have these nodes.
+    ///
+    /// # Errors
+    /// Why the operator would not send them.
+    pub fn settings(
+        &self,
+        cluster: &ClusterObservation,
+        joining_nodes: impl IntoIterator<Item = NodeId>,
+    ) -> Result<ClusterSettings, String> {
+        let mut capacity = self.capacity.clone();
+        let joined = self.joining.iter().cloned().zip(joining_nodes);
+        capacity.nodes.extend(joined);
+        capacity.zones.extend(self.new_zones.iter().cloned());
+        // The cluster's dry run knows which nodes are usable.
+        (capacity.usable, capacity.is_complete) = (self.desired.nodes, true);
+        match capacity.settings(&self.desired, cluster) {
+            (_, Some((BlockerKind::InvalidPlacement, reason))) => Err(reason),
+            (settings, _) => Ok(settings),
+        }
+    }
+}
