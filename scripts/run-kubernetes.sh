@@ -18,7 +18,7 @@ OPERATOR_NAMESPACE=carillon-system
 OWNER_LABEL=app.kubernetes.io/managed-by=run-kubernetes
 # The domain .test is reserved, so Kubernetes can never pull a stranger's image of this name.
 LOCAL_REGISTRY=carillon.test/demo
-KINDS=(imclusters.carillon.dev imbackups.carillon.dev imbackupschedules.carillon.dev)
+KINDS=(imclusters.carillon.dev imbackups.carillon.dev imbackupschedules.carillon.dev imshards.carillon.dev)
 WAIT_SECONDS_MAX=600
 RETRY="correct the error above, and run this again"
 PORT=${PORT:-7800}

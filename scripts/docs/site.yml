@@ -128,6 +128,7 @@ nav:
           - kubernetes/commands.md
           - kubernetes/status.md
           - kubernetes/scale.md
+          - kubernetes/placement.md
           - kubernetes/preflight.md
           - kubernetes/move.md
           - kubernetes/measure.md
@@ -144,6 +145,7 @@ nav:
       - reference/json-output.md
       - reference/imcluster.md
       - reference/imbackup*.md
+      - reference/imshard.md
       - reference/glossary.md
   - Internals:
       - internals/architecture.md

@@ -8,7 +8,7 @@ export KUBECTL=$PWD/tests/kubernetes/cluster/kubectl
 namespace=crd-versions-$$-$RANDOM
 # kubectl prefers carillon.dev for a resource without a group, because that name sorts first.
 export API_GROUP=$namespace.test
-plurals=(imclusters imbackups imbackupschedules)
+plurals=(imclusters imbackups imbackupschedules imshards)
 work=$(mktemp -d)
 export KUBECACHEDIR=$work/cache
 
@@ -57,7 +57,7 @@ eventually() {
     rm -rf "$KUBECACHEDIR"
 }
 
-# serves VERSIONS: whether discovery lists exactly these versions, with all three kinds.
+# serves VERSIONS: whether discovery lists exactly these versions, with all kinds.
 # Writes the objects to the file `state`.
 serves() {
     [ "$(kubectl get --raw "/apis/$API_GROUP" | jq --raw-output '[.versions[].version] | sort | join(" ")')" = "$*" ] &&

@@ -59,6 +59,6 @@ kind: ImCluster
 metadata: {name: late}
 spec: {version: 0.0.1, storage: {size: 1Gi}, auth: {apiKeys: {name: keys, key: keys.toml}}}
 END
-kubectl delete --timeout $TIMEOUT crd {imclusters,imbackups,imbackupschedules}.carillon.dev
+kubectl delete --timeout $TIMEOUT crd {imclusters,imbackups,imbackupschedules,imshards}.carillon.dev
 expect "the data is gone" "$data_before" "$(objects "${data[@]}")"
 echo "without the operator all deletions end, and the data stays ($SECONDS s)"

@@ -24,7 +24,7 @@ rewrite() {
     "$kubectl" patch "$1" "$3" --namespace "$2" --type merge --patch "$patch" >/dev/null
 }
 
-for plural in imclusters imbackups imbackupschedules; do
+for plural in imclusters imbackups imbackupschedules imshards; do
     crd=$("$kubectl" get crd "$plural.$group" --output json)
     version=$(jq --raw-output '.spec.versions[] | select(.storage).name' <<<"$crd")
     resource=$plural.$version.$group

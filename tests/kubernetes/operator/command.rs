@@ -46,7 +46,7 @@ fn plugin(trial: &Trial, arguments: &[&str]) -> anyhow::Result<Command> {
 }
 
 /// Runs `carillon kubernetes …`, and waits until it has exited.
-async fn carillon(trial: &Trial, arguments: &[&str]) -> anyhow::Result<Output> {
+pub async fn carillon(trial: &Trial, arguments: &[&str]) -> anyhow::Result<Output> {
     Ok(plugin(trial, arguments)?.output().await?)
 }
 
@@ -495,6 +495,7 @@ async fn support_bundle_is_complete_and_has_no_secrets() -> anyhow::Result<()> {
                 "poddisruptionbudgets.json",
                 "configmaps.json",
                 "networkpolicies.json",
+                "imshards.json",
                 "nodes.json",
                 "logs/chat-0.node.log",
                 "operator/pods.json",

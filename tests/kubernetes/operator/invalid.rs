@@ -25,6 +25,10 @@ fn wrong_from_the_start() -> Vec<(Value, &'static str)> {
             "must be at least spec.replicationFactor",
         ),
         (json!({"replicationFactor": 2}), "must be odd"),
+        (
+            json!({"placement": {"rules": [{"name": "hall", "isolate": true}]}}),
+            "needs either conversation or user",
+        ),
         (json!({"version": "new"}), "spec.version"),
         (json!({"storage": {"size": "much"}}), "spec.storage.size"),
         (
@@ -70,8 +74,10 @@ fn wrong_from_the_start() -> Vec<(Value, &'static str)> {
 /// Invalid changes of existing clusters, with a part of the expected error.
 fn wrong_later() -> Vec<(Value, &'static str)> {
     vec![
-        (json!({"shards": 12}), "cannot be changed"),
-        (json!({"replicationFactor": 1}), "cannot be changed after"),
+        (
+            json!({"replicationFactor": 1}),
+            "while the cluster is being created",
+        ),
         (json!({"storage": {"size": "512Mi"}}), "must not shrink"),
         (
             json!({"restore": {"store": "s3://backups", "replacesCluster": "another"}}),
