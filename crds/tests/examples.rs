@@ -14,7 +14,7 @@ fn examples() -> Vec<(String, Value)> {
         .flat_map(|folder| std::fs::read_dir(folder).expect("folder of examples exists"));
     for entry in entries {
         let path = entry.expect("directory entry is readable").path();
-        if path.is_dir() {
+        if path.extension().is_none_or(|extension| extension != "yaml") {
             continue;
         }
         let text = std::fs::read_to_string(&path).expect("example is readable");

@@ -9,7 +9,7 @@
 
 mod hibernation;
 mod release;
-
+mod placement;
 use std::collections::BTreeSet;
 
 use carillon_crds::ImClusterStatus;
@@ -24,7 +24,8 @@ use carillon_operator_plan::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use self::hibernation::Hibernation;
+use self::hibernation::{Hibernation};
+pub use self::placement::{INVALID_PLACEMENT, placement_mistake};
 use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
 use crate::conditions::{ConditionState, condition_state, with_times};
@@ -36,6 +37,7 @@ use crate::roles;
 /// The reasons of `Ready` that end only when a user acts.
 const STALLING: &[&str] = &[
     "InvalidSpec",
+    INVALID_PLACEMENT,
     "MissingApi",
     "NameConflict",
     "WrongRole",
@@ -120,6 +122,14 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             names::host(&names::client_service(facts.name), facts.namespace)
         )),
         shards: facts.cluster.map(|report| report.shards.clone()),
+        replication_factor: facts
+            .cluster
+            .map(|report| report.cluster.placement.replicas_min)
+            .or(before.replication_factor),
+        remaining_work: facts
+            .cluster
+            .and_then(|report| report.remaining_work.clone()),
+        rule_members: placement::rule_members(facts, &members, before),
         operation: operation(facts.plan),
         scaling: Some(facts.scaling.clone()),
         members: members
@@ -185,6 +195,7 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         OperationKind::ScalingOut => OperationType::ScalingOut,
         OperationKind::RollingUpdate => OperationType::RollingUpdate,
         OperationKind::Recovering => OperationType::Recovering,
+        OperationKind::Placing => OperationType::Placing,
         OperationKind::Resizing => OperationType::Resizing,
         OperationKind::RotatingCA => OperationType::RotatingCA,
     };
@@ -275,6 +286,7 @@ fn conditions(
             progressing(facts),
             degraded(facts, members, problems),
             shards_healthy(facts, problems),
+            placement::placed(facts),
             spread(facts, members),
             update_pending(facts),
         ]);
@@ -375,7 +387,7 @@ fn weight(kind: BlockerKind) -> u32 {
     match kind {
         BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
-        BlockerKind::UnsupportedUpgrade | BlockerKind::WrongRole => 2,
+        BlockerKind::UnsupportedUpgrade | BlockerKind::WrongRole | BlockerKind::InvalidPlacement => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
         BlockerKind::ClusterUnreachable | BlockerKind::Restoring => 4,
         BlockerKind::Starting | BlockerKind::ChangingRole => 5,
@@ -388,7 +400,7 @@ fn weight(kind: BlockerKind) -> u32 {
         | BlockerKind::Terminating
         | BlockerKind::Hibernating
         | BlockerKind::Resizing => 9,
-        BlockerKind::RotatingCA | BlockerKind::Stabilizing => 10,
+        BlockerKind::Placing | BlockerKind::PlacementUnmet | BlockerKind::RotatingCA | BlockerKind::Stabilizing => 10,
     }
 }
 
@@ -489,6 +501,14 @@ fn shards_healthy(facts: &Facts<'_>, problems: &[ProblemStatus]) -> ConditionSta
     {
         let message = problems::describe(problem);
         return condition_state("ShardsHealthy", false, &problem.kind, message);
+    }
+    let factor = facts.desired.replication_factor;
+    let replicas = facts
+        .cluster
+        .map(|report| report.cluster.placement.replicas_min);
+    if let Some(replicas) = replicas.filter(|replicas| *replicas < factor) {
+        let message = format!("a shard has {replicas} of the spec's {factor} replicas");
+        return condition_state("ShardsHealthy", false, "ShardsDegraded", message);
     }
     match facts.cluster.map(|report| &report.shards) {
         None => condition_state(

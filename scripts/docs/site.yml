@@ -133,6 +133,7 @@ nav:
           - kubernetes/scale.md
           - kubernetes/autoscaling.md
           - kubernetes/hibernate.md
+          - kubernetes/placement.md
           - kubernetes/preflight.md
           - kubernetes/move.md
           - kubernetes/measure.md
@@ -150,6 +151,7 @@ nav:
       - reference/json-output.md
       - reference/imcluster.md
       - reference/imbackup*.md
+      - reference/imshard.md
       - reference/glossary.md
   - Internals:
       - internals/architecture.md

@@ -37,21 +37,23 @@ mod restore;
 mod roles;
 mod rolling_update;
 pub mod scaling;
+mod settings;
 mod steps;
 pub mod versions;
 pub mod volume_sets;
 mod volumes;
 
 pub use canary::{Canary, CanaryClients};
-pub use desired::{DesiredState, Places, Preflight, Replacement, Size, UpdateStrategy};
+pub use desired::{DesiredState, Places, Preflight, Replacement, Size, UpdateStrategy, Placement};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
     Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, Inactive,
-    InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Pod, Revision,
-    Uid, Volume, WarmClaim,
+    InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, PlacementState,
+    Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
 pub use observed::{ClusterRole, Promotion};
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
+pub use settings::{Capacity, Obstacle};
 
 /// Returns the steps that are safe now, in order, and the blockers of the others.
 pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
@@ -126,7 +128,7 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
             }
             roles::plan(desired, &cluster.role, &mut plan);
             volumes::mark(desired, &members, cluster, &mut plan);
-            nodes::settings(desired, cluster, &mut plan);
+            settings::plan(desired, observed, cluster, &members, &mut plan);
             canary::plan(desired, observed, cluster, &members, &mut plan);
             nodes::stale_nodes(&members, cluster, &mut plan);
             moves::clear_unplaced(&members, &mut plan);

@@ -1,6 +1,6 @@
 //! A plan: steps, blockers, and the current operation.
 
-use crate::observed::{MemberName, NodeId, NodeState, Promotion, Uid, Volume};
+use crate::observed::{MemberName, NodeId, NodeState, Promotion, Uid, Volume, ClusterSettings};
 use crate::canary::{CanaryClients};
 
 /// The steps that are safe now, and the blockers of the others.
@@ -105,10 +105,8 @@ pub enum Step {
         node: NodeId,
     },
     ChangeRole(RoleChange),
-    UpdateClusterSettings {
-        lost_after_s: u32,
-        lost_nodes_max: u32,
-    },
+    /// Makes the ImCluster the manager of exactly these settings and rules.
+    UpdateClusterSettings(Box<ClusterSettings>),
 }
 
 /// A request that changes the role of the cluster.
@@ -144,6 +142,8 @@ impl Step {
             | Step::BeginRestore { .. }
             | Step::CompleteRestore { .. }
             | Step::DeleteInactiveVolume { .. }
+            // An outdated spec could remove replicas.
+            | Step::UpdateClusterSettings(_)
             | Step::RemoveNode { .. } => true,
             Step::SetNodeState { state, .. } => {
                 !matches!(state, NodeState::Active | NodeState::Cordoned)
@@ -153,8 +153,7 @@ impl Step {
             | Step::CreatePod { .. }
             | Step::SetCanary { .. }
             | Step::ClearCanary
-            | Step::SealPod { .. }
-            | Step::UpdateClusterSettings { .. } => false,
+            | Step::SealPod { .. } => false,
         }
     }
 }
@@ -217,6 +216,12 @@ pub enum BlockerKind {
     Stabilizing,
     /// A volume is being expanded.
     Resizing,
+    /// The spec names a member or a zone that the cluster does not have.
+    InvalidPlacement,
+    /// The shards do not meet the spec yet.
+    Placing,
+    /// The cluster cannot meet a setting or a rule with its members.
+    PlacementUnmet,
     /// A CA rotation is in progress.
     RotatingCA,
 }
@@ -245,6 +250,7 @@ pub enum OperationKind {
     ScalingOut,
     RollingUpdate,
     Recovering,
+    Placing,
     Resizing,
     RotatingCA,
 }
