@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::ImCluster;
-use crate::cluster::change::{RESERVED_CLAIM_PREFIXES};
-use crate::cluster::{Media, ServiceType, Storage, Tls, TlsMode, Placement};
+use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
+use crate::cluster::{Media, Placement, ServiceType, Storage, Tls, TlsMode};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
     REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,

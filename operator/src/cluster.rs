@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::IpAddr;
 
-use carillon_crds::cluster::{ShardsStatus, RemainingWork};
-use carillon_operator_plan::{ClusterObservation, MemberName, NodeId, NodeState, RoleChange, CanaryClients, ClusterSettings};
-use carillon_crds::shard::{ImShardStatus};
+use carillon_crds::cluster::{RemainingWork, ShardsStatus};
+use carillon_crds::shard::ImShardStatus;
+use carillon_operator_plan::{
+    CanaryClients, ClusterObservation, ClusterSettings, MemberName, NodeId, NodeState, RoleChange,
+};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::problems::Diagnosis;

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_crds::cluster::{AutoGrow, Canary, PlacementRule};
-use carillon_crds::duration::{Duration};
+use carillon_crds::duration::Duration;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
-    DesiredState, MemberName, Places, Preflight, Promotion, Replacement, Size, UpdateStrategy, versions, CanaryClients, Placement, Rule, ShardSettings, Subject,
+    CanaryClients, DesiredState, MemberName, Placement, Places, Preflight, Promotion, Replacement,
+    Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
 };
 
 use crate::build::config::NodeFiles;

@@ -8,8 +8,8 @@
 //! * Available is true only with a diagnosis from this reconciliation.
 
 mod hibernation;
-mod release;
 mod placement;
+mod release;
 use std::collections::BTreeSet;
 
 use carillon_crds::ImClusterStatus;
@@ -24,7 +24,7 @@ use carillon_operator_plan::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use self::hibernation::{Hibernation};
+use self::hibernation::Hibernation;
 pub use self::placement::{INVALID_PLACEMENT, placement_mistake};
 use crate::build::{CLIENT_PORT, CLUSTER_LABEL, names};
 use crate::cluster::ClusterReport;
@@ -387,7 +387,9 @@ fn weight(kind: BlockerKind) -> u32 {
     match kind {
         BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
-        BlockerKind::UnsupportedUpgrade | BlockerKind::WrongRole | BlockerKind::InvalidPlacement => 2,
+        BlockerKind::UnsupportedUpgrade
+        | BlockerKind::WrongRole
+        | BlockerKind::InvalidPlacement => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,
         BlockerKind::ClusterUnreachable | BlockerKind::Restoring => 4,
         BlockerKind::Starting | BlockerKind::ChangingRole => 5,
@@ -400,7 +402,10 @@ fn weight(kind: BlockerKind) -> u32 {
         | BlockerKind::Terminating
         | BlockerKind::Hibernating
         | BlockerKind::Resizing => 9,
-        BlockerKind::Placing | BlockerKind::PlacementUnmet | BlockerKind::RotatingCA | BlockerKind::Stabilizing => 10,
+        BlockerKind::Placing
+        | BlockerKind::PlacementUnmet
+        | BlockerKind::RotatingCA
+        | BlockerKind::Stabilizing => 10,
     }
 }
 

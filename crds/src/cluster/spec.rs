@@ -15,7 +15,7 @@ use super::placement::{Placement, REPLICATION_FACTOR_CHANGE_RULE};
 use super::pod_template::PodTemplate;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
-use super::status::{Condition, ImClusterStatus, AWAKE, HIBERNATED};
+use super::status::{AWAKE, Condition, HIBERNATED, ImClusterStatus};
 use super::web::{HOSTNAME_PATTERN, Web};
 use super::webhooks::Webhooks;
 use crate::limits::{NAME_BYTES_MAX, NODES_MAX};

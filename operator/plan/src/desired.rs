@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::observed::{ObservedState, MemberName, Promotion, Revision, Rule, ShardSettings};
-use crate::canary::{CanaryClients};
-use crate::{hibernation};
+use crate::canary::CanaryClients;
+use crate::hibernation;
+use crate::observed::{MemberName, ObservedState, Promotion, Revision, Rule, ShardSettings};
 
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]

@@ -44,7 +44,7 @@ pub mod volume_sets;
 mod volumes;
 
 pub use canary::{Canary, CanaryClients};
-pub use desired::{DesiredState, Places, Preflight, Replacement, Size, UpdateStrategy, Placement};
+pub use desired::{DesiredState, Placement, Places, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
     Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, Inactive,
@@ -52,8 +52,8 @@ pub use observed::{
     Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
 pub use observed::{ClusterRole, Promotion};
-pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
 pub use settings::{Capacity, Obstacle};
+pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
 
 /// Returns the steps that are safe now, in order, and the blockers of the others.
 pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {

@@ -1,7 +1,7 @@
 //! A plan: steps, blockers, and the current operation.
 
-use crate::observed::{MemberName, NodeId, NodeState, Promotion, Uid, Volume, ClusterSettings};
-use crate::canary::{CanaryClients};
+use crate::canary::CanaryClients;
+use crate::observed::{ClusterSettings, MemberName, NodeId, NodeState, Promotion, Uid, Volume};
 
 /// The steps that are safe now, and the blockers of the others.
 #[derive(Debug, Clone, Default, PartialEq)]

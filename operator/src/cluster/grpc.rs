@@ -5,7 +5,9 @@ mod backups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_operator_plan::{MemberName, NodeId, NodeState, Promotion, RoleChange, CanaryClients, ClusterSettings};
+use carillon_operator_plan::{
+    CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, RoleChange,
+};
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
 use k8s_openapi::jiff::Timestamp;

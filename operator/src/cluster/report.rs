@@ -6,7 +6,8 @@ use carillon_crds::cluster::ShardsStatus;
 use carillon_crds::quantity;
 use carillon_crds::shard::{ImShardStatus, ShardReplica, ShardState};
 use carillon_operator_plan::{
-    Canary, CanaryClients, ClusterObservation, Disk, Drain, MemberName, NodeId, NodeObservation, NodeState,
+    Canary, CanaryClients, ClusterObservation, Disk, Drain, MemberName, NodeId, NodeObservation,
+    NodeState,
 };
 use carillon_operator_plan::{ClusterRole, Promotion};
 use carillon_proto::admin as proto;

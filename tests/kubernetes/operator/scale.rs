@@ -6,16 +6,16 @@ use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
 
+use crate::command::carillon;
 use anyhow::{Context as _, ensure};
-use carillon_crds::{ImCluster, ImShard};
 use carillon_crds::cluster::{MemberState, ScalingState};
-use carillon_e2e::chat::{Kind, READY_LIMIT, Test, NAME, Trial, reason};
-use carillon_e2e::{while_operators_are_killed, until};
-use serde_json::{json, Value};
-use kube::{ResourceExt as _};
+use carillon_crds::{ImCluster, ImShard};
+use carillon_e2e::chat::{Kind, NAME, READY_LIMIT, Test, Trial, reason};
+use carillon_e2e::{until, while_operators_are_killed};
+use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams};
-use tokio::process::{Command};
-use crate::command::{carillon};
+use serde_json::{Value, json};
+use tokio::process::Command;
 
 /// Time limit until the first replica has moved.
 const MOVE_LIMIT: Duration = Duration::from_secs(120);

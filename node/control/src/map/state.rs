@@ -7,8 +7,8 @@ use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs}
 use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
-use super::command::{StartMove};
-use super::canary::{Canary};
+use super::canary::Canary;
+use super::command::StartMove;
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
 use super::merges::Merge;

@@ -18,8 +18,8 @@ use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
 use crate::fixture::Forms;
-use crate::roles::{source_checkpoint};
-use crate::state::{node, restored_from, rule, shard, canary};
+use crate::roles::source_checkpoint;
+use crate::state::{canary, node, restored_from, rule, shard};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {

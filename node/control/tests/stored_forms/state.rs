@@ -1,7 +1,10 @@
 //! The state of the meta group.
 
 use carillon_control::map::{
-    Actor, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId, MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery, RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason, Canary,
+    Actor, Canary, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion,
+    DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId,
+    MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
+    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_operator_plan::{
-    Canary, ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation, NodeState, Start, PlacementState,
+    Canary, ClusterObservation, ClusterSettings, Disk, Drain, MemberName, NodeId, NodeObservation,
+    NodeState, PlacementState, Start,
 };
 
 use crate::kubernetes::Pod;

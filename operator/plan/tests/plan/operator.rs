@@ -2,7 +2,8 @@
 //! disruptive steps, and can stop after any step.
 
 use carillon_operator_plan::{
-    Canary, DesiredState, HostName, MemberName, Members, MoveReason, NodeState, ObservedState, Plan, Preflight, Step, Uid, Volume, WarmClaim, plan, Capacity,
+    Canary, Capacity, DesiredState, HostName, MemberName, Members, MoveReason, NodeState,
+    ObservedState, Plan, Preflight, Step, Uid, Volume, WarmClaim, plan,
 };
 
 use crate::invariants;
