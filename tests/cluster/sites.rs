@@ -85,7 +85,9 @@ fn is_led_in_a(shard: &ShardStatus) -> bool {
 
 async fn prefer_leaders_in_a(cluster: &Cluster) -> Result<()> {
     let change = UpdateClusterSettingsRequest {
-        preferred_leader_zone: Some(zone(A).to_owned()),
+        preferred_leader_zones: Some(carillon_client::admin_proto::Zones {
+            zones: vec![zone(A).to_owned()],
+        }),
         ..UpdateClusterSettingsRequest::default()
     };
     cluster.update_cluster_settings(change).await?;

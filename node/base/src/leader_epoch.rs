@@ -27,6 +27,12 @@ impl LeaderEpoch {
         replica: ReplicaId(0),
         count: 0,
     };
+    /// Later than all other epochs.
+    pub const NEVER: LeaderEpoch = LeaderEpoch {
+        term: u64::MAX,
+        replica: ReplicaId(u64::MAX),
+        count: u32::MAX,
+    };
     /// Size of the encoding between nodes.
     pub const BYTES: usize = 20;
 

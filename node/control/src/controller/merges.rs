@@ -43,7 +43,7 @@ impl Planner<'_> {
         surviving: &ShardDescriptor,
         absorbed: &ShardDescriptor,
     ) {
-        if let Some(why) = self.abort_reason(merge, surviving, absorbed) {
+        if let Some(why) = self.abort_reason(merge.reason, surviving, absorbed) {
             self.cancel_merge(merge, &why);
             return;
         }
@@ -139,7 +139,7 @@ impl Planner<'_> {
             self.cancel_merge(merge, "the preparation takes too long");
             return;
         }
-        if let Some(why) = self.abort_reason(merge, surviving, absorbed) {
+        if let Some(why) = self.abort_reason(merge.reason, surviving, absorbed) {
             self.cancel_merge(merge, &why);
             return;
         }
@@ -243,15 +243,15 @@ impl Planner<'_> {
     /// Why a merge should be cancelled, if that is still possible; none if it should continue.
     pub(super) fn abort_reason(
         &self,
-        merge: &Merge,
+        reason: MergeReason,
         surviving: &ShardDescriptor,
         absorbed: &ShardDescriptor,
     ) -> Option<String> {
         let state = self.state;
-        if merge.reason == MergeReason::Small && state.map.shards.len() <= state.shards_target() {
+        if reason == MergeReason::Small && state.map.shards.len() <= state.shards_target() {
             return Some("the cluster needs all its shards again".to_owned());
         }
-        if state.rules.separate(surviving.slots, absorbed.slots) {
+        if reason != MergeReason::Source && state.rules.separate(surviving.slots, absorbed.slots) {
             return Some("a placement rule keeps the shards apart".to_owned());
         }
         if surviving.replicas.len() != absorbed.replicas.len() {

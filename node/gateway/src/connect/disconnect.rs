@@ -48,7 +48,7 @@ impl Streams {
             let sessions = self.sessions.all();
             let spread_ms = sessions.len().min(RECONNECT_SPREAD_MS_MAX) as u32;
             for session in sessions.iter().filter_map(Weak::upgrade) {
-                session.drain(rand::rng().random_range(0..=spread_ms));
+                session.drain(rand::rng().random_range(0..=spread_ms), None);
                 tokio::task::coop::consume_budget().await;
             }
             drop(sessions);

@@ -130,7 +130,10 @@ pub(super) fn finish(
             settings.shards_max = settings.shards_max.max(settings.shards_min);
         }
         SplitReason::Size | SplitReason::Load => state.overfull_split_at = at,
-        SplitReason::Requested | SplitReason::ShardsMin | SplitReason::Rule => {}
+        SplitReason::Requested
+        | SplitReason::ShardsMin
+        | SplitReason::Rule
+        | SplitReason::Source => {}
     }
     state.splits.remove(&shard_id);
     state.last_split_at = at;
