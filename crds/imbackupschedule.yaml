@@ -68,10 +68,10 @@ spec:
                     minimum: 1.0
                     type: integer
                   keepWithin:
-                    description: Keeps all complete backups that are younger than this, such as 720h.
+                    description: Keeps all complete backups that are younger than this, such as 30d.
                     maxLength: 24
                     nullable: true
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                 type: object
               schedule:

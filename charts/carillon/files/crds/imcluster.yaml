@@ -27,7 +27,7 @@ spec:
       jsonPath: .status.shards.summary
       name: Shards
       type: string
-    - description: Release that all nodes run.
+    - description: Oldest release that the nodes report.
       jsonPath: .status.currentVersion
       name: Version
       type: string
@@ -42,6 +42,16 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - description: Primary, Standby, or a step between them.
+      jsonPath: .status.role
+      name: Role
+      priority: 1
+      type: string
+    - description: Seconds that a standby is behind its source.
+      jsonPath: .status.standby.lagSeconds
+      name: Lag
+      priority: 1
+      type: integer
     - description: Replicas that are being moved.
       jsonPath: .status.shards.moving
       name: Moving
@@ -92,7 +102,7 @@ spec:
                     description: 'Allowed clock difference when the nodes check a token''s times. If unset: the node''s default.'
                     maxLength: 24
                     nullable: true
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                   issuer:
                     description: 'Required issuer of tokens. If unset: any.'
@@ -170,16 +180,16 @@ spec:
                           Time between two checkpoints: the most that you lose if all nodes lose their volumes. At
                           least 1s.
                         maxLength: 24
-                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.backups.logArchive.interval must be at least 1s
-                          rule: duration(self) >= duration('1s')
+                          rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 1'
                       retention:
                         default: 604800s
                         description: How far back you can restore.
                         maxLength: 24
-                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                         type: string
                       store:
                         description: |-
@@ -267,11 +277,11 @@ spec:
                       Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl
                       (default 720h).
                     maxLength: 24
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                     x-kubernetes-validations:
                     - message: spec.cold.offloadAfter must be at least 24h
-                      rule: duration(self) >= duration('24h')
+                      rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                   offloadAfterByKind:
                     description: 'Overrides offloadAfter for some kinds of conversations: an age, or never.'
                     nullable: true
@@ -280,56 +290,56 @@ spec:
                         description: Broadcasts.
                         maxLength: 24
                         nullable: true
-                        pattern: ^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$
+                        pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.cold.offloadAfterByKind.broadcast must be at least 24h, or never
-                          rule: self == 'never' || duration(self) >= duration('24h')
+                          rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                       channel:
                         description: Channels.
                         maxLength: 24
                         nullable: true
-                        pattern: ^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$
+                        pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.cold.offloadAfterByKind.channel must be at least 24h, or never
-                          rule: self == 'never' || duration(self) >= duration('24h')
+                          rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                       direct:
                         description: Direct conversations.
                         maxLength: 24
                         nullable: true
-                        pattern: ^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$
+                        pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.cold.offloadAfterByKind.direct must be at least 24h, or never
-                          rule: self == 'never' || duration(self) >= duration('24h')
+                          rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                       group:
                         description: Groups.
                         maxLength: 24
                         nullable: true
-                        pattern: ^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$
+                        pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.cold.offloadAfterByKind.group must be at least 24h, or never
-                          rule: self == 'never' || duration(self) >= duration('24h')
+                          rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                       support:
                         description: Support conversations of customers.
                         maxLength: 24
                         nullable: true
-                        pattern: ^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$
+                        pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.cold.offloadAfterByKind.support must be at least 24h, or never
-                          rule: self == 'never' || duration(self) >= duration('24h')
+                          rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                       team:
                         description: Support teams.
                         maxLength: 24
                         nullable: true
-                        pattern: ^(never|([0-9]{1,8}s|[0-9]{1,6}(m|h))+)$
+                        pattern: ^(never|([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*)$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.cold.offloadAfterByKind.team must be at least 24h, or never
-                          rule: self == 'never' || duration(self) >= duration('24h')
+                          rule: 'self == ''never'' || ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 86400'
                     type: object
                   region:
                     description: 'Region of an S3 bucket. If unset: the region of the Pods'' identity, or us-east-1.'
@@ -342,7 +352,7 @@ spec:
                       Secret with the credentials, under their usual names: AWS_ACCESS_KEY_ID and
                       AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY, or AZURE_STORAGE_ACCOUNT_NAME and
                       AZURE_STORAGE_ACCOUNT_KEY. The nodes use changed keys without a restart. If unset, the
-                      Pods use the identity of their ServiceAccount, which has the name of the ImCluster.
+                      Pods use the identity of their ServiceAccount: see podTemplate.serviceAccountName.
                     nullable: true
                     properties:
                       name:
@@ -424,6 +434,11 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              demoted:
+                description: |-
+                  Stops all writes, so that a standby can take over in a switchover. Until one has, you can set
+                  it back.
+                type: boolean
               failureReplacement:
                 default:
                   after: 600s
@@ -437,11 +452,11 @@ spec:
                       How long a node must be unreachable before its replicas are rebuilt on a new node with a new
                       volume. Its shards get new leaders within two seconds in any case.
                     maxLength: 24
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                     x-kubernetes-validations:
                     - message: spec.failureReplacement.after must be from 30s to 168h
-                      rule: duration(self) >= duration('30s') && duration(self) <= duration('168h')
+                      rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 30 && ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) <= 604800'
                   enabled:
                     default: true
                     description: |-
@@ -458,6 +473,12 @@ spec:
                     minimum: 1.0
                     type: integer
                 type: object
+              hibernated:
+                default: false
+                description: |-
+                  Stops all Pods, and keeps the volumes, Secrets and Services. Set it back to false to start
+                  the same cluster again. Other changes of the spec wait until then.
+                type: boolean
               image:
                 description: |-
                   Image of that release, with tag or digest. If unset: the operator's image repository (option
@@ -530,7 +551,7 @@ spec:
                     default: 86400s
                     description: Time after which a file is deleted that no message refers to.
                     maxLength: 24
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                   region:
                     description: 'Region of the bucket. If unset: the region of the Pods'' identity, or us-east-1.'
@@ -544,13 +565,13 @@ spec:
                       reference. If unset: never.
                     maxLength: 24
                     nullable: true
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                   secret:
                     description: |-
                       Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. The nodes use changed keys
-                      without a restart. If unset, the Pods use the identity of their ServiceAccount, which has
-                      the name of the ImCluster.
+                      without a restart. If unset, the Pods use the identity of their ServiceAccount: see
+                      podTemplate.serviceAccountName.
                     nullable: true
                     properties:
                       name:
@@ -578,19 +599,19 @@ spec:
                     default: 900s
                     description: Lifetime of upload and download URLs, from 1s to 168h.
                     maxLength: 24
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                     x-kubernetes-validations:
                     - message: spec.media.urlTtl must be from 1s to 168h
-                      rule: duration(self) >= duration('1s') && duration(self) <= duration('168h')
+                      rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) >= 1 && ((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) <= 604800'
                 required:
                 - store
                 type: object
                 x-kubernetes-validations:
                 - message: 'spec.media.orphanTtl must be at least spec.media.urlTtl: a client may send a file until its URL expires'
-                  rule: duration(self.orphanTtl) >= duration(self.urlTtl)
+                  rule: '((self.orphanTtl.contains(''d'') ? int(self.orphanTtl.find(''^[0-9]+'')) * 86400 : 0) + (self.orphanTtl.endsWith(''d'') ? 0 : duration(self.orphanTtl.find(''[^d]*$'')).getSeconds())) >= ((self.urlTtl.contains(''d'') ? int(self.urlTtl.find(''^[0-9]+'')) * 86400 : 0) + (self.urlTtl.endsWith(''d'') ? 0 : duration(self.urlTtl.find(''[^d]*$'')).getSeconds()))'
                 - message: spec.media.retention must be at least spec.media.orphanTtl; leave it unset to keep files without limit
-                  rule: '!has(self.retention) || duration(self.retention) >= duration(self.orphanTtl)'
+                  rule: '!has(self.retention) || ((self.retention.contains(''d'') ? int(self.retention.find(''^[0-9]+'')) * 86400 : 0) + (self.retention.endsWith(''d'') ? 0 : duration(self.retention.find(''[^d]*$'')).getSeconds())) >= ((self.orphanTtl.contains(''d'') ? int(self.orphanTtl.find(''^[0-9]+'')) * 86400 : 0) + (self.orphanTtl.endsWith(''d'') ? 0 : duration(self.orphanTtl.find(''[^d]*$'')).getSeconds()))'
                 - message: spec.media.maxUploadSizePerDay must be 0, or at least maxUploadSize
                   rule: '!has(self.maxUploadSizePerDay) || quantity(self.maxUploadSizePerDay).compareTo(quantity(''0'')) == 0 || quantity(self.maxUploadSizePerDay).compareTo(quantity(self.maxUploadSize)) >= 0'
               monitoring:
@@ -648,6 +669,143 @@ spec:
                   Pauses the operator for this cluster. The cluster continues to serve and to repair its
                   shards, but lost Pods are not recreated.
                 type: boolean
+              placement:
+                description: Automatic splitting, leader zones, rebalancing, and rules for single conversations or users.
+                nullable: true
+                properties:
+                  preferredLeaderZones:
+                    description: |-
+                      Zones that should lead the shards, best first. A shard is led in the first one in which it
+                      has a healthy replica. A zone that you add must have a member. If unset: any zone.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 8
+                    type: array
+                  rebalancing:
+                    description: Limits of the moves of replicas.
+                    nullable: true
+                    properties:
+                      maxMoves:
+                        description: 'Concurrent moves in the cluster. If unset: 4.'
+                        format: uint32
+                        maximum: 64.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      maxMovesPerNode:
+                        description: 'Concurrent moves that a node takes part in. If unset: 2, or 1 if maxMoves is 1.'
+                        format: uint32
+                        maximum: 64.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      paused:
+                        description: |-
+                          True: no replica moves only to even out the nodes. Repairs and the moves that the spec
+                          requires continue. If unset: false.
+                        nullable: true
+                        type: boolean
+                      rate:
+                        description: |-
+                          Bytes per second that a node sends for all its moves, repairs included. In whole Ki, Mi or
+                          Gi, from 100Ki to 9Gi. If unset: 64Mi.
+                        maxLength: 8
+                        nullable: true
+                        pattern: ^([1-9][0-9]{2,5}Ki|[1-9][0-9]{0,3}Mi|[1-9]Gi)$
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.placement.rebalancing.maxMovesPerNode needs a maxMoves that is at least as high
+                      rule: '!has(self.maxMovesPerNode) || (has(self.maxMoves) && self.maxMovesPerNode <= self.maxMoves)'
+                  rules:
+                    description: Rules for the shards of single conversations and users.
+                    items:
+                      description: A rule for the shard that has a conversation or a user.
+                      properties:
+                        conversation:
+                          description: ID of the conversation whose timeline and members the rule places.
+                          maxLength: 320
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        exclusive:
+                          default: false
+                          description: Moves the replicas of all other shards off the members.
+                          type: boolean
+                        isolate:
+                          default: false
+                          description: Splits the shard, so that the slot of the conversation or user has a shard of its own.
+                          type: boolean
+                        members:
+                          description: |-
+                            Names of the members for the shard's replicas and its leader. If they are fewer than the
+                            replicas, the others go to any members. The rule follows a member to its successor; see
+                            status.ruleMembers.
+                          items:
+                            maxLength: 48
+                            type: string
+                          maxItems: 16
+                          type: array
+                        name:
+                          description: Name of the rule.
+                          maxLength: 63
+                          pattern: ^[A-Za-z0-9._-]+$
+                          type: string
+                        user:
+                          description: ID of the user whose inbox and conversation list the rule places.
+                          maxLength: 320
+                          minLength: 1
+                          nullable: true
+                          type: string
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'spec.placement.rules: a rule needs either conversation or user'
+                        rule: has(self.conversation) != has(self.user)
+                      - message: 'spec.placement.rules: a rule needs members, unless it only isolates'
+                        rule: (has(self.members) && size(self.members) > 0) || (self.isolate && !self.exclusive)
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  splitting:
+                    description: Automatic splitting of large or busy shards.
+                    nullable: true
+                    properties:
+                      commandsPerSecond:
+                        description: |-
+                          A shard that applies more commands per second for about a minute is split; 0: never. If
+                          unset: 50000.
+                        format: uint32
+                        maximum: 1000000.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      maxShards:
+                        description: 'With this many shards, none is split for its size or load. If unset: 4095.'
+                        format: uint32
+                        maximum: 4095.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      size:
+                        description: 'A larger shard is split. In whole Gi or Ti; 0Gi: never. If unset: 32Gi.'
+                        maxLength: 8
+                        nullable: true
+                        pattern: ^([0-9]{1,6}Gi|[0-9]{1,3}Ti)$
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.placement.splitting.commandsPerSecond must be 0, or at least 100
+                      rule: '!has(self.commandsPerSecond) || self.commandsPerSecond == 0 || self.commandsPerSecond >= 100'
+                type: object
+                x-kubernetes-validations:
+                - message: spec.placement.preferredLeaderZones must list each zone once
+                  rule: '!has(self.preferredLeaderZones) || self.preferredLeaderZones.all(zone, size(self.preferredLeaderZones.filter(other, other == zone)) == 1)'
               podTemplate:
                 default:
                   terminationGracePeriodSeconds: 90
@@ -725,6 +883,14 @@ spec:
                       it to {} on OpenShift, which assigns them.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountName:
+                    description: |-
+                      An existing ServiceAccount for the Pods, for example one with a workload identity for the
+                      buckets. If unset, the operator creates one with the name of the ImCluster.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
                   sidecars:
                     description: Containers that run beside the node.
                     items:
@@ -838,11 +1004,23 @@ spec:
                   rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'') && !one.mountPath.startsWith(''/var/lib/carillon''))'
                 - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config'
                   rule: '!has(self.env) || self.env.all(one, !one.name.startsWith(''CARILLON_NODE__'') && !one.name.startsWith(''CARILLON_DEV''))'
+              promotion:
+                description: |-
+                  Promotes a standby. Switchover: waits until the source is demoted, and loses nothing; until
+                  then you can remove the field. Failover: does not wait, and LOSES what the standby cannot get
+                  from the log archive. It has no effect on a promoted cluster.
+                enum:
+                - Switchover
+                - Failover
+                - null
+                nullable: true
+                type: string
               replicationFactor:
                 default: 3
                 description: |-
                   Replicas of each shard, an odd number. With 3, the cluster survives the loss of one node,
-                  with 5 of two. 1 is only for tests: a lost volume is lost data. Cannot be changed.
+                  with 5 of two. 1 is only for tests: a lost volume is lost data. A change restarts no
+                  node: the cluster adds or removes replicas while it serves.
                 format: uint32
                 maximum: 7.0
                 minimum: 1.0
@@ -894,8 +1072,8 @@ spec:
                     type: string
                   standby:
                     description: |-
-                      Makes this cluster a standby: its nodes replicate the cluster of the log archive until you
-                      promote them with 'kubectl carillon admin NAME promote'.
+                      Makes this cluster a standby: it replicates the cluster of the log archive, its source, until
+                      you set spec.promotion. It has the shards of the source.
                     type: boolean
                   store:
                     description: |-
@@ -921,7 +1099,7 @@ spec:
                 - message: 'spec.restore.targetTime cannot be set together with spec.restore.standby: a standby always follows the newest state'
                   rule: '!(has(self.targetTime) && has(self.standby) && self.standby)'
               scaleIn:
-                description: Which nodes to remove when spec.nodes is lowered.
+                description: Which nodes to remove when spec.nodes is lowered, and when.
                 nullable: true
                 properties:
                   candidates:
@@ -934,6 +1112,15 @@ spec:
                       type: string
                     maxItems: 12
                     type: array
+                  stabilizationWindow:
+                    default: 900s
+                    description: |-
+                      Damps a spec.nodes that goes down and up. A single scale-in begins at once, and so does each
+                      scale-out. But if spec.nodes rises within this time after a scale-in, the next scale-in waits
+                      until the lower number has held for this time. 0s: never wait.
+                    maxLength: 24
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
+                    type: string
                 type: object
               search:
                 default:
@@ -994,6 +1181,28 @@ spec:
                       type: string
                     maxItems: 128
                     type: array
+                  perMember:
+                    description: |-
+                      Gives each member a public name. Clients learn the names, and connect to the node that the
+                      cluster chooses for them. A change of the domain restarts the nodes one by one.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations of the members' Services. The operator adds the hostname for ExternalDNS.
+                        maxProperties: 32
+                        type: object
+                      domain:
+                        description: |-
+                          All clients must reach each member at MEMBER.DOMAIN. For clients inside of Kubernetes only,
+                          use NAMESPACE.svc.
+                        maxLength: 200
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                        type: string
+                    required:
+                    - domain
+                    type: object
                   type:
                     default: ClusterIP
                     description: |-
@@ -1008,13 +1217,16 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.service.type must be LoadBalancer for loadBalancerClass and loadBalancerSourceRanges
                   rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges))
+                - message: 'spec.service.perMember needs the type ClusterIP or LoadBalancer: clients use the usual ports'
+                  rule: self.type != 'NodePort' || !has(self.perMember)
                 - message: spec.service.externalTrafficPolicy needs the type NodePort or LoadBalancer
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
               shards:
                 description: |-
-                  Initial number of shards. If unset: twice the replicationFactor, or more on nodes with more
-                  than five cores. With more than six nodes, set twice their number. The cluster later splits
-                  and merges shards by load. Cannot be changed.
+                  Number of shards. After a change, the cluster splits or merges shards while it serves. It has
+                  more if shards are too large or too busy (see placement.splitting), or isolated by a rule.
+                  With more than six nodes, set twice their number. If unset, a cluster keeps its number, and
+                  a new one gets twice the replicationFactor, or more on nodes with more than five cores.
                 format: uint32
                 maximum: 4095.0
                 minimum: 1.0
@@ -1023,6 +1235,12 @@ spec:
               storage:
                 description: The volume of each node.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations of all volume claims, as with labels.
+                    maxProperties: 32
+                    type: object
                   autoGrow:
                     description: |-
                       Expands a node's volume automatically when its disk fills. If unset, volumes do not grow
@@ -1045,6 +1263,14 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Additional labels of all volume claims, those of the second volumes included. A change also
+                      applies to existing claims. Nothing restarts, and labels that others have set stay.
+                    maxProperties: 32
+                    type: object
                   size:
                     description: |-
                       Size of the volume, such as 100Gi. It can grow without downtime, also when the disk is full,
@@ -1098,6 +1324,8 @@ spec:
                   rule: '!has(self.autoGrow) || quantity(self.autoGrow.maxSize).compareTo(quantity(self.size)) >= 0'
                 - message: 'spec.storage.warm cannot be removed: these volumes have part of the data'
                   rule: '!has(oldSelf.warm) || has(self.warm)'
+                - message: 'spec.storage.labels and spec.storage.annotations must not begin with carillon.dev/, app.kubernetes.io/, pv.kubernetes.io/ or volume.kubernetes.io/: the operator or Kubernetes sets these'
+                  rule: (!has(self.labels) || self.labels.all(key, !key.startsWith('carillon.dev/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('pv.kubernetes.io/') && !key.startsWith('volume.kubernetes.io/'))) && (!has(self.annotations) || self.annotations.all(key, !key.startsWith('carillon.dev/') && !key.startsWith('app.kubernetes.io/') && !key.startsWith('pv.kubernetes.io/') && !key.startsWith('volume.kubernetes.io/')))
               tls:
                 default:
                   mode: Operator
@@ -1137,11 +1365,11 @@ spec:
                           Time for clients to learn the new CA: from its publication in the Secret NAME-ca until the
                           nodes use certificates from it. At most 720h.
                         maxLength: 24
-                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                         type: string
                         x-kubernetes-validations:
                         - message: spec.tls.rotation.overlap must be at most 720h
-                          rule: duration(self) <= duration('720h')
+                          rule: '((self.contains(''d'') ? int(self.find(''^[0-9]+'')) * 86400 : 0) + (self.endsWith(''d'') ? 0 : duration(self.find(''[^d]*$'')).getSeconds())) <= 2592000'
                       revision:
                         description: |-
                           With mode Operator: any text, such as a date. Change it to create a new CA. The operator
@@ -1235,13 +1463,40 @@ spec:
                       node.
                     nullable: true
                     properties:
+                      appVersions:
+                        description: |-
+                          App versions that connect to it, as in the option app of the SDKs. acme-chat/2.1 includes
+                          acme-chat/2.1.3.
+                        items:
+                          maxLength: 128
+                          pattern: ^[!-~]+$
+                          type: string
+                        maxItems: 16
+                        type: array
+                      percent:
+                        description: Percentage of all users who connect to it. Each rollout selects the same users.
+                        format: uint32
+                        maximum: 100.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
                       soak:
                         description: |-
                           How long the first changed node must be ready, without a restart of its container, before
                           the rollout continues.
                         maxLength: 24
-                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                         type: string
+                      users:
+                        description: |-
+                          Users who connect to that node while it soaks. If users, appVersions or percent is set, all
+                          other clients stay away from it.
+                        items:
+                          maxLength: 128
+                          pattern: ^[!-+.0-~-]+$
+                          type: string
+                        maxItems: 256
+                        type: array
                     required:
                     - soak
                     type: object
@@ -1254,7 +1509,7 @@ spec:
                       duration:
                         description: Length of the window. After its end, no further node stops.
                         maxLength: 24
-                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                         type: string
                       schedule:
                         description: 'Start of the window: a cron expression with five fields, such as ''0 2 * * SAT''.'
@@ -1275,7 +1530,7 @@ spec:
                     default: 10s
                     description: How long a restarted node must be ready before the operator continues with the next one.
                     maxLength: 24
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                   paused:
                     default: false
@@ -1430,7 +1685,7 @@ spec:
                         description: 'Timeout of a review. If unset: the node''s default.'
                         maxLength: 24
                         nullable: true
-                        pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                        pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                         type: string
                       url:
                         description: URL that receives the review requests, signed with the same secret.
@@ -1463,7 +1718,7 @@ spec:
                     description: 'Timeout of a request. If unset: the node''s default.'
                     maxLength: 24
                     nullable: true
-                    pattern: ^([0-9]{1,8}s|[0-9]{1,6}(m|h))+$
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                   url:
                     description: URL that receives the events.
@@ -1479,12 +1734,14 @@ spec:
             - version
             type: object
             x-kubernetes-validations:
+            - message: 'spec.promotion needs spec.restore.standby: set it on the standby'
+              rule: '!has(self.promotion) || (has(self.restore) && has(self.restore.standby) && self.restore.standby)'
+            - message: 'spec.demoted needs spec.backups.logArchive: a standby takes over from the log archive'
+              rule: '!has(self.demoted) || !self.demoted || (has(self.backups) && has(self.backups.logArchive))'
             - message: 'spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node'
               rule: self.nodes >= self.replicationFactor
-            - message: spec.replicationFactor cannot be changed after the cluster is created
-              rule: self.replicationFactor == oldSelf.replicationFactor
-            - message: 'spec.shards cannot be changed: it is the initial number; the cluster splits and merges shards automatically, and so does ''carillon admin'''
-              rule: has(self.shards) == has(oldSelf.shards) && (!has(self.shards) || self.shards == oldSelf.shards)
+            - message: spec.placement.splitting.maxShards must be at least spec.shards
+              rule: '!has(self.shards) || !has(self.placement) || !has(self.placement.splitting) || !has(self.placement.splitting.maxShards) || self.shards <= self.placement.splitting.maxShards'
           status:
             description: Current state of the cluster.
             nullable: true
@@ -1560,8 +1817,8 @@ spec:
                   Ready: everything matches the spec. Available: each shard has just shown a quorum.
                   Progressing: a change is in progress. Degraded: a member is missing, or there is a problem
                   that is more severe than Info. Reconciling and Stalled are for GitOps tools. The others are
-                  ShardsHealthy, Spread, UpdatePending, UpgradeBlocked, StorageResizing, CertificatesValid and
-                  Paused.
+                  ShardsHealthy, Placed, Spread, UpdatePending, UpgradeBlocked, StorageResizing,
+                  CertificatesValid, Hibernated and Paused.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -1601,7 +1858,9 @@ spec:
                 nullable: true
                 type: string
               currentVersion:
-                description: 'Release that all nodes run. During a rollout: the oldest one. If no node runs: the last one.'
+                description: |-
+                  Release that the nodes report, whatever spec.version says. If they differ: the oldest one. If
+                  no node answers: the last one.
                 nullable: true
                 type: string
               deletionPolicy:
@@ -1660,6 +1919,7 @@ spec:
                       - Draining
                       - Decommissioning
                       - Lost
+                      - Hibernated
                       type: string
                     updated:
                       description: Whether the Pod matches the spec.
@@ -1725,14 +1985,17 @@ spec:
                     enum:
                     - Creating
                     - Restoring
+                    - ChangingRole
                     - Moving
                     - ScalingOut
                     - ScalingIn
                     - RollingUpdate
                     - Replacing
                     - Recovering
+                    - Placing
                     - Resizing
                     - RotatingCA
+                    - Hibernating
                     type: string
                 required:
                 - step
@@ -1802,6 +2065,107 @@ spec:
                 format: uint32
                 minimum: 0.0
                 type: integer
+              remainingWork:
+                description: Splits, merges and moves that remain, rebalancing included. Unset if there are none.
+                nullable: true
+                properties:
+                  leaderChanges:
+                    description: Shards that get another leader.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                  merges:
+                    description: Pairs of shards to merge.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                  minutes:
+                    description: Estimated duration in minutes, rounded up.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                  moves:
+                    description: Replicas to add, move or remove.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                  size:
+                    description: Data to copy, rounded.
+                    type: string
+                  splits:
+                    description: Shards to split.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                required:
+                - leaderChanges
+                - merges
+                - minutes
+                - moves
+                - size
+                - splits
+                type: object
+              replicationFactor:
+                description: 'Number of replicas that every shard has. While the cluster does not answer: the last one.'
+                format: uint32
+                minimum: 0.0
+                nullable: true
+                type: integer
+              role:
+                description: |-
+                  Primary: accepts writes. Standby, Promoting: replicates another cluster. Demoting, Demoted:
+                  accepts no writes, for a switchover. Replaced: a standby has taken over. Resuming: the
+                  demotion is being cancelled.
+                enum:
+                - Primary
+                - Standby
+                - Promoting
+                - Demoting
+                - Demoted
+                - Replaced
+                - Resuming
+                - null
+                nullable: true
+                type: string
+              ruleMembers:
+                additionalProperties:
+                  type: string
+                description: 'For each member in spec.placement.rules: that member, or the successor that has its place.'
+                type: object
+              scaling:
+                description: Recent changes of spec.nodes, for spec.scaleIn.stabilizationWindow.
+                nullable: true
+                properties:
+                  peakNodes:
+                    description: 'In the state Waiting: the highest spec.nodes of the window. The scale-in goes to this number.'
+                    format: uint32
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  since:
+                    description: Start of the current stabilization window. Unset in the state Steady.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  state:
+                    description: |-
+                      Steady: no recent scale-in. ScaledIn: a scale-in began within the window. Flapping: spec.nodes
+                      rose again, so the next scale-in waits. Waiting: a scale-in waits.
+                    enum:
+                    - Steady
+                    - ScaledIn
+                    - Flapping
+                    - Waiting
+                    type: string
+                  targetNodes:
+                    description: Number of nodes that the operator aims for. More than spec.nodes while a scale-in waits.
+                    format: uint32
+                    minimum: 0.0
+                    type: integer
+                required:
+                - state
+                - targetNodes
+                type: object
               selector:
                 default: ''
                 description: Label selector of the nodes' Pods, for 'kubectl scale' and autoscalers.
@@ -1846,6 +2210,33 @@ spec:
                 - total
                 - underReplicated
                 type: object
+              standby:
+                description: The progress of a standby. The operator renews it once a minute.
+                nullable: true
+                properties:
+                  lagSeconds:
+                    description: Seconds from replicatedThrough to observedTime. Up to 60 are normal while the source is idle.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  observedTime:
+                    description: When the operator read these values.
+                    format: date-time
+                    type: string
+                  replicatedThrough:
+                    description: |-
+                      All shards have the changes of the source through this time. Unset while the standby loads a
+                      base backup.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  sourceClusterId:
+                    description: ID of the cluster that it replicates.
+                    type: string
+                required:
+                - observedTime
+                - sourceClusterId
+                type: object
               targetVersion:
                 description: Release that the rollout leads to.
                 nullable: true
@@ -1880,6 +2271,8 @@ spec:
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + ''-''))'
         - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves'
           rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)))'
+        - message: spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again
+          rule: self.spec.replicationFactor == oldSelf.spec.replicationFactor || (has(oldSelf.status) && has(oldSelf.status.clusterId) && (!has(oldSelf.status.operation) || oldSelf.status.operation.type != 'Restoring'))
         - message: 'spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages'
           rule: '!has(oldSelf.status) || !has(oldSelf.status.coldStore) || (has(self.spec.cold) ? self.spec.cold.store == oldSelf.status.coldStore || (has(oldSelf.spec.cold) && self.spec.cold.store == oldSelf.spec.cold.store) : !has(oldSelf.spec.cold))'
         - message: 'spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes'

@@ -95,7 +95,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [carillon.dev]
-    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules]
+    resources: [imclusters, imclusters/status, imclusters/scale, imbackups, imbackupschedules, imshards]
     verbs: [get, list, watch]
 ---
 # Source: carillon/templates/rbac.yaml
@@ -171,6 +171,9 @@ rules:
   - apiGroups: [carillon.dev]
     resources: [imclusters/status, imbackups/status, imbackupschedules/status]
     verbs: [get, update, patch]
+  - apiGroups: [carillon.dev]
+    resources: [imshards]
+    verbs: [get, list, watch, create, patch, delete]
   # For owner references with blockOwnerDeletion.
   - apiGroups: [carillon.dev]
     resources: [imclusters/finalizers]
