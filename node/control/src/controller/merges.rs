@@ -69,6 +69,15 @@ impl Planner<'_> {
         }
         let (surviving_nodes, absorbed_nodes) = (surviving.nodes(), absorbed.nodes());
         if surviving_nodes == absorbed_nodes {
+            // A proposal that fails in each plan would keep all moves and splits from starting.
+            if let Some(why) = &self.observed.archive_blocker {
+                let text = format!(
+                    "the merge of shard {} into shard {} waits: {why}",
+                    merge.absorbed_shard_id, merge.shard_id
+                );
+                self.add_shard_blocker(merge.shard_id, text);
+                return;
+            }
             self.propose_change(MetaCommand::PrepareMerge(PrepareMerge {
                 merge_id: merge.merge_id,
                 at: self.observed.now,

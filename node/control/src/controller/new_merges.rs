@@ -123,7 +123,8 @@ impl<'a> Planner<'a> {
         absorbed: &ShardDescriptor,
     ) -> Option<String> {
         let state = self.state;
-        if let Some(why) = self.health_blocker() {
+        let archive_blocker = || self.observed.archive_blocker.clone();
+        if let Some(why) = self.health_blocker().or_else(archive_blocker) {
             return Some(why);
         }
         let factor = state.settings.replication_factor as usize;

@@ -23,6 +23,8 @@ pub struct ClusterObservation {
     /// How long all nodes that are not lost have supported the next cluster version, in
     /// milliseconds, as far as this leader knows; 0 if one does not.
     pub next_version_ms: u64,
+    /// Why the log archive cannot write the checkpoints of a merge now; none if it can, or is off.
+    pub archive_blocker: Option<String>,
     /// The meta group.
     pub meta: MetaGroupObservation,
 }

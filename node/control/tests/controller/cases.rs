@@ -117,6 +117,7 @@ pub fn healthy(state: &MetaState) -> ClusterObservation {
         shards: shards.collect(),
         prepared_replicas: BTreeMap::new(),
         next_version_ms: 0,
+        archive_blocker: None,
         meta: MetaGroupObservation {
             leader: nodes[0],
             config,

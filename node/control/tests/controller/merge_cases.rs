@@ -321,3 +321,26 @@ fn rejects_impossible_merges() {
     });
     assert_eq!(rejected(apply_meta(&mut state, split)), running);
 }
+
+#[test]
+fn merge_that_waits_for_the_archive_delays_no_repair() {
+    let mut state = cluster(3, 4, 3);
+    state.settings.shards_min = 3;
+    let failing = |state: &MetaState| ClusterObservation {
+        archive_blocker: Some("the log archive fails".to_owned()),
+        ..healthy(state)
+    };
+    let observed = failing(&state);
+    go_on(&mut state, &observed);
+    assert!(state.merges.is_empty(), "no automatic merge starts");
+
+    ask(&mut state, LEFT);
+    let weak = &mut state.map.shards[3];
+    let leader = weak.preferred_leader;
+    weak.replicas.sort_by_key(|one| one.node_id != leader);
+    weak.replicas.pop();
+    let observed = failing(&state);
+    go_on(&mut state, &observed);
+    assert_eq!(step(&state), Some(MergeStep::Colocating));
+    assert!(state.moves.contains_key(&ShardId(4)), "{:?}", state.moves);
+}

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use carillon_admin::{plan_placement, remaining_work};
 use carillon_base::clock;
 use carillon_control::controller::{
-    Blocker, ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
+    ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
     NodeObservation, ShardObservation, Step, drain_status, drain_violations, plan,
 };
 use carillon_control::map::{
@@ -62,6 +62,10 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const MERGE_STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of the checkpoint before a step of a merge.
 const MERGE_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The first pause of merges after such a checkpoint has failed. It doubles with each failure.
+const MERGE_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The longest of these pauses.
+const MERGE_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// A follower counts as reachable if it answered within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
@@ -74,6 +78,17 @@ pub struct NodeLiveness {
     /// The next cluster version, and since when all nodes support it.
     next_version: Option<(ClusterVersion, Instant)>,
     loads: Loads,
+    /// The last failed checkpoint of a merge, until the archive lets a merge commit.
+    failed_checkpoint: Option<FailedCheckpoint>,
+}
+
+/// A checkpoint that a merge did not get. Merges pause, because each attempt holds up the
+/// controller, and perhaps the clients of a prepared shard.
+#[derive(Debug)]
+struct FailedCheckpoint {
+    error: String,
+    at: Instant,
+    pause: Duration,
 }
 
 impl NodeLiveness {
@@ -316,6 +331,13 @@ impl Node {
         for (shard, (_, observed)) in &mut leader_reports {
             observed.load_per_second = liveness.loads.smoothed(*shard, observed.load_per_second);
         }
+        let failed = liveness.failed_checkpoint.as_ref();
+        let failed = failed.filter(|failed| now < failed.at + failed.pause);
+        let archive_blocker = if self.archive.is_failing() {
+            Some("the checkpoints of the log archive fail".to_owned())
+        } else {
+            failed.map(|failed| failed.error.clone())
+        };
         drop(liveness);
         let prepared_replicas = statuses
             .values()
@@ -336,19 +358,15 @@ impl Node {
             shards: shards.collect(),
             prepared_replicas,
             next_version_ms,
+            archive_blocker,
             meta: observe_meta(self.config.node(), meta_group),
         }
     }
 
     async fn run_step(&self, step: Step, meta_group: &Replica) -> Result<(), String> {
         match step {
-            Step::Propose(command) => {
-                if matches!(
-                    command,
-                    MetaCommand::PrepareMerge(_) | MetaCommand::CommitMerge(_)
-                ) {
-                    self.archive_before_merge().await?;
-                }
+            Step::Propose(mut command) => {
+                self.archive_before_merge(&mut command).await?;
                 let deadline = tokio::time::Instant::now() + STEP_TIMEOUT;
                 match self.services.router.meta(command, deadline).await {
                     Ok(Ok(())) => Ok(()),
@@ -471,26 +489,38 @@ impl Node {
         }
     }
 
-    /// Writes a checkpoint of the log archive. Before a merge is committed, the archive needs the
-    /// log of the absorbed shard. A checkpoint before its preparation shows that this will be fast.
-    async fn archive_before_merge(&self) -> Result<(), String> {
-        let error = if self.archive.is_failing() {
-            "its checkpoints fail".to_owned()
-        } else {
-            let checkpoint = self.archive.checkpoint_now();
-            match tokio::time::timeout(MERGE_CHECKPOINT_TIMEOUT, checkpoint).await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(error)) => format!("{error:#}"),
-                Err(_) => format!("a checkpoint takes over {MERGE_CHECKPOINT_TIMEOUT:?}"),
-            }
+    /// Writes a checkpoint of the log archive if the command needs one. Before a merge is committed,
+    /// the archive needs the log of the absorbed shard. A checkpoint before its preparation shows
+    /// that this will be fast.
+    async fn archive_before_merge(&self, command: &mut MetaCommand) -> Result<(), String> {
+        let prepared_at = match command {
+            MetaCommand::PrepareMerge(prepare) => Some(&mut prepare.at),
+            MetaCommand::CommitMerge(_) => None,
+            _ => return Ok(()),
         };
-        let text = format!("the merge waits for the log archive: {error}");
-        self.blockers.lock().push(Blocker {
-            node_id: None,
-            shard_id: None,
-            text: text.clone(),
+        let checkpoint = self.archive.checkpoint_now();
+        let error = match tokio::time::timeout(MERGE_CHECKPOINT_TIMEOUT, checkpoint).await {
+            Ok(Ok(())) => {
+                match prepared_at {
+                    // The time limit of the preparation begins now.
+                    Some(at) => *at = clock::now(),
+                    None => self.liveness.lock().await.failed_checkpoint = None,
+                }
+                return Ok(());
+            }
+            Ok(Err(error)) => format!("has failed: {error:#}"),
+            Err(_) => format!("took over {MERGE_CHECKPOINT_TIMEOUT:?}"),
+        };
+        let error = format!("a checkpoint of the log archive {error}");
+        let mut liveness = self.liveness.lock().await;
+        let last = liveness.failed_checkpoint.as_ref();
+        let pause = last.map_or(MERGE_PAUSE_MIN, |last| MERGE_PAUSE_MAX.min(last.pause * 2));
+        liveness.failed_checkpoint = Some(FailedCheckpoint {
+            error: error.clone(),
+            at: Instant::now(),
+            pause,
         });
-        Err(text)
+        Err(error)
     }
 
     fn merge_call(
