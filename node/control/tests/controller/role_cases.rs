@@ -2,14 +2,15 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
-    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, Promote,
-    PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit,
-    UpdateDemotion, UpdateStandby, apply_meta,
+    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, PlacementRule,
+    Promote, PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep,
+    StartSplit, UpdateDemotion, UpdateStandby, apply_meta,
 };
 use carillon_core::records::{RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
 use crate::cases::{AT, cluster, healthy};
+use crate::placement_cases::rule;
 
 const STAGING: StandbyStep = StandbyStep::Staging { merged: Vec::new() };
 const LOSSY: StandbyStep = StandbyStep::Promoting { is_lossless: false };
@@ -182,4 +183,19 @@ fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
     assert!(!accepts(&mut state, cancel(false)));
     assert!(accepts(&mut state, cancel(true)));
     assert_eq!(step(&state), Some(DemotionStep::Resuming));
+}
+
+fn isolate_a_user(state: &mut MetaState) {
+    state.rules.insert(PlacementRule {
+        isolate: true,
+        ..rule("ann", Vec::new())
+    });
+}
+
+#[test]
+fn no_rule_keeps_a_standby_from_the_merge_of_its_source() {
+    let mut state = standby(&[(1, 0)]);
+    isolate_a_user(&mut state);
+    let merge = started(&state).expect("a merge");
+    assert!(accepts(&mut state, merge));
 }

@@ -56,7 +56,7 @@ pub(super) fn start(
     for shard_id in [shard_id, absorbed_shard_id] {
         check_is_at_rest(state, shard_id)?;
     }
-    check_alike(state, left, right)?;
+    check_alike(state, command.reason, left, right)?;
     if state.merges.len() >= MERGES_MAX {
         return Err(MergeError::TooMany { max: MERGES_MAX }.into());
     }
@@ -87,11 +87,13 @@ pub(super) fn start(
 /// Returns an error if the two shards cannot have the same nodes, or must not become one.
 fn check_alike(
     state: &MetaState,
+    reason: MergeReason,
     left: &ShardDescriptor,
     right: &ShardDescriptor,
 ) -> Result<(), MergeError> {
     let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
-    if state.rules.separate(left.slots, right.slots) {
+    // A standby cannot replay without the merge of its source.
+    if reason != MergeReason::Source && state.rules.separate(left.slots, right.slots) {
         return Err(MergeError::SeparatedByRule {
             shard_id,
             absorbed_shard_id,
