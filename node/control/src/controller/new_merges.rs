@@ -131,12 +131,22 @@ impl<'a> Planner<'a> {
         if surviving.replicas.len() != factor || absorbed.replicas.len() != factor {
             return Some(format!("the shards do not have {factor} replicas yet"));
         }
+        if !state.settings.rebalance && surviving.nodes() != absorbed.nodes() {
+            return Some("replicas would have to move, and rebalancing is off".to_owned());
+        }
+        self.target_blocker(surviving, absorbed)
+    }
+
+    /// Why the replicas of the right shard cannot move to the nodes of the left one; none if they
+    /// can.
+    pub(super) fn target_blocker(
+        &self,
+        surviving: &ShardDescriptor,
+        absorbed: &ShardDescriptor,
+    ) -> Option<String> {
         let mut targets = surviving.nodes();
         targets.retain(|node| absorbed.replica_on(*node).is_none());
         targets.into_iter().find_map(|node| {
-            if !state.settings.rebalance {
-                return Some("replicas would have to move, and rebalancing is off".to_owned());
-            }
             if self.node_state(node) != Some(NodeState::Active) {
                 return Some(format!("node {node} accepts no replicas; uncordon it"));
             }

@@ -25,7 +25,11 @@ impl Planner<'_> {
             let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
             let is_moving = !is_at_rest(shard_id) || !is_at_rest(absorbed_shard_id);
             let moving = is_moving.then(|| "one of them is moving".to_owned());
-            match moving.or_else(|| self.abort_reason(MergeReason::Source, left, right)) {
+            // A merge that is cancelled at once would start again at once.
+            let blocker = moving
+                .or_else(|| self.abort_reason(MergeReason::Source, left, right))
+                .or_else(|| self.target_blocker(left, right));
+            match blocker {
                 Some(why) => self.add_shard_blocker(
                     shard_id,
                     format!(

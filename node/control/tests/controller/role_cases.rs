@@ -2,14 +2,14 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
-    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, PlacementRule,
-    Promote, PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep,
-    StartSplit, UpdateDemotion, UpdateStandby, apply_meta,
+    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, NodeState,
+    PlacementRule, Promote, PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby,
+    StandbyStep, StartSplit, UpdateDemotion, UpdateStandby, apply_meta,
 };
 use carillon_core::records::{RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
-use crate::cases::{AT, cluster, healthy};
+use crate::cases::{AT, cluster, healthy, set};
 use crate::placement_cases::rule;
 
 const STAGING: StandbyStep = StandbyStep::Staging { merged: Vec::new() };
@@ -39,7 +39,12 @@ fn checkpoint(shards: &[(u32, u16)]) -> SourceCheckpoint {
 
 /// A standby with two shards, which begin at slots 0 and 2048.
 fn standby(source_shards: &[(u32, u16)]) -> MetaState {
-    let mut state = cluster(3, 2, 3);
+    standby_on(3, source_shards)
+}
+
+/// The same on a number of nodes.
+fn standby_on(nodes: u64, source_shards: &[(u32, u16)]) -> MetaState {
+    let mut state = cluster(nodes, 2, 3);
     state.standby = Some(Standby {
         store: "s3://archive".to_owned(),
         source_cluster_id: "source".to_owned(),
@@ -198,4 +203,15 @@ fn no_rule_keeps_a_standby_from_the_merge_of_its_source() {
     isolate_a_user(&mut state);
     let merge = started(&state).expect("a merge");
     assert!(accepts(&mut state, merge));
+}
+
+#[test]
+fn standby_starts_no_merge_onto_a_cordoned_node() {
+    let mut state = standby_on(6, &[(1, 0)]);
+    assert!(started(&state).is_some());
+    let (left, right) = (state.map.shards[0].nodes(), state.map.shards[1].nodes());
+    let target = left.into_iter().find(|node| !right.contains(node));
+    let target = target.expect("the shards are on different nodes");
+    set(&mut state, target.0, NodeState::Cordoned, true);
+    assert_eq!(started(&state), None);
 }
