@@ -48,7 +48,8 @@ pub struct ClusterSettings {
     /// The minimum number of shards, without those that isolated slots add. With fewer shards, the
     /// widest are split. With more, small neighbours are merged. Initially the number with which
     /// the cluster was created. A requested split adds 1, and a requested merge lowers it to the
-    /// remaining number. From 1 to [`SHARDS_MAX`].
+    /// remaining number. So do those of a standby, unless the setting is managed. From 1 to
+    /// [`SHARDS_MAX`].
     pub shards_min: u32,
     /// The number of shards from which none is split for its size or load. From `shards_min` to
     /// [`SHARDS_MAX`], which is the default.

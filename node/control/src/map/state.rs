@@ -309,6 +309,14 @@ impl MetaState {
         self.check_unmanaged(ClusterSetting::ShardsMin)
     }
 
+    /// Whether a split or a merge as in the source changes `shards_min`, as a requested one does.
+    /// Otherwise the promoted cluster would undo it.
+    pub(super) fn adopts_source_shards(&self) -> bool {
+        let settings = [ClusterSetting::ShardsMin, ClusterSetting::ShardsMax];
+        let is_unmanaged = |setting| self.check_unmanaged(setting).is_ok();
+        settings.into_iter().all(is_unmanaged)
+    }
+
     pub(super) fn check_unmanaged(&self, setting: ClusterSetting) -> Result<(), MetaCommandError> {
         match &self.manager {
             Some(manager) if manager.settings.contains(&setting) => {

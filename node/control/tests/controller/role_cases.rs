@@ -2,9 +2,10 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
-    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, NodeState,
-    PlacementRule, Promote, PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby,
-    StandbyStep, StartSplit, UpdateDemotion, UpdateStandby, apply_meta,
+    CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge, FinishSplit, MetaCommand,
+    MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge, Promote, PromotionMode,
+    RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion,
+    UpdateStandby, apply_meta,
 };
 use carillon_core::records::{RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
@@ -214,4 +215,28 @@ fn standby_starts_no_merge_onto_a_cordoned_node() {
     let target = target.expect("the shards are on different nodes");
     set(&mut state, target.0, NodeState::Cordoned, true);
     assert_eq!(started(&state), None);
+}
+
+#[test]
+fn promoted_cluster_keeps_the_shards_of_its_source() {
+    let mut split = standby(&[(1, 0), (3, 700), (2, 2_048)]);
+    let (new_shard_id, at) = (split.next_shard_id, AT);
+    let start = started(&split).expect("a split");
+    assert!(accepts(&mut split, start));
+    assert!(accepts(&mut split, FinishSplit { new_shard_id, at }));
+
+    let mut merged = standby(&[(1, 0)]);
+    let merge_id = merged.next_merge_id;
+    let start = started(&merged).expect("a merge");
+    assert!(accepts(&mut merged, start));
+    assert!(accepts(&mut merged, PrepareMerge { merge_id, at }));
+    assert!(accepts(&mut merged, CommitMerge { merge_id, at }));
+    assert!(accepts(&mut merged, FinishMerge { merge_id, at }));
+
+    for mut state in [split, merged] {
+        assert!(requests(&mut state, Some(PromotionMode::Failover)));
+        assert!(advances(&mut state, Some(LOSSY), None));
+        assert!(advances(&mut state, None, None));
+        assert_eq!(started(&state), None);
+    }
 }

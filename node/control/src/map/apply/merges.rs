@@ -249,7 +249,8 @@ pub(super) fn finish(
         first: surviving.slots.first,
         last: removed.slots.last,
     };
-    if merge.reason == MergeReason::Requested {
+    let is_adopted = merge.reason == MergeReason::Source && state.adopts_source_shards();
+    if merge.reason == MergeReason::Requested || is_adopted {
         // Lower the minimum, so that the cluster does not split a shard to reach it again.
         let remaining = state.shards_counted().max(1);
         state.settings.shards_min = state.settings.shards_min.min(remaining);

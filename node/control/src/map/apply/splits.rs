@@ -123,8 +123,11 @@ pub(super) fn finish(
     shards[index].slots = before;
     shards.insert(index + 1, new.expect("as above"));
     match split.reason {
+        SplitReason::Source if !state.adopts_source_shards() => {}
         // Raise the minimum, so that the requested shard is not merged again for being small.
-        SplitReason::Requested if state.settings.shards_min < state.shards_counted() => {
+        SplitReason::Requested | SplitReason::Source
+            if state.settings.shards_min < state.shards_counted() =>
+        {
             let settings = &mut state.settings;
             settings.shards_min += 1;
             settings.shards_max = settings.shards_max.max(settings.shards_min);
