@@ -19,6 +19,8 @@ use crate::placement::{Assignment, Fit};
 const STEP_S: u64 = 1;
 /// The maximum number of shards that a forecast names for their missing replicas.
 const SHORTFALLS_MAX: usize = 16;
+/// Why a cluster that accepts no writes does not follow its settings and rules.
+const SHARDS_FIXED: &str = "only a primary cluster chooses its splits and merges";
 
 /// The changes of the placement that are expected, each kind in its order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -262,6 +264,9 @@ impl Planner<'_> {
         let state = self.state;
         let shard = state.map.shard_of(rule.slot())?;
         if state.rules.required_split(shard.slots).is_some() {
+            if state.is_read_only() {
+                return Some(format!("its shard needs a split, and {SHARDS_FIXED}"));
+            }
             let why = "its shard cannot be split, because no shard id is left";
             return (state.shard_ids_left() + state.splits.len() == 0).then(|| why.to_owned());
         }
@@ -303,7 +308,8 @@ impl Planner<'_> {
         let state = self.state;
         let (settings, counted) = (&state.settings, state.shards_counted());
         let mut notes = Vec::new();
-        if let Err(why) = self.next_merge() {
+        let is_fixed = state.is_read_only() && counted != settings.shards_min;
+        if let Some(why) = self.next_merge().err().or(is_fixed.then_some(SHARDS_FIXED)) {
             let min = settings.shards_min;
             notes.push(format!(
                 "the cluster keeps {counted} shards, not {min}: {why}"

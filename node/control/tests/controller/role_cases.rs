@@ -240,3 +240,11 @@ fn promoted_cluster_keeps_the_shards_of_its_source() {
         assert_eq!(started(&state), None);
     }
 }
+
+#[test]
+fn standby_reports_the_splits_that_it_does_not_make() {
+    let mut state = standby(&[(1, 0), (2, 2_048)]);
+    isolate_a_user(&mut state);
+    let remaining = plan(&state, &healthy(&state)).remaining;
+    assert_eq!((remaining.unmet.len(), remaining.notes.len()), (1, 1));
+}
