@@ -132,6 +132,15 @@ impl MetaState {
         self.is_standby() || self.demotion.is_some()
     }
 
+    /// The time through which the shards refer to all segments that they will need. A standby
+    /// copies segments before it replays their entries. None while no segment may be deleted.
+    pub fn segments_referenced_through(&self, now: TimestampMs) -> Option<TimestampMs> {
+        match &self.standby {
+            Some(standby) => standby.replayed_through.map(|at| at.min(now)),
+            None => self.demotion.is_none().then_some(now),
+        }
+    }
+
     /// The slots at which shards begin, including those of running splits.
     pub fn first_slots(&self) -> impl Iterator<Item = Slot> {
         let placed = self.map.shards.iter().map(|shard| shard.slots.first);

@@ -248,3 +248,13 @@ fn standby_reports_the_splits_that_it_does_not_make() {
     let remaining = plan(&state, &healthy(&state)).remaining;
     assert_eq!((remaining.unmet.len(), remaining.notes.len()), (1, 1));
 }
+
+#[test]
+fn standby_deletes_segments_only_behind_its_position() {
+    let (mut state, now) = (standby(&[(1, 0), (2, 2_048)]), TimestampMs(AT.0 + 1));
+    assert_eq!(state.segments_referenced_through(now), Some(AT));
+    let backup = "base".to_owned();
+    let (clearing, base) = (StandbyStep::Clearing { backup }, checkpoint(&[(1, 0)]));
+    assert!(advances(&mut state, Some(clearing), Some(base)));
+    assert_eq!(state.segments_referenced_through(now), None);
+}

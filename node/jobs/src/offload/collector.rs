@@ -11,7 +11,7 @@ use std::time::Duration;
 use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_core::offloading::SegmentId;
-use carillon_core::{Slot, SlotRange};
+use carillon_core::{Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_proto::internal::{ColdTierAnswer, ColdTierQuery};
 use carillon_routing::router::Router;
@@ -51,9 +51,10 @@ impl SegmentCollector {
         COLLECT_INTERVAL.min(self.cold.config().orphan_ttl / COLLECTS_PER_TIME)
     }
 
-    /// Deletes unreferenced segments. The next call retries what failed.
-    pub async fn collect(&self) {
-        match self.collect_old().await {
+    /// Deletes unreferenced segments. The next call retries what failed. Their age counts until
+    /// `through`, which on a standby is earlier than now.
+    pub async fn collect(&self, through: TimestampMs) {
+        match self.collect_old(through).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(
                 segments = deleted,
@@ -65,10 +66,12 @@ impl SegmentCollector {
         }
     }
 
-    async fn collect_old(&self) -> anyhow::Result<usize> {
+    async fn collect_old(&self, through: TimestampMs) -> anyhow::Result<usize> {
         let orphan_ttl = self.cold.config().orphan_ttl;
+        let lag_ms = (clock::now().0 - through.0).max(0);
+        let before_ms = clock::ago(orphan_ttl).0.saturating_sub(lag_ms);
         // List the segments first, then read the references.
-        let old = self.cold.segments_before(clock::ago(orphan_ttl).0);
+        let old = self.cold.segments_before(before_ms);
         let old = old.await?;
         let needed = if old.is_empty() {
             BTreeSet::new()

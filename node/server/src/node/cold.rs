@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_base::clock::now;
 use carillon_core::offloading::SegmentId;
 use carillon_jobs::offload::{
     Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
@@ -60,10 +61,10 @@ impl Node {
         let mut ticks = interval_at(Instant::now() + interval, interval);
         loop {
             ticks.tick().await;
-            // A standby copies segments before its shards refer to them.
             let is_leader = self.meta_group_if_leader().await.is_some();
-            if is_leader && !self.cluster().meta().is_read_only() {
-                collector.collect().await;
+            let through = self.cluster().meta().segments_referenced_through(now());
+            if is_leader && let Some(through) = through {
+                collector.collect(through).await;
             }
         }
     }
