@@ -154,8 +154,8 @@ impl Caller {
                     return Ok(response.into_inner());
                 }
                 Some(Err(status)) => {
+                    let error = ClientError::from_status(&status);
                     let Some(delay) = retry_delay(&status) else {
-                        let error = ClientError::from_status(&status);
                         if error.reason() == Some(Reason::HistoryChanged.name())
                             && let Some(seq) = reply_to_seq(&mut request)
                         {
@@ -165,6 +165,10 @@ impl Caller {
                         }
                         return Err(error);
                     };
+                    // After a switchover, the same address leads to the promoted cluster.
+                    if error.reason() == Some(Reason::Standby.name()) {
+                        self.endpoints.renew(index);
+                    }
                     // The server or the channel may have reached the time limit of this attempt.
                     let failure = (!is_out_of_time(&status)).then(|| describe(&status));
                     (failure, delay)

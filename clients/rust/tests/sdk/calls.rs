@@ -114,6 +114,17 @@ async fn call_fails_at_its_deadline() {
     assert!(began.elapsed() < Duration::from_secs(3));
 }
 
+/// A demoted cluster keeps its TCP connections, also when its address leads elsewhere.
+#[tokio::test]
+async fn call_reaches_the_promoted_cluster_at_the_same_address() {
+    let cluster = FakeCluster::start(2).await;
+    cluster.faults(|f| f.demoted_nodes = [0].into());
+    let api = api(vec![cluster.load_balancer().await]);
+    let to_bob = ConversationId::direct("alice", "bob");
+    let sent = api.send_with_id(&to_bob, "m1", text("hi")).await;
+    assert_eq!(sent.expect("stored").seq, 1);
+}
+
 #[tokio::test]
 async fn following_inbox_survives_failures() {
     let cluster = FakeCluster::start(2).await;

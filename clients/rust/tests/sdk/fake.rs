@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use carillon_client::proto as v1;
 use carillon_proto::ERROR_DOMAIN;
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Code, Status};
@@ -41,6 +42,8 @@ pub struct Faults {
     pub calls_unavailable: usize,
     /// Nodes that answer nothing on streams, not even heartbeats.
     pub unresponsive_nodes: HashSet<usize>,
+    /// Nodes that reject unary calls with STANDBY.
+    pub demoted_nodes: HashSet<usize>,
 }
 
 /// The requests that the nodes have received.
@@ -112,6 +115,21 @@ impl FakeCluster {
 
     pub fn endpoints(&self) -> Vec<String> {
         self.nodes.iter().map(|(a, _)| a.to_string()).collect()
+    }
+
+    /// Starts a load balancer that picks the next node for each TCP connection. Returns its address.
+    pub async fn load_balancer(&self) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let nodes = self.endpoints();
+        tokio::spawn(async move {
+            for node in nodes.into_iter().cycle() {
+                let (mut client, _) = listener.accept().await.expect("a client");
+                let mut node = TcpStream::connect(node).await.expect("the node listens");
+                tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
+            }
+        });
+        address
     }
 
     pub fn faults(&self, change: impl FnOnce(&mut Faults)) {

@@ -14,8 +14,7 @@ use carillon_client::{
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 const CONVERSATION: &str = "direct:alice,bob";
@@ -518,16 +517,7 @@ async fn client_reconnects_after_delay_requested_by_draining_node() {
 #[tokio::test]
 async fn client_that_is_sent_away_reaches_another_node_through_a_load_balancer() {
     let cluster = FakeCluster::start(2).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    let nodes = cluster.endpoints();
-    tokio::spawn(async move {
-        for node in nodes.into_iter().cycle() {
-            let (mut client, _) = listener.accept().await.expect("a client");
-            let mut node = TcpStream::connect(node).await.expect("the node listens");
-            tokio::spawn(async move { copy_bidirectional(&mut client, &mut node).await });
-        }
-    });
+    let address = cluster.load_balancer().await;
     let bob = Client::builder([address]).user("bob").connect().await;
     let bob = bob.expect("connected");
     let mut events = bob.events().expect("taken once");

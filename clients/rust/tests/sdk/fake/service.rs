@@ -1,16 +1,18 @@
 //! The `Chat` service of a node.
 
+use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use carillon_client::proto as v1;
-use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
+use carillon_proto::{ERROR_DOMAIN, HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
 use futures_util::Stream;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
+use tonic_types::{ErrorDetails, StatusExt};
 use v1::chat_server::Chat;
 use v1::client_frame::Frame as FromClient;
 use v1::server_frame::Frame as ToClient;
@@ -34,6 +36,15 @@ impl FakeNode {
     /// Returns the calling user, unless the call must fail.
     fn user<T>(&self, request: &Request<T>) -> Result<String, Status> {
         self.check_up()?;
+        if self.state.lock().faults.demoted_nodes.contains(&self.node) {
+            let mut details = ErrorDetails::with_retry_info(None);
+            details.set_error_info("STANDBY", ERROR_DOMAIN, HashMap::<String, String>::new());
+            return Err(Status::with_error_details(
+                Code::Unavailable,
+                "demoted",
+                details,
+            ));
+        }
         if take(&mut self.state.lock().faults.calls_unavailable) {
             return Err(Status::unavailable("requested by the test"));
         }
