@@ -2,14 +2,16 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
-    CancelDemotion, Demote, DemotionStep, MetaCommand, MetaReply, MetaState, Promote,
-    PromotionMode, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit,
-    UpdateDemotion, UpdateStandby, apply_meta,
+    CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge, FinishSplit, MetaCommand,
+    MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge, Promote, PromotionMode,
+    RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion,
+    UpdateStandby, apply_meta,
 };
 use carillon_core::records::{RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
-use crate::cases::{AT, cluster, healthy};
+use crate::cases::{AT, cluster, healthy, set};
+use crate::placement_cases::rule;
 
 const STAGING: StandbyStep = StandbyStep::Staging { merged: Vec::new() };
 const LOSSY: StandbyStep = StandbyStep::Promoting { is_lossless: false };
@@ -38,7 +40,12 @@ fn checkpoint(shards: &[(u32, u16)]) -> SourceCheckpoint {
 
 /// A standby with two shards, which begin at slots 0 and 2048.
 fn standby(source_shards: &[(u32, u16)]) -> MetaState {
-    let mut state = cluster(3, 2, 3);
+    standby_on(3, source_shards)
+}
+
+/// The same on a number of nodes.
+fn standby_on(nodes: u64, source_shards: &[(u32, u16)]) -> MetaState {
+    let mut state = cluster(nodes, 2, 3);
     state.standby = Some(Standby {
         store: "s3://archive".to_owned(),
         source_cluster_id: "source".to_owned(),
@@ -182,4 +189,72 @@ fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
     assert!(!accepts(&mut state, cancel(false)));
     assert!(accepts(&mut state, cancel(true)));
     assert_eq!(step(&state), Some(DemotionStep::Resuming));
+}
+
+fn isolate_a_user(state: &mut MetaState) {
+    state.rules.insert(PlacementRule {
+        isolate: true,
+        ..rule("ann", Vec::new())
+    });
+}
+
+#[test]
+fn no_rule_keeps_a_standby_from_the_merge_of_its_source() {
+    let mut state = standby(&[(1, 0)]);
+    isolate_a_user(&mut state);
+    let merge = started(&state).expect("a merge");
+    assert!(accepts(&mut state, merge));
+}
+
+#[test]
+fn standby_starts_no_merge_onto_a_cordoned_node() {
+    let mut state = standby_on(6, &[(1, 0)]);
+    assert!(started(&state).is_some());
+    let (left, right) = (state.map.shards[0].nodes(), state.map.shards[1].nodes());
+    let target = left.into_iter().find(|node| !right.contains(node));
+    let target = target.expect("the shards are on different nodes");
+    set(&mut state, target.0, NodeState::Cordoned, true);
+    assert_eq!(started(&state), None);
+}
+
+#[test]
+fn promoted_cluster_keeps_the_shards_of_its_source() {
+    let mut split = standby(&[(1, 0), (3, 700), (2, 2_048)]);
+    let (new_shard_id, at) = (split.next_shard_id, AT);
+    let start = started(&split).expect("a split");
+    assert!(accepts(&mut split, start));
+    assert!(accepts(&mut split, FinishSplit { new_shard_id, at }));
+
+    let mut merged = standby(&[(1, 0)]);
+    let merge_id = merged.next_merge_id;
+    let start = started(&merged).expect("a merge");
+    assert!(accepts(&mut merged, start));
+    assert!(accepts(&mut merged, PrepareMerge { merge_id, at }));
+    assert!(accepts(&mut merged, CommitMerge { merge_id, at }));
+    assert!(accepts(&mut merged, FinishMerge { merge_id, at }));
+
+    for mut state in [split, merged] {
+        assert!(requests(&mut state, Some(PromotionMode::Failover)));
+        assert!(advances(&mut state, Some(LOSSY), None));
+        assert!(advances(&mut state, None, None));
+        assert_eq!(started(&state), None);
+    }
+}
+
+#[test]
+fn standby_reports_the_splits_that_it_does_not_make() {
+    let mut state = standby(&[(1, 0), (2, 2_048)]);
+    isolate_a_user(&mut state);
+    let remaining = plan(&state, &healthy(&state)).remaining;
+    assert_eq!((remaining.unmet.len(), remaining.notes.len()), (1, 1));
+}
+
+#[test]
+fn standby_deletes_segments_only_behind_its_position() {
+    let (mut state, now) = (standby(&[(1, 0), (2, 2_048)]), TimestampMs(AT.0 + 1));
+    assert_eq!(state.segments_referenced_through(now), Some(AT));
+    let backup = "base".to_owned();
+    let (clearing, base) = (StandbyStep::Clearing { backup }, checkpoint(&[(1, 0)]));
+    assert!(advances(&mut state, Some(clearing), Some(base)));
+    assert_eq!(state.segments_referenced_through(now), None);
 }

@@ -56,7 +56,7 @@ pub(super) fn start(
     for shard_id in [shard_id, absorbed_shard_id] {
         check_is_at_rest(state, shard_id)?;
     }
-    check_alike(state, left, right)?;
+    check_alike(state, command.reason, left, right)?;
     if state.merges.len() >= MERGES_MAX {
         return Err(MergeError::TooMany { max: MERGES_MAX }.into());
     }
@@ -87,11 +87,13 @@ pub(super) fn start(
 /// Returns an error if the two shards cannot have the same nodes, or must not become one.
 fn check_alike(
     state: &MetaState,
+    reason: MergeReason,
     left: &ShardDescriptor,
     right: &ShardDescriptor,
 ) -> Result<(), MergeError> {
     let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
-    if state.rules.separate(left.slots, right.slots) {
+    // A standby cannot replay without the merge of its source.
+    if reason != MergeReason::Source && state.rules.separate(left.slots, right.slots) {
         return Err(MergeError::SeparatedByRule {
             shard_id,
             absorbed_shard_id,
@@ -247,7 +249,8 @@ pub(super) fn finish(
         first: surviving.slots.first,
         last: removed.slots.last,
     };
-    if merge.reason == MergeReason::Requested {
+    let is_adopted = merge.reason == MergeReason::Source && state.adopts_source_shards();
+    if merge.reason == MergeReason::Requested || is_adopted {
         // Lower the minimum, so that the cluster does not split a shard to reach it again.
         let remaining = state.shards_counted().max(1);
         state.settings.shards_min = state.settings.shards_min.min(remaining);
