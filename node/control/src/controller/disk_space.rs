@@ -11,7 +11,7 @@ use carillon_core::ids::{NodeId, ShardId};
 use super::Planner;
 use super::desired::{SIZE_STEP_BYTES, size_bytes};
 use super::moves::NewMoves;
-use crate::map::{NodeInfo, ShardDescriptor};
+use crate::map::{NodeInfo, NodeState, ShardDescriptor};
 
 /// The disk space that is reserved for the log and the state of existing replicas, in bytes. A node
 /// with a disk of at least 4 GiB rejects snapshots that would use it.
@@ -91,6 +91,21 @@ impl Planner<'_> {
                 mib(size(shard_id)),
             )
         })
+    }
+
+    /// Whether a shard needs a new replica that does not fit on the node yet. The moves that free
+    /// the space have the reason of that replica, although their source stays in the cluster.
+    pub(super) fn space_is_awaited(&self, node: NodeId) -> bool {
+        let factor = self.state.settings.replication_factor as usize;
+        let is_leaving = |node| self.node_state(node).is_some_and(NodeState::is_leaving);
+        let waiting = self.state.map.shards.iter().filter(|shard| {
+            let loses_one = shard.replicas.iter().any(|old| is_leaving(old.node_id));
+            shard.replica_on(node).is_none() && (loses_one || shard.replicas.len() < factor)
+        });
+        let waiting = waiting.map(|shard| shard.shard_id);
+        let largest = waiting.max_by_key(|id| size_bytes(self.observed.shards.get(id)));
+        let blocker = largest.and_then(|id| self.space_blocker(node, id, &NewMoves::default()));
+        blocker.is_some()
     }
 
     /// A text that lists the full disks, to append to a shortfall; empty if there are none.

@@ -93,7 +93,7 @@ impl Planner<'_> {
         let node = running.remove?.node_id;
         let stays = !self.node_state(node).is_some_and(NodeState::is_leaving);
         let evacuates = matches!(running.reason, MoveReason::Repair | MoveReason::Drain);
-        (evacuates && stays)
+        (evacuates && stays && !self.space_is_awaited(node))
             .then(|| format!("move {move_id} is cancelled: node {node} keeps its replicas"))
     }
 

@@ -149,6 +149,18 @@ fn drain_first_moves_replicas_that_free_space() {
             .contains("has no capacity until other replicas")),
         "{first:#?}"
     );
+    for step in first.steps {
+        if let Step::Propose(command) = step {
+            apply_meta(&mut state, command);
+        }
+    }
+    // The move lasts as long as the drain needs it.
+    let is_cancel = |step: &Step| matches!(step, Step::Propose(MetaCommand::CancelMove(_)));
+    let steps = plan(&state, &observed).steps;
+    assert!(!steps.iter().any(is_cancel), "{steps:?}");
+    set(&mut state, drained.0, NodeState::Active, false);
+    let steps = plan(&state, &observed).steps;
+    assert!(steps.iter().any(is_cancel), "{steps:?}");
 }
 
 #[test]
