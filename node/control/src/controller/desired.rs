@@ -113,14 +113,13 @@ impl Planner<'_> {
     }
 
     /// Gives a move that frees capacity for another move the reason of that move. It is then not
-    /// treated as rebalancing.
+    /// paused while the cluster is unhealthy, which would last until the other move is done.
     fn displace(&self, moves: &mut [DesiredMove]) {
-        let balance = moves
-            .iter()
-            .filter(|desired_move| desired_move.reason == MoveReason::Rebalance);
-        let sources: BTreeSet<NodeId> = balance
-            .filter_map(|desired_move| desired_move.from)
-            .collect();
+        let paused_source = |desired_move: &DesiredMove| {
+            let may_pause = desired_move.reason > MoveReason::ReplicationFactor;
+            desired_move.from.filter(|_| may_pause)
+        };
+        let sources: BTreeSet<NodeId> = moves.iter().filter_map(paused_source).collect();
         let blocked = |desired_move: &DesiredMove| {
             let to = desired_move.to.filter(|to| sources.contains(to))?;
             let blocked = desired_move.reason <= MoveReason::ReplicationFactor
@@ -131,9 +130,7 @@ impl Planner<'_> {
         };
         let blocked_moves: Vec<(NodeId, MoveReason)> = moves.iter().filter_map(blocked).collect();
         for desired_move in moves {
-            let from = desired_move
-                .from
-                .filter(|_| desired_move.reason == MoveReason::Rebalance);
+            let from = paused_source(desired_move);
             let served = blocked_moves.iter().filter(|(node, _)| Some(*node) == from);
             if let Some(reason) = served.map(|(_, reason)| *reason).min() {
                 desired_move.reason = reason;

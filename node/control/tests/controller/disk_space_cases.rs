@@ -4,6 +4,7 @@ use carillon_control::controller::{
     ClusterObservation, DISK_RESERVE_BYTES, Plan, SIZE_STEP_BYTES, Step, plan,
 };
 use carillon_control::map::{MetaCommand, MetaState, MoveReason, NodeState, StartMove, apply_meta};
+use carillon_control::placement::Zone;
 use carillon_core::{NodeId, ShardId};
 
 use crate::cases::{cluster, healthy, make_unreachable, set};
@@ -91,9 +92,15 @@ fn blocked_replica_move_names_full_disks() {
 }
 
 /// Rebalancing stops while a node is decommissioned. Moves that free space for the node's replicas
-/// still run, since they belong to the drain.
+/// still run, since they belong to the drain. So do those that also lead into the leader zone.
 #[test]
 fn drain_first_moves_replicas_that_free_space() {
+    check_drain_frees_space(Zone::default());
+    check_drain_frees_space(Zone("leading".to_owned()));
+}
+
+/// `leader_zone` is the zone of the node that takes the displaced replica.
+fn check_drain_frees_space(leader_zone: Zone) {
     let mut state = cluster(3, 4, 1);
     let on = |state: &MetaState, id: u32| {
         let shard = state.map.shard(ShardId(id)).expect("the shard exists");
@@ -123,6 +130,13 @@ fn drain_first_moves_replicas_that_free_space() {
     }
     let mut observed = healthy(&state);
     let (drained, nodes) = sizes(&state, &mut observed);
+    for node in &mut state.map.nodes {
+        let shards = nodes.iter().filter(|id| **id == node.node_id).count();
+        if shards == 1 && node.node_id != drained {
+            node.zone = leader_zone.clone();
+        }
+    }
+    state.settings.preferred_leader_zones = vec![leader_zone];
     set(&mut state, drained.0, NodeState::Decommissioning, false);
     let new_moves = |plan: &Plan| {
         let start = |step: &Step| match step {
