@@ -214,12 +214,19 @@ impl Planner<'_> {
         }
         if let Some(replica) = running.add {
             let node = replica.node_id;
-            if self.node_state(node) == Some(NodeState::Lost) || self.is_unavailable(node) {
+            // A node that is about to restart must not become a voter: as one of two, it would stop
+            // the shard.
+            let goes_away = matches!(
+                self.node_state(node),
+                Some(NodeState::Lost | NodeState::Draining)
+            );
+            if goes_away || self.is_unavailable(node) {
                 self.remove_learner(shard.shard_id, observed, replica);
                 return;
             }
-            if !observed.is_caught_up(replica) {
-                self.add_move_blocker(running, &format!("node {node} is unreachable or lags"));
+            if !observed.is_caught_up(replica) || !self.observed.stays_up(node) {
+                let why = format!("node {node} is unreachable, stopping or lagging");
+                self.add_move_blocker(running, &why);
                 return;
             }
         }

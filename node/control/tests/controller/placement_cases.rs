@@ -215,6 +215,28 @@ fn removal_is_cancelled_when_another_replica_fails() {
 }
 
 #[test]
+fn node_that_restarts_does_not_become_the_second_voter() {
+    let mut state = cluster(2, 1, 1);
+    update(&mut state, |change| change.replication_factor = Some(2));
+    let observed = healthy(&state);
+    step(&mut state, &observed);
+    let mut observed = obedient(&state);
+    step(&mut state, &observed);
+    let added = state.moves[&ShardId(1)].add.expect("the shard grows");
+    let promotes = |state: &MetaState, observed: &ClusterObservation| {
+        let mut steps = plan(state, observed).steps.into_iter();
+        steps.any(|step| matches!(step, Step::ChangeVoters { .. }))
+    };
+    assert!(promotes(&state, &observed));
+    let mut drained = state.clone();
+    set(&mut drained, added.node_id.0, NodeState::Draining, false);
+    assert!(!promotes(&drained, &observed));
+    let target = observed.nodes.get_mut(&added.node_id);
+    target.expect("the node is observed").is_stopping = true;
+    assert!(!promotes(&state, &observed));
+}
+
+#[test]
 fn change_back_cancels_running_moves() {
     for (factor, other) in [(1, 3), (3, 1)] {
         let mut state = cluster(5, 4, factor);
