@@ -253,8 +253,33 @@ impl Planner<'_> {
                 reason,
             }));
         }
+        let leader_zone = self.unmet_leader_zone(&desired.assignment);
+        forecast.unmet.extend(leader_zone);
         forecast.notes.extend(self.notes());
         forecast.rebalancing_paused = self.rebalance_blocker();
+    }
+
+    /// The first leader zone, if it works but cannot have a replica of each shard. While it does
+    /// not work, the next zone leads as intended.
+    fn unmet_leader_zone(&self, assignment: &Assignment) -> Option<UnmetGoal> {
+        let zone = self.state.settings.preferred_leader_zones.first()?;
+        let nodes = self.state.map.nodes.iter();
+        let there = nodes.filter(|node| node.zone == *zone);
+        let there: Vec<NodeId> = there.map(|node| node.node_id).collect();
+        let outside = assignment.shards.iter().filter(|(shard_id, placement)| {
+            !self.constraints.pinned.contains_key(*shard_id)
+                && !placement.replicas.iter().any(|node| there.contains(node))
+        });
+        let outside = outside.count();
+        let works = there.iter().any(|node| self.accepts_more(*node));
+        (works && outside > 0).then(|| UnmetGoal {
+            rule: None,
+            shard_id: None,
+            reason: format!(
+                "{outside} shards get no replica in the preferred leader zone {zone}, because its \
+                 nodes are full or exclusive; add a node there"
+            ),
+        })
     }
 
     /// Why the assignment does not meet a rule; none if it does, or if a split comes first.

@@ -309,6 +309,24 @@ fn leaders_follow_the_order_of_the_zones() {
 }
 
 #[test]
+fn leader_zone_without_space_is_unmet() {
+    let zone = Zone("a".to_owned());
+    let mut state = cluster(3, 3, 1);
+    let small = &mut state.map.nodes[0];
+    (small.zone, small.capacity_bytes) = (zone.clone(), 1 << 30);
+    update(&mut state, |change| {
+        change.preferred_leader_zones = Some(vec![zone])
+    });
+    let mut observed = healthy(&state);
+    for shard in observed.shards.values_mut() {
+        shard.size_bytes = 1 << 30;
+    }
+    let unmet = plan(&state, &observed).remaining.unmet;
+    let is_named = matches!(&unmet[..], [goal] if goal.reason.starts_with("2 shards get no"));
+    assert!(is_named, "{unmet:?}");
+}
+
+#[test]
 fn rule_isolates_and_pins_a_slot_but_yields_to_repair() {
     let mut state = cluster(5, 4, 3);
     let vip = PlacementRule {
