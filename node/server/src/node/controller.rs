@@ -651,7 +651,8 @@ fn observe_meta(me: NodeId, meta_group: &Replica) -> MetaGroupObservation {
     let nodes = |members: &[RaftReplica]| members.iter().map(|member| member.node).collect();
     let followers = status.followers.iter().map(|follower| {
         let observed = FollowerObservation {
-            lag_entries: follower.lag_entries,
+            // A short log makes the lag small even if the member still waits for its snapshot.
+            lag_entries: follower.matched.map_or(u64::MAX, |_| follower.lag_entries),
             reachable: follower
                 .answered_ago
                 .is_some_and(|ago| ago <= ANSWERS_WITHIN),
