@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::placement_rule::Subject;
 use carillon_proto::admin::{
-    MoveReplicaRequest, PlacementRule, PlanPlacementRequest, ShardState, ShardStatus,
-    UpdateClusterSettingsRequest,
+    CancelMoveRequest, MoveReplicaRequest, PlacementRule, PlanPlacementRequest, ShardState,
+    ShardStatus, UpdateClusterSettingsRequest,
 };
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions};
@@ -152,6 +152,26 @@ async fn move_a_leader(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// The move may be faster than its cancellation, so the answer tells what to expect.
+async fn cancel_a_move(cluster: &Cluster) -> Result<()> {
+    let shard = cluster.data_shards().await?.swap_remove(1);
+    let requested = move_request(&shard, shard.preferred_leader_node_id)?;
+    let mut admin = cluster.admin_of(ADMIN_NODE)?;
+    admin.move_replica(requested).await?;
+    let shard_id = shard.shard_id;
+    let outcome = admin.cancel_move(CancelMoveRequest { shard_id }).await;
+    let is_cancelled = match outcome {
+        Ok(answer) => answer.into_inner().changed,
+        Err(status) if status.code() == Code::FailedPrecondition => false,
+        Err(status) => return Err(status.into()),
+    };
+    println!("the move was cancelled in time: {is_cancelled}");
+    let after = converged(cluster).await?.swap_remove(1);
+    let has_stayed = nodes(&after) == nodes(&shard);
+    ensure!(has_stayed == is_cancelled, "{shard:?} became {after:?}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_grows_and_follows_settings_and_rules() {
     let mut scenario = Scenario::standard();
@@ -174,6 +194,7 @@ async fn one_node_grows_and_follows_settings_and_rules() {
             double_the_shards_and_back(cluster, load).await?;
             follow_a_managed_rule(cluster, load).await?;
             move_a_leader(cluster).await?;
+            cancel_a_move(cluster).await?;
             load.wait_progress().await
         })
         .await;
