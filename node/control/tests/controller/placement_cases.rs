@@ -215,6 +215,28 @@ fn removal_is_cancelled_when_another_replica_fails() {
 }
 
 #[test]
+fn node_that_restarts_does_not_become_the_second_voter() {
+    let mut state = cluster(2, 1, 1);
+    update(&mut state, |change| change.replication_factor = Some(2));
+    let observed = healthy(&state);
+    step(&mut state, &observed);
+    let mut observed = obedient(&state);
+    step(&mut state, &observed);
+    let added = state.moves[&ShardId(1)].add.expect("the shard grows");
+    let promotes = |state: &MetaState, observed: &ClusterObservation| {
+        let mut steps = plan(state, observed).steps.into_iter();
+        steps.any(|step| matches!(step, Step::ChangeVoters { .. }))
+    };
+    assert!(promotes(&state, &observed));
+    let mut drained = state.clone();
+    set(&mut drained, added.node_id.0, NodeState::Draining, false);
+    assert!(!promotes(&drained, &observed));
+    let target = observed.nodes.get_mut(&added.node_id);
+    target.expect("the node is observed").is_stopping = true;
+    assert!(!promotes(&state, &observed));
+}
+
+#[test]
 fn change_back_cancels_running_moves() {
     for (factor, other) in [(1, 3), (3, 1)] {
         let mut state = cluster(5, 4, factor);
@@ -284,6 +306,24 @@ fn leaders_follow_the_order_of_the_zones() {
     settle(&mut state, None);
     assert_eq!(settle(&mut state, Some(5)), []);
     assert!(are_led_by(&state, &[3, 4]), "{:#?}", state.map);
+}
+
+#[test]
+fn leader_zone_without_space_is_unmet() {
+    let zone = Zone("a".to_owned());
+    let mut state = cluster(3, 3, 1);
+    let small = &mut state.map.nodes[0];
+    (small.zone, small.capacity_bytes) = (zone.clone(), 1 << 30);
+    update(&mut state, |change| {
+        change.preferred_leader_zones = Some(vec![zone])
+    });
+    let mut observed = healthy(&state);
+    for shard in observed.shards.values_mut() {
+        shard.size_bytes = 1 << 30;
+    }
+    let unmet = plan(&state, &observed).remaining.unmet;
+    let is_named = matches!(&unmet[..], [goal] if goal.reason.starts_with("2 shards get no"));
+    assert!(is_named, "{unmet:?}");
 }
 
 #[test]
