@@ -58,6 +58,8 @@ pub enum Readiness {
     Overloaded = 2,
     /// The node takes streams.
     Ready = 3,
+    /// The node has just begun to serve. Clients may reach it, but it is no target yet.
+    WarmingUp = 4,
 }
 
 /// What a node tells all others once a second.
@@ -173,12 +175,12 @@ impl Scheduler {
     /// ones are not missing from the mean.
     pub fn report(&self, now_s: u64) -> NodeReport {
         let since_s = self.serving_since_s;
-        let is_warm = since_s.is_some_and(|since_s| now_s >= since_s + WARM_UP_S);
+        let is_warming_up = since_s.is_some_and(|since_s| now_s < since_s + WARM_UP_S);
         NodeReport {
-            readiness: if is_warm {
-                self.own.readiness
+            readiness: if is_warming_up {
+                Readiness::WarmingUp
             } else {
-                Readiness::Unavailable
+                self.own.readiness
             },
             ..self.own.clone()
         }
@@ -186,10 +188,12 @@ impl Scheduler {
 
     /// Records the report of another node.
     pub fn record(&mut self, node: NodeId, report: NodeReport, now_s: u64) {
-        let serves = |report: &NodeReport| report.readiness != Readiness::Unavailable;
-        let is_serving = serves(&report);
+        let is_warm = |report: &NodeReport| {
+            matches!(report.readiness, Readiness::Ready | Readiness::Overloaded)
+        };
+        let is_warm_now = is_warm(&report);
         let before = self.reports.insert(node, (report, now_s));
-        if is_serving && !before.is_some_and(|(before, _)| serves(&before)) {
+        if is_warm_now && !before.is_some_and(|(before, _)| is_warm(&before)) {
             self.start_over();
         }
     }
@@ -219,6 +223,13 @@ impl Scheduler {
     pub fn others(&self) -> impl Iterator<Item = (NodeId, &NodeReport)> {
         let reports = self.reports.iter();
         reports.map(|(node, (report, _))| (*node, report))
+    }
+
+    /// The other nodes at which a client may get a stream, although they may be no targets.
+    pub fn serving(&self) -> impl Iterator<Item = NodeId> {
+        self.others()
+            .filter(|(_, report)| report.readiness != Readiness::Unavailable)
+            .map(|(node, _)| node)
     }
 
     /// The other nodes that take streams.

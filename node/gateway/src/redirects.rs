@@ -116,11 +116,10 @@ impl Redirects {
     }
 
     /// Whether a client of this node may find another one.
-    pub fn has_ready_peer(&self) -> bool {
+    pub fn has_serving_peer(&self) -> bool {
         let scheduler = self.scheduler.lock();
-        let mut others = scheduler.others();
-        others
-            .any(|(node, report)| report.readiness == Readiness::Ready && self.cluster.is_up(node))
+        let mut serving = scheduler.serving();
+        serving.any(|node| self.cluster.is_up(node))
     }
 
     /// Records the report of another node.

@@ -104,6 +104,7 @@ pub fn add(forms: &mut Forms) {
         Readiness::Unavailable,
         Readiness::Overloaded,
         Readiness::Ready,
+        Readiness::WarmingUp,
     ]);
     forms.add_variants(&[
         MoveStep::CatchingUp,

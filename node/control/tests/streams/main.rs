@@ -211,6 +211,26 @@ fn canary_includes_named_users_and_whole_parts_of_versions() {
     }
 }
 
+/// A node keeps its devices online only while another one serves. In a fast rolling restart all
+/// others have just started.
+#[test]
+fn restarted_node_serves_before_it_is_a_target() {
+    let [mut stopping, mut restarted] =
+        [1, 2].map(|id| Scheduler::new(NodeId(id), NodeReport::default(), 500));
+    for (now_s, readiness, expected) in [
+        (0, Readiness::Unavailable, (0, 0)),
+        (1, Readiness::Ready, (1, 0)),
+        (6, Readiness::Ready, (1, 1)),
+        (7, Readiness::Overloaded, (1, 0)),
+        (8, Readiness::Unavailable, (0, 0)),
+    ] {
+        restarted.plan(readiness, now_s, &mut || 0.5);
+        stopping.record(NodeId(2), restarted.report(now_s), now_s);
+        let known = (stopping.serving().count(), stopping.targets().count());
+        assert_eq!(known, expected, "after {now_s} s");
+    }
+}
+
 #[test]
 fn crowded_node_redirects_only_to_a_fresh_ready_node() {
     const NOW_S: u64 = 100;

@@ -33,7 +33,7 @@ pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &List
         } else {
             began + HANDOVER_TIME_MAX
         };
-        if Instant::now() >= end || !streams.redirects.has_ready_peer() {
+        if Instant::now() >= end || !streams.redirects.has_serving_peer() {
             return false;
         }
         sleep_until(end.min(Instant::now() + pause)).await;
