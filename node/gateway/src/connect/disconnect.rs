@@ -1,6 +1,7 @@
 //! The tasks that end streams whose credentials or positions are no longer valid.
 
 use std::sync::Weak;
+use std::time::Duration;
 
 use rand::Rng as _;
 
@@ -45,13 +46,9 @@ impl Streams {
     pub async fn disconnect_on_demotion(&self) {
         loop {
             self.cluster.until_read_only(true).await;
-            let sessions = self.sessions.all();
-            let spread_ms = sessions.len().min(RECONNECT_SPREAD_MS_MAX) as u32;
-            for session in sessions.iter().filter_map(Weak::upgrade) {
-                session.drain(rand::rng().random_range(0..=spread_ms), None);
-                tokio::task::coop::consume_budget().await;
-            }
-            drop(sessions);
+            let spread_ms = self.sessions.count().min(RECONNECT_SPREAD_MS_MAX);
+            let spread = Duration::from_millis(spread_ms as u64);
+            self.sessions.disconnect_all(spread, || None).await;
             self.cluster.until_read_only(false).await;
         }
     }

@@ -33,7 +33,9 @@ pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &List
         } else {
             began + HANDOVER_TIME_MAX
         };
-        if Instant::now() >= end || !streams.redirects.has_serving_peer() {
+        // The clients of a demoted cluster go to another one, whose events must come after these.
+        let is_demoted = streams.cluster.meta().is_read_only();
+        if Instant::now() >= end || is_demoted || !streams.redirects.has_serving_peer() {
             return false;
         }
         sleep_until(end.min(Instant::now() + pause)).await;

@@ -136,6 +136,16 @@ impl SessionTable {
     /// shutting down. Cancel-safe.
     pub async fn disconnect_for_drain(&self, spread: Duration) {
         self.set_phase(Phase::Draining { spread });
+        self.disconnect_all(spread, || self.next_node()).await;
+    }
+
+    /// Asks the connected clients to reconnect at once, one after the other over `spread`. They
+    /// count as online until their next stream, so they must not wait for long. Cancel-safe.
+    pub(crate) async fn disconnect_all(
+        &self,
+        spread: Duration,
+        next_node: impl Fn() -> Option<NodeAddress>,
+    ) {
         let mut sessions = self.all();
         sessions.shuffle(&mut rand::rng());
         let pause = spread / u32::try_from(sessions.len().max(1)).unwrap_or(u32::MAX);
@@ -143,7 +153,7 @@ impl SessionTable {
         for (number, session) in (0..).zip(sessions) {
             tokio::time::sleep_until(began + pause * number).await;
             if let Some(session) = session.upgrade() {
-                session.drain(0, self.next_node());
+                session.drain(0, next_node());
             }
         }
     }
