@@ -184,6 +184,12 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
             };
             (reason, None, note.to_owned())
         }
+        Step::SetCanary {
+            member, clients, ..
+        } if clients.is_empty() => {
+            let note = format!("all clients stay away from {member}, the failed canary");
+            ("CanaryEmptied", Some(member), note)
+        }
         Step::SetCanary { member, .. } => {
             let note = format!("the clients of spec.updateStrategy.canary connect to {member}");
             ("CanaryStarted", Some(member), note)

@@ -92,7 +92,7 @@ fn canary_clients(canary: &Canary) -> Option<CanaryClients> {
         app_versions: canary.app_versions.clone(),
         percent: canary.percent.unwrap_or(0),
     };
-    (clients != CanaryClients::default()).then_some(clients)
+    (!clients.is_empty()).then_some(clients)
 }
 
 fn rule(rule: &PlacementRule) -> Rule<String> {

@@ -1,14 +1,18 @@
-//! Sends the spec's clients to the first changed member while it soaks.
+//! Sends the spec's clients to the first changed member while it soaks. If it fails, it becomes a
+//! canary without clients: the nodes would otherwise give it an equal share of all clients.
 //!
 //! Invariants:
-//! * A canary expires at the end of its soak, so it does not depend on the operator.
+//! * A canary with clients expires at the end of its soak, so it does not depend on the operator.
 //! * The operator clears only a canary that it has set.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
 use crate::observed::{ClusterObservation, NodeId, ObservedState};
-use crate::rolling_update::soaking;
+use crate::rolling_update::{fails_its_clients, soaking};
 use crate::steps::{BlockerKind, Plan, Step};
+
+/// How long clients stay away from a failed member, in seconds. The operator then renews this.
+const FAILED_DURATION_S: u32 = 86_400;
 
 /// The clients of a canary.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,6 +21,13 @@ pub struct CanaryClients {
     pub app_versions: Vec<String>,
     /// The share of all users.
     pub percent: u32,
+}
+
+impl CanaryClients {
+    /// Whether they include no client.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A node that chosen clients connect to, as the cluster reports it.
@@ -37,16 +48,26 @@ pub fn plan(
     plan: &mut Plan,
 ) {
     let managed = cluster.canary.as_ref().filter(|canary| canary.is_managed);
+    // After the spec is corrected, the failed Pod still runs for a while.
+    let awaits_restart = |canary: &Canary| {
+        let mut outdated = members.staying().filter(|member| member.outdated(desired));
+        canary.clients.is_empty()
+            && outdated.any(|member| member.node.is_some_and(|node| node.id == canary.node))
+    };
     match (step(desired, observed, members), managed) {
         (Some(Step::SetCanary { node, clients, .. }), Some(canary))
             if canary.node == node && canary.clients == clients => {}
         (Some(step), _) => plan.step(step),
-        (None, Some(_)) => plan.step(Step::ClearCanary),
-        (None, None) => {}
+        (None, Some(canary)) if !awaits_restart(canary) => plan.step(Step::ClearCanary),
+        (None, _) => {}
     }
 }
 
-/// The step that sets the canary, if one soaks and has not failed.
+fn has_failed(member: &Member<'_>) -> bool {
+    member.node.is_some_and(fails_its_clients) || member.pod.is_some_and(|pod| pod.restarts > 0)
+}
+
+/// The step that sets the canary, if one soaks or has failed.
 fn step(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>) -> Option<Step> {
     let clients = desired.update_strategy.canary_clients.as_ref()?;
     let soak_s = desired.update_strategy.soak_s?;
@@ -55,8 +76,17 @@ fn step(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>)
         running.partition(|member| member.outdated(desired));
     // In a rollback most members have the spec already, and none of them is a canary.
     let is_first = changed.len() <= outdated.len();
-    if !is_first || soaking(desired, observed, members)?.0 != BlockerKind::Soaking {
-        return None;
+    let (blocker, _) = soaking(desired, observed, members).filter(|_| is_first)?;
+    // A failed Pod counts as soaking again whenever it was not ready.
+    if (blocker == BlockerKind::CanaryFailed || changed.len() == 1)
+        && let Some(member) = changed.iter().find(|member| has_failed(member))
+    {
+        return Some(Step::SetCanary {
+            node: member.node?.id,
+            member: member.name.clone(),
+            clients: CanaryClients::default(),
+            duration_s: FAILED_DURATION_S,
+        });
     }
     let ready = changed
         .into_iter()

@@ -320,7 +320,7 @@ fn may_stop(desired: &DesiredState, observed: &ObservedState, drain: &Drain) -> 
     drain.done || (sole && (drain.sessions_remaining == 0 || long_enough))
 }
 
-fn fails_its_clients(node: &NodeObservation) -> bool {
+pub fn fails_its_clients(node: &NodeObservation) -> bool {
     node.requests_failed >= CANARY_FAILED_MIN
         && node.requests_failed * 100 > node.requests * CANARY_FAILED_PERCENT
 }

@@ -54,7 +54,9 @@ impl Canary {
 
     /// What is wrong with the clients, or `None`.
     pub fn problem(&self) -> Option<String> {
-        if self.users.is_empty() && self.app_versions.is_empty() && self.percent == 0 {
+        let is_empty = self.users.is_empty() && self.app_versions.is_empty() && self.percent == 0;
+        // The operator keeps all clients away from a canary that has failed.
+        if is_empty && !self.is_managed {
             return Some("it has no clients; give users, app versions or a percentage".to_owned());
         }
         for (field, actual, max) in [

@@ -206,6 +206,11 @@ fn canary_includes_named_users_and_whole_parts_of_versions() {
     invalid[2].app_versions.push(String::new());
     invalid[3].users.clear();
     invalid[3].app_versions.clear();
+    let failed = Canary {
+        is_managed: true,
+        ..invalid[3].clone()
+    };
+    assert_eq!(failed.problem(), None);
     for canary in invalid {
         assert!(canary.problem().is_some(), "{canary:?}");
     }

@@ -206,7 +206,8 @@ fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedStat
             assert_eq!(revision, &desired.revision, "the canary is not changed");
             let duration_s = u64::from(duration_s);
             let soak_s = desired.update_strategy.soak_s;
-            assert!(Some(duration_s) <= soak_s, "the canary outlasts its soak");
+            let ends_in_time = clients.is_empty() || Some(duration_s) <= soak_s;
+            assert!(ends_in_time, "the canary outlasts its soak");
             let canary = Canary {
                 node,
                 clients,

@@ -48,11 +48,38 @@ fn canary_gets_its_clients_once_for_the_rest_of_its_soak() {
 }
 
 #[test]
-fn canary_is_cleared_after_its_soak_its_failure_or_a_rollback() {
-    let changes: [fn(&mut DesiredState, &mut ObservedState); 5] = [
+fn failed_canary_has_no_clients_until_its_pod_is_replaced() {
+    let failures: [fn(&mut ObservedState); 2] = [
+        |seen| pod_of(seen, 1).restarts = 1,
+        |seen| of(seen, 1).requests_failed = 600,
+    ];
+    for fail in failures {
+        let (mut wanted, mut seen) = soaking();
+        set_canary(&mut seen, true);
+        fail(&mut seen);
+        let emptied = Step::SetCanary {
+            node: NodeId(2),
+            member: member(1),
+            clients: CanaryClients::default(),
+            duration_s: 86_400,
+        };
+        let steps = plan(&wanted, &seen).steps;
+        assert!(steps.contains(&emptied), "{steps:?}");
+
+        let canary = &mut seen.cluster.as_mut().expect("reachable").canary;
+        canary.as_mut().expect("set").clients = CanaryClients::default();
+        assert!(!plan(&wanted, &seen).steps.contains(&emptied));
+        wanted.revision = Revision("old".to_owned());
+        assert!(!plan(&wanted, &seen).steps.contains(&Step::ClearCanary));
+        pod_of(&mut seen, 1).revision = wanted.revision.clone();
+        assert!(plan(&wanted, &seen).steps.contains(&Step::ClearCanary));
+    }
+}
+
+#[test]
+fn canary_is_cleared_after_its_soak_or_a_rollback() {
+    let changes: [fn(&mut DesiredState, &mut ObservedState); 3] = [
         |_, seen| pod_of(seen, 1).ready_since_s = Some(NOW_S - 300),
-        |_, seen| pod_of(seen, 1).restarts = 1,
-        |_, seen| of(seen, 1).requests_failed = 600,
         |wanted, _| wanted.revision = Revision("old".to_owned()),
         |wanted, _| wanted.update_strategy.canary_clients = None,
     ];

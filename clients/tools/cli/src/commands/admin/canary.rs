@@ -89,6 +89,9 @@ pub(super) fn line(canary: &proto::Canary) -> String {
     if canary.percent > 0 {
         clients.push(format!("{} % of all users", canary.percent));
     }
+    if clients.is_empty() {
+        clients.push("no client".to_owned());
+    }
     format!(
         "node {} until {}, for {}",
         canary.node_id,
