@@ -11,6 +11,8 @@ use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, REDIRECTS_PER_S, START_LIMIT};
 use tokio::time::sleep;
 
+use crate::webhooks::ReceivedEvents;
+
 const CLIENTS: usize = 30;
 /// The time in which the nodes must be even.
 const PROMISED: Duration = Duration::from_secs(120);
@@ -100,9 +102,26 @@ async fn set_canary(cluster: &Cluster, canary: Option<admin::Canary>) -> Result<
     Ok(())
 }
 
+/// Checks that the application backend has learned only of the first stream of each client.
+fn check_webhooks(told: &mut ReceivedEvents) -> Result<()> {
+    let events = told.arrived();
+    let mut presences = events.iter().map(|event| &event["presence_changed"]);
+    ensure!(
+        events.len() == CLIENTS && presences.all(|presence| presence["online"] == true),
+        "{} events: {events:#?}",
+        events.len()
+    );
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_spread_and_follow_a_canary_without_going_offline() -> Result<()> {
-    let mut cluster = Cluster::unstarted(ClusterOptions::default())?;
+    let mut told = ReceivedEvents::listen().await?;
+    let (extra_config, _secret) = told.config(&["presence_changed"])?;
+    let mut cluster = Cluster::unstarted(ClusterOptions {
+        extra_config,
+        ..ClusterOptions::default()
+    })?;
     for (id, address) in (1..).zip(cluster.client_addresses()) {
         let settings = [
             (REDIRECTS_PER_S, "500".to_owned()),
@@ -170,5 +189,5 @@ async fn clients_spread_and_follow_a_canary_without_going_offline() -> Result<()
         sent >= CLIENTS && presences >= CLIENTS,
         "only {sent} sends and {presences} presences"
     );
-    Ok(())
+    check_webhooks(&mut told)
 }

@@ -45,7 +45,7 @@ struct Receiver {
 }
 
 /// The events that the backend has received, in order.
-struct ReceivedEvents {
+pub(super) struct ReceivedEvents {
     address: SocketAddr,
     receiver: Arc<Receiver>,
     events: mpsc::UnboundedReceiver<Value>,
@@ -90,7 +90,7 @@ async fn take(
 }
 
 impl ReceivedEvents {
-    async fn listen() -> Result<Self> {
+    pub(super) async fn listen() -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let (told, events) = mpsc::unbounded_channel();
@@ -109,6 +109,28 @@ impl ReceivedEvents {
             events,
             ids: HashSet::new(),
         })
+    }
+
+    /// The nodes' settings that send these events here, and the file of their secret.
+    pub(super) fn config(&self, events: &[&str]) -> Result<(String, tempfile::NamedTempFile)> {
+        let mut secret = tempfile::NamedTempFile::new()?;
+        writeln!(secret, "whsec_{}", STANDARD.encode(SECRET))?;
+        let (url, path) = (format!("http://{}/events", self.address), secret.path());
+        let config =
+            format!("\n[webhooks]\nurl = {url:?}\nsecret_file = {path:?}\nevents = {events:?}\n");
+        Ok((config, secret))
+    }
+
+    /// Returns the events that have arrived, without repetitions.
+    pub(super) fn arrived(&mut self) -> Vec<Value> {
+        let mut events = Vec::new();
+        while let Ok(event) = self.events.try_recv() {
+            let id = event["id"].as_str().unwrap_or_default();
+            if self.ids.insert(id.to_owned()) {
+                events.push(event);
+            }
+        }
+        events
     }
 
     fn be_away(&self, is_away: bool) {
@@ -157,16 +179,12 @@ async fn cluster(
     events: &[&str],
     review: Option<&str>,
 ) -> Result<(Cluster, tempfile::NamedTempFile)> {
-    let mut secret = tempfile::NamedTempFile::new()?;
-    writeln!(secret, "whsec_{}", STANDARD.encode(SECRET))?;
-    let (url, path) = (format!("http://{}", told.address), secret.path());
+    let (config, secret) = told.config(events)?;
+    let url = format!("http://{}", told.address);
     let review = review.map(|more| format!("[webhooks.review]\nurl = \"{url}/review\"\n{more}\n"));
     let options = ClusterOptions {
         shards: 4,
-        extra_config: format!(
-            "\n[webhooks]\nurl = \"{url}/events\"\nsecret_file = {path:?}\nevents = {events:?}\n{}",
-            review.unwrap_or_default()
-        ),
+        extra_config: format!("{config}{}", review.unwrap_or_default()),
         ..ClusterOptions::default()
     };
     Ok((Cluster::start(options).await?, secret))

@@ -73,6 +73,18 @@ fn nodes_are_even_two_minutes_after_a_rolling_restart() {
 }
 
 #[test]
+fn clients_of_one_node_spread_over_their_endpoints() {
+    let mut world = three_nodes(Route::EndpointList, 30);
+    world.stop(0);
+    world.stop(2);
+    world.start(0);
+    world.start(2);
+    assert_eq!(world.streams(), [0, 30, 0]);
+    world.check_even_in_time();
+    check_redirects(&world, Route::EndpointList);
+}
+
+#[test]
 fn even_nodes_redirect_nothing() {
     for route in ROUTES {
         let mut world = three_nodes(route, 900);
