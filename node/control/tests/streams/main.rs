@@ -73,6 +73,18 @@ fn nodes_are_even_two_minutes_after_a_rolling_restart() {
 }
 
 #[test]
+fn clients_of_one_node_spread_over_their_endpoints() {
+    let mut world = three_nodes(Route::EndpointList, 30);
+    world.stop(0);
+    world.stop(2);
+    world.start(0);
+    world.start(2);
+    assert_eq!(world.streams(), [0, 30, 0]);
+    world.check_even_in_time();
+    check_redirects(&world, Route::EndpointList);
+}
+
+#[test]
 fn even_nodes_redirect_nothing() {
     for route in ROUTES {
         let mut world = three_nodes(route, 900);
@@ -206,8 +218,33 @@ fn canary_includes_named_users_and_whole_parts_of_versions() {
     invalid[2].app_versions.push(String::new());
     invalid[3].users.clear();
     invalid[3].app_versions.clear();
+    let failed = Canary {
+        is_managed: true,
+        ..invalid[3].clone()
+    };
+    assert_eq!(failed.problem(), None);
     for canary in invalid {
         assert!(canary.problem().is_some(), "{canary:?}");
+    }
+}
+
+/// A node keeps its devices online only while another one serves. In a fast rolling restart all
+/// others have just started.
+#[test]
+fn restarted_node_serves_before_it_is_a_target() {
+    let [mut stopping, mut restarted] =
+        [1, 2].map(|id| Scheduler::new(NodeId(id), NodeReport::default(), 500));
+    for (now_s, readiness, expected) in [
+        (0, Readiness::Unavailable, (0, 0)),
+        (1, Readiness::Ready, (1, 0)),
+        (6, Readiness::Ready, (1, 1)),
+        (7, Readiness::Overloaded, (1, 0)),
+        (8, Readiness::Unavailable, (0, 0)),
+    ] {
+        restarted.plan(readiness, now_s, &mut || 0.5);
+        stopping.record(NodeId(2), restarted.report(now_s), now_s);
+        let known = (stopping.serving().count(), stopping.targets().count());
+        assert_eq!(known, expected, "after {now_s} s");
     }
 }
 
