@@ -112,6 +112,10 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         rolling_update::replace_broken(desired, &members, observed, &mut plan);
         return plan;
     }
+    // A failover must not depend on a new member, which a quota may reject.
+    if let Ok(cluster) = &observed.cluster {
+        roles::plan(desired, &cluster.role, &mut plan);
+    }
     bootstrap::restore(desired, observed, &members, &mut plan);
     bootstrap::add(desired, observed, &members, &mut plan);
     match &observed.cluster {
@@ -126,7 +130,6 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
             if cluster.meta_leader.is_none() {
                 data_loss::report(desired, observed, &members, &mut plan);
             }
-            roles::plan(desired, &cluster.role, &mut plan);
             volumes::mark(desired, &members, cluster, &mut plan);
             settings::plan(desired, observed, cluster, &members, &mut plan);
             canary::plan(desired, observed, cluster, &members, &mut plan);

@@ -157,6 +157,7 @@ impl<C: Connect> Reconciler<C> {
                     let is_alone = matches!(
                         step,
                         Step::GrowVolume { .. }
+                            | Step::ChangeRole(_)
                             | Step::SetCanary { .. }
                             | Step::ClearCanary
                             | Step::UpdateClusterSettings(_)

@@ -26,6 +26,18 @@ fn standby_scales_like_any_cluster() {
     assert_eq!(plan(&desired(5), &seen), plan(&desired(5), &primary));
 }
 
+/// A failed creation ends the reconciliation.
+#[test]
+fn failover_comes_before_new_members() {
+    let wanted = DesiredState {
+        promotion: Some(Promotion::Failover),
+        ..desired(5)
+    };
+    let steps = plan(&wanted, &with_role(standby(None))).steps;
+    let promote = RoleChange::Promote(Promotion::Failover);
+    assert_eq!(steps.first(), Some(&Step::ChangeRole(promote)));
+}
+
 #[test]
 fn role_follows_the_spec() {
     use BlockerKind::{ChangingRole, Restoring, WrongRole};
