@@ -3,7 +3,7 @@
 
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
-use crate::observed::{MemberName, NodeId, NodeState, ObservedState, Volume};
+use crate::observed::{Claim, MemberName, NodeId, NodeState, ObservedState, Volume};
 use crate::steps::{BlockerKind, OperationKind, Plan, Start, Step};
 
 /// Deletes Pods that have ended, and Pods that are terminating on a Kubernetes node that no longer
@@ -52,11 +52,12 @@ pub fn create_cluster(
     members: &Members<'_>,
     plan: &mut Plan,
 ) {
-    // Only an existing cluster has more members. A bootstrap member in a gap between them would have
-    // an empty volume, and the ID of a node that was removed.
-    let mut claims = observed.claims.iter();
-    let is_late = |name: &MemberName| name.index() >= desired.replication_factor;
-    if let Some((name, _)) = claims.find(|(name, claim)| is_late(name) && !claim.terminating) {
+    // Only an existing cluster has marked claims, or more members. Its nodes may have other IDs than
+    // bootstrap members get, and would not start with these.
+    let is_old = |(name, claim): &(&MemberName, &Claim)| {
+        (claim.node.is_some() || name.index() >= desired.replication_factor) && !claim.terminating
+    };
+    if let Some((name, _)) = observed.claims.iter().find(is_old) {
         restore(desired, observed, members, plan);
         let reason = format!(
             "the volume of {name} is from an existing cluster, which does not answer yet. To create \

@@ -120,7 +120,7 @@ pub struct Claim {
     pub terminating: bool,
     /// The operator has released the claim, and creates no further Pod for it.
     pub released: bool,
-    /// The node whose data the volume has.
+    /// The node whose data the volume has. A reattached volume has the ID 0 until its node is up.
     pub node: Option<NodeId>,
     /// Part of the member's data is on a second volume.
     pub warm: bool,

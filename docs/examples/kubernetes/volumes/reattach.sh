@@ -33,6 +33,7 @@ for volume in "$@"; do
     # The name stays in the reference, so no other claim can get the volume.
     kubectl patch persistentvolume "$volume" --type merge \
         --patch '{"spec": {"claimRef": {"uid": null, "resourceVersion": null}}}'
+    # The annotation tells the operator that the volume has the data of some node.
     kubectl get persistentvolume "$volume" --output json |
         jq --arg member "${BASH_REMATCH[2]}" --arg cluster "${BASH_REMATCH[3]}" '{
             apiVersion: "v1",
@@ -40,6 +41,7 @@ for volume in "$@"; do
             metadata: {
                 name: .spec.claimRef.name,
                 namespace: .spec.claimRef.namespace,
+                annotations: {"carillon.dev/node-id": "0"},
                 labels: {
                     "app.kubernetes.io/name": "carillon",
                     "app.kubernetes.io/managed-by": "carillon-operator",

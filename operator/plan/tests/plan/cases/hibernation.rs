@@ -67,3 +67,22 @@ fn unmarked_volumes_of_later_members_create_no_cluster() {
     });
     assert_eq!(plan(&desired(3), &seen).steps, starts);
 }
+
+/// The member with the number 0 need not be node 1.
+#[test]
+fn reattached_volumes_start_with_their_own_ids_and_get_their_marks() {
+    let mut seen = observed(3);
+    for claim in seen.claims.values_mut() {
+        claim.node = Some(NodeId(0));
+    }
+    let steps = plan(&desired(3), &seen).steps;
+    let is_mark = |step: &Step| matches!(step, Step::MarkVolume { .. });
+    assert!(steps.len() == 3 && steps.iter().all(is_mark), "{steps:?}");
+    (seen.cluster, seen.cluster_made) = (Err("no member answers".to_owned()), None);
+    seen.pods.clear();
+    let starts = [0, 1, 2].map(|index| Step::CreatePod {
+        member: member(index),
+        start: Start::Join,
+    });
+    assert_eq!(plan(&desired(3), &seen).steps, starts);
+}
