@@ -285,8 +285,6 @@ pub enum Subject {
 pub struct PlacementState {
     /// The ImCluster is the manager of the settings.
     pub is_managed: bool,
-    /// The shards follow those of another cluster until a promotion.
-    pub is_standby: bool,
     /// The number of replicas of the shard that has the fewest.
     pub replicas_min: u32,
     /// The work that the settings and the rules require, human-readable. Rebalancing is none.

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::desired::DesiredState;
 use crate::members::Members;
 use crate::observed::{
-    ClusterObservation, ClusterSettings, MemberName, NodeId, NodeState, ObservedState, Rule,
+    ClusterObservation, ClusterRole, ClusterSettings, MemberName, NodeId, NodeState, ObservedState,
+    Rule,
 };
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 
@@ -121,7 +122,10 @@ impl Capacity {
                 next.rules.insert(name.clone(), rule);
             }
         }
-        if cluster.placement.is_standby {
+        if matches!(
+            cluster.role,
+            ClusterRole::Standby { .. } | ClusterRole::Promoting
+        ) {
             // These split and merge shards.
             next.rules.clear();
             let shards = &mut next.shards;

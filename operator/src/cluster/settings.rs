@@ -120,7 +120,6 @@ pub fn placement(
     let unmet = unmet.find(|goal| goal.rule.is_empty() || managed.rules.contains_key(&goal.rule));
     PlacementState {
         is_managed: own_manager(addresses, all).is_some(),
-        is_standby: cluster.standby.is_some(),
         replicas_min: replicas.iter().copied().min().unwrap_or_default(),
         required_work: required_work(&managed, all.rebalance, cluster, &replicas),
         unmet: unmet.map(|goal| match goal.rule.as_str() {

@@ -62,7 +62,6 @@ impl Cluster {
             && self.shards.len() == self.shards_target();
         PlacementState {
             is_managed: self.is_managed,
-            is_standby: false,
             replicas_min: replicas().min().unwrap_or_default() as u32,
             required_work: (!is_done).then(|| "shards change".to_owned()),
             unmet: None,
