@@ -12,14 +12,19 @@ use crate::cluster::ClusterReport;
 /// checkpoint, and each write causes another poll.
 const PROGRESS_AGE_S_MAX: i64 = 60;
 
-/// Returns the role and the progress of a standby. Both stay while the cluster does not answer.
+/// Returns the role and the progress of a standby. Both stay while the cluster does not answer,
+/// except for an old lag.
 pub fn for_status(
     report: Option<&ClusterReport>,
     before: &ImClusterStatus,
     now: &Time,
 ) -> (Option<RoleStatus>, Option<StandbyStatus>) {
     let Some(report) = report else {
-        return (before.role, before.standby.clone());
+        let standby = before.standby.clone().map(|known| StandbyStatus {
+            lag_seconds: known.lag_seconds.filter(|_| is_recent(&known, now)),
+            ..known
+        });
+        return (before.role, standby);
     };
     let role = match report.cluster.role {
         ClusterRole::Primary => RoleStatus::Primary,
@@ -35,6 +40,10 @@ pub fn for_status(
     (Some(role), standby)
 }
 
+fn is_recent(known: &StandbyStatus, now: &Time) -> bool {
+    now.0.as_second() - known.observed_time.0.as_second() < PROGRESS_AGE_S_MAX
+}
+
 fn progress(
     source: &str,
     through: Option<Timestamp>,
@@ -43,8 +52,7 @@ fn progress(
 ) -> StandbyStatus {
     let age_s = |at: Timestamp| now.0.as_second() - at.as_second();
     let recent = before.filter(|before| {
-        before.replicated_through.is_some() == through.is_some()
-            && age_s(before.observed_time.0) < PROGRESS_AGE_S_MAX
+        before.replicated_through.is_some() == through.is_some() && is_recent(before, now)
     });
     recent.cloned().unwrap_or_else(|| StandbyStatus {
         source_cluster_id: source.to_owned(),
@@ -83,5 +91,16 @@ mod tests {
         let later = |now| progress("one", Some(at(now - 3)), Some(&first), &Time(at(now)));
         assert_eq!(later(160), first);
         assert_eq!(later(161).lag_seconds, Some(3));
+    }
+
+    #[test]
+    fn standby_that_does_not_answer_loses_its_lag() {
+        let at = |second| Timestamp::from_second(second).expect("a valid time");
+        let before = ImClusterStatus {
+            standby: Some(progress("one", Some(at(95)), None, &Time(at(100)))),
+            ..ImClusterStatus::default()
+        };
+        let lag_s = |now| for_status(None, &before, &Time(at(now))).1?.lag_seconds;
+        assert_eq!([lag_s(159), lag_s(160)], [Some(5), None]);
     }
 }

@@ -155,6 +155,7 @@ pub struct StandbyStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicated_through: Option<Time>,
     /// Seconds from replicatedThrough to observedTime. Up to 60 are normal while the source is idle.
+    /// Unset when the standby has not answered for a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<i64>,
     /// When the operator read these values.

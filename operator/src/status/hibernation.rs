@@ -62,9 +62,10 @@ impl Hibernation {
             (Stopped, "Ready") if state.holds => {
                 condition_state("Ready", true, HIBERNATED, STOPPED)
             }
-            (Stopping | Stopped, kind @ ("Available" | "Degraded" | "ShardsHealthy")) => {
-                condition_state(kind, false, HIBERNATED, STOPPED)
-            }
+            (
+                Stopping | Stopped,
+                kind @ ("Available" | "Degraded" | "ShardsHealthy" | "Placed"),
+            ) => condition_state(kind, false, HIBERNATED, STOPPED),
             (Waking, "Ready") if state.reason == "ClusterUnreachable" => {
                 condition_state("Ready", false, "Waking", "the members are starting")
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use carillon_crds::ImClusterStatus;
-use carillon_operator_plan::{BlockerKind, Capacity, Members, Step};
+use carillon_operator_plan::{BlockerKind, Capacity, ClusterRole, Members, Step};
 
 use super::Facts;
 use crate::conditions::{ConditionState, condition_state};
@@ -62,6 +62,9 @@ pub(super) fn placed(facts: &Facts<'_>) -> ConditionState {
         return lacks("Placing", "the cluster gets the settings of the spec");
     }
     let mut message = vec!["the shards meet the spec"];
+    if report.cluster.role != ClusterRole::Primary {
+        message.push("splits and merges for the spec wait until the cluster accepts writes");
+    }
     message.extend(report.placement_notes.iter().map(String::as_str));
     condition_state(PLACED, true, "AsExpected", message.join("; "))
 }
