@@ -296,6 +296,16 @@ async fn change(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let changed = patch(connection, name, spec.clone()).await?;
+    // A hibernated cluster is Ready with any spec, so a wait would prove nothing.
+    if changed.spec.hibernated && spec.get("hibernated").is_none() {
+        let what = format!("the spec has changed, but {what} begins only when the cluster wakes");
+        if wait.is_wanted() {
+            let advice = format!("run `kubectl carillon wake {name} --wait`");
+            return Err(advised(what, advice));
+        }
+        told(&changed, &what, output)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     if !wait.is_wanted() {
         told(&changed, what, output)?;
         return Ok(ExitCode::SUCCESS);
