@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use carillon_crds::ImCluster;
 use carillon_operator_plan::{
     BlockerKind, Capacity, ClusterObservation, ClusterSettings, DesiredState, Host, Member,
-    MemberName, Members, NodeId, ObservedState, Revision,
+    MemberName, Members, NodeId, ObservedState, Revision, RoleChange, Step, plan,
 };
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
@@ -15,6 +15,7 @@ use crate::build::{Context, config, pod};
 use crate::cluster::ClusterReport;
 use crate::observe::{self, Kubernetes, Objects};
 use crate::resolve::{self, NodeImages};
+use crate::scaling;
 
 /// The changes of the members.
 #[derive(Debug)]
@@ -35,6 +36,9 @@ pub struct Preview {
     pub leaving_nodes: Vec<NodeId>,
     /// New preferred leader zones in which a joining member would have to start.
     pub new_zones: Vec<String>,
+    /// Why the removed members would not leave at once, human-readable.
+    pub scale_in_wait: Option<String>,
+    pub role_change: Option<RoleChange>,
     desired: DesiredState,
     capacity: Capacity,
 }
@@ -84,7 +88,7 @@ pub fn restart_causes(cluster: &ImCluster, old: &Value) -> Option<Vec<String>> {
 }
 
 /// Users may not read Kubernetes nodes. So these are derived from the nodes of the cluster.
-fn observed(kubernetes: &Kubernetes, report: &ClusterReport) -> ObservedState {
+fn observed(kubernetes: &Kubernetes, report: &ClusterReport, now_s: u64) -> ObservedState {
     let hosts = report.cluster.nodes.iter().filter_map(|node| {
         let pod = kubernetes.pods.get(node.member.as_ref()?)?;
         let host = Host {
@@ -96,8 +100,29 @@ fn observed(kubernetes: &Kubernetes, report: &ClusterReport) -> ObservedState {
     });
     ObservedState {
         hosts: hosts.collect(),
-        ..kubernetes.observed(0, Ok(report.cluster.clone()))
+        ..kubernetes.observed(now_s, Ok(report.cluster.clone()))
     }
+}
+
+/// The change of the role that the operator would request, also after a pause. The error says why
+/// the cluster cannot get the role.
+fn role_change(
+    desired: &DesiredState,
+    observed: &ObservedState,
+) -> Result<Option<RoleChange>, String> {
+    let resumed = DesiredState {
+        paused: false,
+        ..desired.clone()
+    };
+    let planned = plan(&resumed, observed);
+    let mut blockers = planned.blockers.into_iter();
+    if let Some(blocker) = blockers.find(|blocker| blocker.kind == BlockerKind::WrongRole) {
+        return Err(blocker.reason);
+    }
+    Ok(planned.steps.into_iter().find_map(|step| match step {
+        Step::ChangeRole(change) => Some(change),
+        _ => None,
+    }))
 }
 
 impl Preview {
@@ -109,6 +134,7 @@ impl Preview {
         cluster: &ImCluster,
         objects: &Objects,
         report: &ClusterReport,
+        now_s: u64,
     ) -> Result<Preview, String> {
         let kubernetes = observe::parse(cluster, objects);
         let (images, version) = (NodeImages::default(), Some(report.cluster_version));
@@ -128,7 +154,7 @@ impl Preview {
         }
         // So no member counts as removed only because its move begins.
         desired.update_strategy.paused = true;
-        let observed = observed(&kubernetes, report);
+        let observed = observed(&kubernetes, report, now_s);
         let members = Members::of(&desired, &observed);
         let names = |all: &[&Member<'_>]| -> Vec<MemberName> {
             all.iter().map(|member| member.name.clone()).collect()
@@ -176,6 +202,8 @@ impl Preview {
             leaving_nodes: leaving.filter_map(|member| Some(member.node?.id)).collect(),
             joining,
             new_zones,
+            scale_in_wait: scaling::damp(cluster, &observed, &mut desired.clone()).wait,
+            role_change: role_change(&desired, &observed)?,
             desired,
             capacity,
         })

@@ -19,11 +19,13 @@ use carillon_client::admin_proto::{PlanPlacementRequest, PlanPlacementResponse};
 use carillon_crds::ImCluster;
 use carillon_operator::cluster::report::{self, Answers};
 use carillon_operator::cluster::{ClusterReport, MemberAddresses, settings};
-use carillon_operator::observe::Objects;
+use carillon_operator::observe::{Objects, seconds};
 use carillon_operator::preview::Preview;
-use carillon_operator_plan::{MemberName, NodeId};
+use carillon_operator_plan::{MemberName, NodeId, Promotion, RoleChange};
 use clap::Args;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
@@ -73,6 +75,15 @@ pub(super) async fn run(
     let objects = objects(&connection, &name).await?;
     let cluster = stored.valid(&objects);
     let cluster = cluster.map_err(|reason| impossible(&name, &reason))?;
+    let hibernated = cluster.spec.hibernated;
+    if hibernated || (cluster.is_hibernating() && objects.pods.is_empty()) {
+        let text = if hibernated {
+            format!("{name} would be hibernated. All other changes would wait until it wakes.")
+        } else {
+            format!("{name} would wake. Only a running cluster can predict all other changes.")
+        };
+        return output::result(output, &text, &json!({"hibernated": hibernated}));
+    }
     if !exists {
         let (nodes, retained) = (cluster.spec.nodes, objects.claims.len());
         let text = format!(
@@ -135,7 +146,7 @@ impl ChangePlan {
             drains: BTreeMap::new(),
         };
         let report: ClusterReport = report::parse(&addresses, &answers);
-        let members = Preview::of(cluster, objects, &report);
+        let members = Preview::of(cluster, objects, &report, seconds(&Time(Timestamp::now())));
         let members = members.map_err(|reason| impossible(&name, &reason))?;
         let nodes = report.cluster.nodes.iter();
         let names = nodes.filter_map(|node| Some((node.id.0, node.member.clone()?)));
@@ -186,7 +197,10 @@ impl ChangePlan {
             "" => format!("the cluster would not become Ready: {}", goal.reason),
             rule => format!("rule {rule} would not be met: {}", goal.reason),
         });
-        zones
+        let role = self.members.role_change.map(role_note).map(str::to_owned);
+        role.into_iter()
+            .chain(self.members.scale_in_wait.clone())
+            .chain(zones)
             .chain(unmet)
             .chain(summary.notes.iter().cloned())
             .collect()
@@ -320,6 +334,24 @@ impl ChangePlan {
             "duration_s": work.duration_s,
             "notes": self.notes(),
         })
+    }
+}
+
+fn role_note(change: RoleChange) -> &'static str {
+    match change {
+        RoleChange::Promote(Promotion::Switchover) => {
+            "the standby would be promoted when its source is demoted; splits and merges for the \
+             spec would follow"
+        }
+        RoleChange::Promote(Promotion::Failover) => {
+            "the standby would be promoted at once, and LOSE what the log archive lacks; splits \
+             and merges for the spec would follow"
+        }
+        RoleChange::CancelPromotion => "the switchover would be cancelled",
+        RoleChange::Demote => "the cluster would be demoted, and STOP all writes",
+        RoleChange::CancelDemotion => {
+            "the cluster would accept writes again, unless a standby has taken over"
+        }
     }
 }
 

@@ -1,10 +1,18 @@
 //! ImShards follow the cluster with few requests, and a preview names the causes of restarts.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use carillon_crds::shard::{ImShardStatus, ShardState};
 use carillon_crds::{ImShard, quantity};
-use carillon_operator::cluster::ShardReport;
-use carillon_operator::preview::restart_causes;
+use carillon_operator::build::pod;
+use carillon_operator::cluster::report::{self, Answers};
+use carillon_operator::cluster::{MemberAddresses, ShardReport};
+use carillon_operator::observe::Objects;
+use carillon_operator::preview::{Preview, restart_causes};
 use carillon_operator::shards::{Change, changes};
+use carillon_operator_plan::{MemberName, Promotion, RoleChange, Volume};
+use carillon_proto::admin as proto;
 use serde_json::json;
 
 use crate::example::{cluster, context};
@@ -74,4 +82,47 @@ fn preview_names_only_the_fields_that_restart_members() {
     let mut causes = restart_causes(&new, &old).expect("members restart");
     causes.sort();
     assert_eq!(causes, ["spec.version", "spec.web"]);
+}
+
+#[test]
+fn preview_names_a_failover_and_the_wait_of_a_scale_in() {
+    let cluster = cluster(|object| {
+        object["spec"]["promotion"] = json!("Failover");
+        let since = "2027-01-15T08:00:00Z";
+        let scaling = json!({"targetNodes": 5, "state": "Flapping", "since": since});
+        object["status"] = json!({"scaling": scaling});
+    });
+    let claims = (0..5).map(|index| {
+        let member = MemberName::new("chat", index);
+        let claim = pod::claim(&context(&cluster), &member, Volume::Data, 10 << 30);
+        Arc::new(serde_json::from_value(claim.body).expect("a claim"))
+    });
+    let objects = Objects {
+        claims: claims.collect(),
+        ..Objects::default()
+    };
+    let answers = Answers {
+        cluster: proto::GetClusterResponse {
+            cluster_version: 1,
+            standby: Some(Default::default()),
+            ..Default::default()
+        },
+        nodes: Vec::new(),
+        shards: Vec::new(),
+        settings: proto::ClusterSettings::default(),
+        moves: 0,
+        drains: BTreeMap::new(),
+    };
+    let addresses = MemberAddresses {
+        cluster: "chat",
+        namespace: "prod",
+    };
+    let report = report::parse(&addresses, &answers);
+    let preview = Preview::of(&cluster, &objects, &report, 1_800_000_060).expect("possible");
+    let failover = RoleChange::Promote(Promotion::Failover);
+    assert_eq!(preview.role_change, Some(failover));
+    assert!(
+        preview.removed.len() == 2 && preview.scale_in_wait.is_some(),
+        "{preview:?}"
+    );
 }
