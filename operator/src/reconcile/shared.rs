@@ -27,9 +27,11 @@ impl<C: Connect> Reconciler<C> {
         cache: &mut ApplyCache,
     ) -> Result<(), ReconcileError> {
         let bodies: Vec<&serde_json::Value> = all.iter().map(|object| &object.body).collect();
-        let tls = &context.cluster.spec.tls;
+        // The certificates depend on these.
+        let spec = &context.cluster.spec;
+        let (tls, per_member) = (&spec.tls, &spec.service.per_member);
         let hash = crate::build::hash(
-            json!([bodies, observation.kubernetes.files, tls])
+            json!([bodies, observation.kubernetes.files, tls, per_member])
                 .to_string()
                 .as_bytes(),
         );
