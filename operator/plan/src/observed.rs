@@ -120,7 +120,7 @@ pub struct Claim {
     pub terminating: bool,
     /// The operator has released the claim, and creates no further Pod for it.
     pub released: bool,
-    /// The node whose data the volume has.
+    /// The node whose data the volume has. A reattached volume has the ID 0 until its node is up.
     pub node: Option<NodeId>,
     /// Part of the member's data is on a second volume.
     pub warm: bool,
@@ -285,8 +285,6 @@ pub enum Subject {
 pub struct PlacementState {
     /// The ImCluster is the manager of the settings.
     pub is_managed: bool,
-    /// The shards follow those of another cluster until a promotion.
-    pub is_standby: bool,
     /// The number of replicas of the shard that has the fewest.
     pub replicas_min: u32,
     /// The work that the settings and the rules require, human-readable. Rebalancing is none.
