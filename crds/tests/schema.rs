@@ -203,6 +203,8 @@ fn crd_names_columns_and_subresources_match_documentation() {
             "Available",
             "Reason",
             "Age",
+            "Role",
+            "Lag",
             "Moving",
             "Operation"
         ]
