@@ -5,6 +5,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use carillon_control::map::META_SHARD;
+use carillon_core::keys::SlotKeys;
+use carillon_core::records::ShardRole;
+use carillon_core::reply::Reply;
 use carillon_proto::v1::ConversationKind;
 use carillon_raft::ReadError;
 
@@ -15,11 +19,26 @@ use carillon_routing::query::{Answer, AnswerKind, Query};
 
 impl Replica {
     pub(super) async fn answer_query(self: Arc<Self>, query: Bytes, source: RequestSource) {
-        let settled = self
-            .execute_query(query)
-            .await
-            .map(|answer| Response::Answer(answer.into_bytes()));
+        let was_loading = self.is_loading();
+        let settled = self.execute_query(query).await.map(|answer| {
+            // The gateway may not know of the load, which can also begin or end during the read.
+            if was_loading || self.is_loading() {
+                Response::Reply(Reply::ReadOnly)
+            } else {
+                Response::Answer(answer.into_bytes())
+            }
+        });
         self.services.router.answer(self.shard, &source, settled);
+    }
+
+    /// Whether a standby replaces this shard's state with a base backup, so that data is missing.
+    fn is_loading(&self) -> bool {
+        // A cluster is a standby from its creation, so even an old meta state tells that.
+        if self.shard == META_SHARD || !self.services.cluster.meta().is_standby() {
+            return false;
+        }
+        let stored = SlotKeys(self.reader.slots().first).role().get(&self.reader);
+        stored.is_some_and(|stored| stored.role == ShardRole::Loading)
     }
 
     /// Answers a query from a state that contains everything acknowledged before.
