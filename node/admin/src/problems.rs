@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carillon_base::clock::now;
-use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState};
+use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState, Standby, StandbyStep};
 use carillon_core::ids::{NodeId, ShardId, TimestampMs};
 use carillon_proto::admin::ProblemKind as Kind;
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
@@ -140,6 +140,11 @@ impl<'a> Diagnosis<'a> {
             Some(lag_ms) => (
                 format!("the standby is {} behind", span(lag_ms as u64)),
                 "check that the source runs and writes its log archive, and: carillon admin moves",
+            ),
+            None if matches!(standby.step, StandbyStep::AwaitingBackup { .. }) => (
+                "the standby needs a base backup; until then it cannot be read or promoted"
+                    .to_owned(),
+                "create a backup of the source in the archive's store; if the source is lost, restore a new cluster from the archive",
             ),
             None => (
                 "the standby loads a base backup; until then it cannot be read or promoted"

@@ -25,7 +25,8 @@ pub struct Standby {
     pub step: StandbyStep,
     /// The checkpoint or base backup at which the shards are, or which the step brings them to.
     pub position: SourceCheckpoint,
-    /// All shards have the source's changes through this time; none while they load a base backup.
+    /// All shards have the source's changes through this time; none while they load a base backup,
+    /// and after a replay that cannot be completed.
     pub replayed_through: Option<TimestampMs>,
     /// The cluster's `rewound_at` when it began to load. After a later rewind, shards may lack
     /// entries.

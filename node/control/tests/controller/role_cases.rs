@@ -163,6 +163,22 @@ fn only_a_switchover_keeps_the_history_generation() {
 }
 
 #[test]
+fn standby_does_not_fail_over_after_an_incomplete_replay() {
+    let shards = [(1, 0), (2, 2_048)];
+    for is_replaying in [false, true] {
+        let mut state = standby(&shards);
+        if is_replaying {
+            let next = Some(checkpoint(&shards));
+            assert!(advances(&mut state, Some(StandbyStep::Replaying), next));
+        }
+        let awaiting = StandbyStep::AwaitingBackup { after: AT };
+        assert!(advances(&mut state, Some(awaiting), None));
+        assert!(requests(&mut state, Some(PromotionMode::Failover)));
+        assert_eq!(advances(&mut state, Some(LOSSY), None), !is_replaying);
+    }
+}
+
+#[test]
 fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
     let step = |state: &MetaState| state.demotion.clone().map(|demotion| demotion.step);
     let update = |state: &MetaState, step| UpdateDemotion {

@@ -86,12 +86,15 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
     if !is_allowed {
         return Err(RoleError::OtherStep.into());
     }
+    let was_readable = standby.replayed_through.is_some();
     match (&standby.step, &step) {
         (_, Clearing { .. }) => {
             standby.replayed_through = None;
             standby.rewound_at = state.rewound_at;
         }
         (Replaying, Staging { .. }) => standby.replayed_through = Some(standby.position.at),
+        // Some shards have replayed more than others, so no checkpoint describes them.
+        (Replaying, AwaitingBackup { .. }) => standby.replayed_through = None,
         // Another cluster has claimed the checkpoint.
         (Claiming, Staging { .. }) => standby.position.demotion = None,
         _ => {}
@@ -100,8 +103,8 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
     if !matches!((&standby.step, &step), (Loading { .. }, Loading { .. })) {
         next_role_epoch(state, command.at);
     }
-    // A node must not serve reads from a state that is cleared, also after a restart.
-    if matches!(step, Clearing { .. }) {
+    // A node must not serve reads from a state that is cleared or mixed, also after a restart.
+    if matches!(step, Clearing { .. }) || (was_readable && standby.replayed_through.is_none()) {
         state.next_epoch();
     }
     standby.step = step;
