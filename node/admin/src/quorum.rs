@@ -43,7 +43,14 @@ fn of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
         }
         let mut followers = group.followers.iter();
         let follower = followers.find(|follower| follower.replica_id == voter.replica_id)?;
-        (follower.answered_ms_ago? <= ANSWERED_MS_MAX).then_some(follower.lag_entries)
+        // The log of a restored or split shard is short, so a voter that awaits its snapshot lacks
+        // few entries. Other voters confirm the first entry of a new leader at once.
+        let lag_entries = if follower.unconfirmed {
+            u64::MAX
+        } else {
+            follower.lag_entries
+        };
+        (follower.answered_ms_ago? <= ANSWERED_MS_MAX).then_some(lag_entries)
     };
     let answering = group.voters.iter().filter_map(lag).count();
     let current = group.voters.iter();

@@ -124,6 +124,16 @@ fn leader_without_a_working_majority_is_unavailable() {
 }
 
 #[test]
+fn voter_that_awaits_its_snapshot_is_not_current() {
+    check(
+        |_, all| group(all).followers[1].unconfirmed = true,
+        Health::Degraded,
+        &[Kind::ShardUnderReplicated],
+        "the replicas on node 3 do not work",
+    );
+}
+
+#[test]
 fn reduced_redundancy_names_its_cause() {
     use Kind::{DiskStalled, NodeDown, NodePartitioned, ShardUnderReplicated};
     check(
