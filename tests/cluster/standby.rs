@@ -1,8 +1,7 @@
 //! A standby cluster replicates another cluster from its log archive within seconds, and serves
 //! reads. A switchover loses nothing, and a failover only what came after its last checkpoint.
-//!
-//! Both tests print the time to recover and the lost interval. `CARILLON_REAL_TIME=1` gives real
-//! figures.
+
+mod figures;
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use carillon_tests::scenario::Scenario;
 use carillon_tests::verify::verify_again;
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::Code;
 
 use super::archive::{Writers, archived, archived_since, are_there, now_ms, restored, window};
@@ -212,21 +211,17 @@ async fn switch_over(source: &Cluster, standby: &Cluster) -> Result<()> {
     standby_admin.promote(PromotionMode::Switchover).await?;
     let demote = async {
         sleep(SEND_BEFORE_DEMOTION).await;
-        let began = Instant::now();
-        source_admin.demote().await.map(|_| began)
+        source_admin.demote().await
     };
     let (old, new) = (source.client_addresses(), standby.client_addresses());
-    let (acknowledged, began) = tokio::join!(send_until_demoted(&old[0]), demote);
-    let (acknowledged, began) = (acknowledged?, began?);
+    let (acknowledged, demoted) = tokio::join!(send_until_demoted(&old[0]), demote);
+    demoted?;
+    let acknowledged = acknowledged?;
     eventually(ROLE_LIMIT, async || {
         ensure!(send(&new[0], "first").await?, "the standby is not promoted");
         Ok(())
     })
     .await?;
-    println!(
-        "switchover: time to recover {:?}, lost interval 0 ms",
-        began.elapsed()
-    );
 
     let promotion = wait_promoted(standby).await?;
     ensure!(promotion.lossless, "{promotion:?}");
@@ -280,15 +275,9 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     let archived_ms = archived_since(&source_admin, &store, now_ms()).await?;
     let written = writers.stop().await?;
     drop(source);
-    let (died_ms, began) = (now_ms(), Instant::now());
     let promotion = promote_standby(&standby).await?;
     ensure!(send(&standby.client_addresses()[0], "first").await?);
     let through_ms = promotion.replicated_through_ms;
-    println!(
-        "failover: time to recover {:?}, lost interval {} ms",
-        began.elapsed(),
-        died_ms - through_ms
-    );
     ensure!(
         !promotion.lossless && through_ms >= archived_ms,
         "{promotion:?}"

@@ -47,8 +47,10 @@ pub struct Bucket {
     server: JoinHandle<()>,
 }
 
+type Objects = Arc<Mutex<BTreeMap<String, Object>>>;
+
 struct Inner {
-    objects: Mutex<BTreeMap<String, Object>>,
+    objects: Objects,
     /// The source of random faults; `None` if the store does not fail.
     faults: Mutex<Option<StdRng>>,
     /// Delay of every answer.
@@ -82,8 +84,17 @@ impl Bucket {
 
     /// Starts a store without faults at an address, with a delay for each answer.
     pub async fn start_at(address: &str, delay: Duration) -> Result<Self> {
+        Self::serve(address, delay, Objects::default()).await
+    }
+
+    /// Serves the same objects on another free port with another delay, as for another site.
+    pub async fn with_delay(&self, delay: Duration) -> Result<Self> {
+        Self::serve("127.0.0.1:0", delay, self.state.objects.clone()).await
+    }
+
+    async fn serve(address: &str, delay: Duration, objects: Objects) -> Result<Self> {
         let state = Arc::new(Inner {
-            objects: Mutex::default(),
+            objects,
             faults: Mutex::default(),
             delay,
         });
