@@ -197,7 +197,7 @@ async fn switchover_loses_nothing() -> Result<()> {
         demote_and_resume(source, load).await
     });
     let (source, history) = run.await;
-    let switched = switch_over(&source, &standby).await;
+    let switched = switch_over(&source, &mut standby).await;
     // The clusters print their logs when they are dropped by a panic.
     switched.expect("the switchover failed");
     verify_again(&standby, &history).await?;
@@ -205,9 +205,11 @@ async fn switchover_loses_nothing() -> Result<()> {
     tiers::check(&api(&standby, "bo")?, &[]).await
 }
 
-async fn switch_over(source: &Cluster, standby: &Cluster) -> Result<()> {
+/// Switches over, with a crash of the standby between its claim and its promotion.
+async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     let (source_admin, standby_admin) = (admin(source)?, admin(standby)?);
     let generation = source_admin.get_cluster().await?.history_generation;
+    standby.arm(&standby.node_ids(), "standby.claimed")?;
     standby_admin.promote(PromotionMode::Switchover).await?;
     let demote = async {
         sleep(SEND_BEFORE_DEMOTION).await;
@@ -217,13 +219,16 @@ async fn switch_over(source: &Cluster, standby: &Cluster) -> Result<()> {
     let (acknowledged, demoted) = tokio::join!(send_until_demoted(&old[0]), demote);
     demoted?;
     let acknowledged = acknowledged?;
-    eventually(ROLE_LIMIT, async || {
-        ensure!(send(&new[0], "first").await?, "the standby is not promoted");
-        Ok(())
-    })
-    .await?;
+    // Each leader of the standby crashes after the claim, so only the claim keeps the source from
+    // resuming. The source either knows of it and rejects the call, or finds it.
+    standby.wait_crash(ROLE_LIMIT).await?;
+    let _ = source_admin.cancel_demotion(false).await;
+    wait_demotion(&source_admin, Some(DemotionPhase::Replaced)).await?;
+    standby.restart_crashed().await?;
 
     let promotion = wait_promoted(standby).await?;
+    standby.wait_all_leaders(ROLE_LIMIT).await?;
+    ensure!(send(&new[0], "first").await?, "the standby rejects writes");
     ensure!(promotion.lossless, "{promotion:?}");
     let promoted = standby_admin.get_cluster().await?;
     ensure!(promoted.history_generation == generation, "{promoted:?}");
@@ -236,10 +241,6 @@ async fn switch_over(source: &Cluster, standby: &Cluster) -> Result<()> {
     let (ids, expected) = (Vec::from_iter(ids), acknowledged.iter().map(String::as_str));
     let expected = Vec::from_iter(expected.chain(["first"]));
     ensure!(ids == expected, "{ids:?} are not {expected:?}");
-
-    // The source either knows of the promotion and rejects this, or finds the standby's claim.
-    let _ = source_admin.cancel_demotion(false).await;
-    wait_demotion(&source_admin, Some(DemotionPhase::Replaced)).await?;
     ensure!(!send(&old[0], "late").await?, "both clusters accept writes");
     Ok(())
 }

@@ -429,6 +429,7 @@ impl<'a> Follower<'a> {
             .claim(self.source, demotion, me)
             .await?;
         if claimant == me {
+            failpoint::hit("standby.claimed");
             return Ok(Next::Step(StandbyStep::Promoting { is_lossless: true }));
         }
         tracing::warn!(
