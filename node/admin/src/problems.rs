@@ -135,6 +135,10 @@ impl<'a> Diagnosis<'a> {
         let Some(standby) = &self.meta.standby else {
             return;
         };
+        if let Some(problem) = self.blocked_merge(standby) {
+            self.problems.push(problem);
+            return;
+        }
         let (message, action) = match standby.replayed_through.map(|at| now.0 - at.0) {
             Some(lag_ms) if lag_ms <= STANDBY_LAG_MS_MAX => return,
             Some(lag_ms) => (
@@ -154,6 +158,28 @@ impl<'a> Diagnosis<'a> {
         };
         self.problems
             .push(Problem::new(Kind::StandbyLagging, Warning, message, action));
+    }
+
+    /// The problem of a standby whose next merge needs a node that is down.
+    fn blocked_merge(&self, standby: &Standby) -> Option<Problem> {
+        let (wanted, shards) = (standby.first_slots()?, &self.meta.map.shards);
+        let mut pairs = shards.iter().zip(shards.iter().skip(1));
+        let (left, right) = pairs.find(|(_, right)| !wanted.contains(&right.slots.first))?;
+        let replicas = left.replicas.iter().chain(&right.replicas);
+        let mut nodes = replicas.map(|replica| replica.node_id);
+        let node = nodes.find(|node| !self.is_up(*node))?;
+        let message = format!(
+            "the standby does not replicate: it must first merge shard {} into shard {}, as its source has, and their replica on node {node} is unreachable",
+            right.shard_id, left.shard_id
+        );
+        let action = format!(
+            "restart node {node}; if it is lost for good, add a node unless another one can take its replicas, and run: carillon admin mark-lost {node}"
+        );
+        Some(Problem {
+            shard_ids: vec![left.shard_id.0, right.shard_id.0],
+            node_ids: vec![node.0],
+            ..Problem::new(Kind::StandbyLagging, Warning, message, &action)
+        })
     }
 
     fn check_cluster(&mut self) {

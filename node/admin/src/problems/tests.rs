@@ -1,5 +1,7 @@
-use carillon_control::map::{ClusterSettings, NodeInfo, initial_map};
+use carillon_control::map::{ClusterSettings, NodeInfo, SourceCheckpoint, initial_map};
 use carillon_control::placement::Zone;
+use carillon_core::ids::SlotRange;
+use carillon_core::records::SourcePosition;
 use carillon_proto::admin::PlacementSummary;
 use carillon_proto::internal::{
     FollowerStatus, GroupStatus, RaftReplica, ShardReplica, UnreachableNode,
@@ -131,6 +133,37 @@ fn voter_that_awaits_its_snapshot_is_not_current() {
         &[Kind::ShardUnderReplicated],
         "the replicas on node 3 do not work",
     );
+}
+
+#[test]
+fn standby_names_the_node_that_blocks_a_merge() {
+    let (mut meta, mut statuses) = cluster();
+    meta.map = initial_map(&meta.map.nodes, 2, 3).expect("a map");
+    let merged = SourcePosition {
+        shard: ShardId(1),
+        slots: SlotRange::ALL,
+        index: 1,
+    };
+    meta.standby = Some(Standby {
+        store: String::new(),
+        source_cluster_id: String::new(),
+        step: StandbyStep::Staging { merged: Vec::new() },
+        position: SourceCheckpoint {
+            shards: vec![merged],
+            ..SourceCheckpoint::default()
+        },
+        replayed_through: Some(TimestampMs(0)),
+        rewound_at: TimestampMs(0),
+        promotion: None,
+    });
+    let blocking = |statuses: &Statuses| {
+        let mut found = diagnose(&meta, statuses, TimestampMs(0)).problems;
+        found.retain(|problem| problem.kind() == Kind::StandbyLagging);
+        found.pop().map(|problem| problem.node_ids)
+    };
+    assert_eq!(blocking(&statuses), None);
+    statuses.insert(NodeId(3), None);
+    assert_eq!(blocking(&statuses), Some(vec![3]));
 }
 
 #[test]

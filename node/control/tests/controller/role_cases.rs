@@ -10,7 +10,7 @@ use carillon_control::map::{
 use carillon_core::records::{RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
-use crate::cases::{AT, cluster, healthy, set};
+use crate::cases::{AT, cluster, healthy, make_unreachable, set};
 use crate::placement_cases::rule;
 
 const STAGING: StandbyStep = StandbyStep::Staging { merged: Vec::new() };
@@ -231,6 +231,32 @@ fn standby_starts_no_merge_onto_a_cordoned_node() {
     let target = target.expect("the shards are on different nodes");
     set(&mut state, target.0, NodeState::Cordoned, true);
     assert_eq!(started(&state), None);
+}
+
+#[test]
+fn standby_replaces_a_lost_node_that_blocks_a_merge() {
+    /// Changes of the preferred leaders come before the move.
+    const PLANS_MAX: usize = 5;
+    let mut state = standby_on(4, &[(1, 0)]);
+    let nodes = state.map.shards[0].nodes();
+    let lost = nodes.into_iter().max().expect("the shard has replicas");
+    set(&mut state, lost.0, NodeState::Lost, true);
+    for _ in 0..PLANS_MAX {
+        let mut observed = healthy(&state);
+        make_unreachable(&mut observed, &state, lost.0, 1);
+        for step in plan(&state, &observed).steps {
+            if let Step::Propose(command) = step {
+                apply_meta(&mut state, command);
+            }
+        }
+        if state.moves_of(lost) > 0 {
+            break;
+        }
+    }
+    assert!(
+        state.moves_of(lost) > 0 && state.merges.is_empty(),
+        "{state:#?}"
+    );
 }
 
 #[test]
