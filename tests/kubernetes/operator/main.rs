@@ -4,6 +4,7 @@
 
 mod backups;
 mod command;
+mod connections;
 mod create;
 mod disks;
 mod failures;

@@ -13,6 +13,10 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 
+use crate::connections::{
+    CANARY_USER, check_canary, check_no_canary, check_public_services, per_member,
+};
+
 /// Time limit until the first member has restarted.
 const STEP_LIMIT: Duration = Duration::from_secs(150);
 /// How long the operator observes the first changed member.
@@ -52,14 +56,16 @@ pub fn second_image() -> anyhow::Result<String> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
     let test = "an upgrade";
-    Test::new(test, json!({}), Kind::Planned)
+    Test::new(test, json!({"service": per_member()}), Kind::Planned)
         .long(3)
         // Twenty messages a second, so that some are in flight at each restart.
         .with_load(|load| load.send_interval = Duration::from_millis(500))
         .run(async |trial| {
             let chat = &trial.chat;
+            check_public_services(chat, &["chat-0", "chat-1", "chat-2"]).await?;
             let begins = async {
-                chat.change(json!({"image": second_image()?})).await?;
+                let change = json!({"image": second_image()?, "service": {"perMember": null}});
+                chat.change(change).await?;
                 let one = |seen: &ImCluster| updated(seen) == 1;
                 chat.until("one member to be updated", STEP_LIMIT, one)
                     .await
@@ -87,6 +93,7 @@ async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
                 while_operators_are_killed("the upgrade continues", RESTART_SHORTEST, resumed)
                     .await?;
             ensure!(updated(&seen) == 3, "{:?}", seen.status);
+            check_public_services(chat, &[]).await?;
             let back = chat.becomes(json!({"image": image()?}));
             while_operators_are_killed("the upgrade is rolled back", ROLLING_UPDATE_SHORTEST, back)
                 .await?;
@@ -99,7 +106,8 @@ async fn upgrade_can_be_paused_resumed_and_rolled_back() -> anyhow::Result<()> {
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::Result<()> {
     let test = "specs that nodes reject";
-    let spec = json!({"updateStrategy": {"canary": {"soak": SOAK_S.to_string() + "s"}}});
+    let short_soak = json!({"canary": {"soak": SOAK_S.to_string() + "s"}});
+    let spec = json!({"updateStrategy": short_soak, "service": per_member()});
     const SECRET: &str = "carillon_pasted-by-mistake";
     Test::new(test, spec, Kind::Planned)
         .long(3)
@@ -144,14 +152,20 @@ async fn preflight_stops_invalid_specs_and_canary_soaks_valid_one() -> anyhow::R
             let began = Instant::now();
             let mut valid = sidecar(&Cluster::tools_image());
             valid["config"] = filter(json!("info"))["config"].take();
-            let changes = chat.becomes(valid);
+            // This soak outlasts the test, so the canary ends only if the operator clears it.
+            valid["updateStrategy"] = json!({"canary": {"soak": "1h", "users": [CANARY_USER]}});
+            let changes = async {
+                chat.change(valid).await?;
+                check_canary(trial).await?;
+                chat.becomes(json!({"updateStrategy": short_soak})).await
+            };
             while_operators_are_killed("a canary soaks", ROLLING_UPDATE_SHORTEST, changes).await?;
             let took = began.elapsed();
             ensure!(
                 took.as_secs() > SOAK_S,
                 "the operator did not observe the canary: the rollout took {took:?}"
             );
-            Ok(())
+            check_no_canary(trial).await
         })
         .await
 }

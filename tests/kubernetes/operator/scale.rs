@@ -7,6 +7,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use crate::command::carillon;
+use crate::connections::{check_public_services, per_member};
 use anyhow::{Context as _, ensure};
 use carillon_crds::cluster::{MemberState, ScalingState};
 use carillon_crds::{ImCluster, ImShard};
@@ -151,7 +152,8 @@ async fn single_node_grows_to_five_and_keeps_zones_when_it_scales_in_during_a_ro
     // Five members on three Kubernetes nodes, so that zones have more than one member.
     // With fewer than six shards, the scale-in could end before the test cancels it.
     let topology = json!({"spread": "Preferred"});
-    let spec = json!({"nodes": 1, "replicationFactor": 1, "shards": 3, "topology": topology});
+    let mut spec = json!({"nodes": 1, "replicationFactor": 1, "shards": 3, "topology": topology});
+    spec["service"] = per_member();
     Test::new(test, spec, Kind::Planned)
         .long(5)
         .run(async |trial| {
@@ -161,6 +163,7 @@ async fn single_node_grows_to_five_and_keeps_zones_when_it_scales_in_during_a_ro
             let seen = while_operators_are_killed("four members join", SHORTEST, grows).await?;
             let five = ["chat-0", "chat-1", "chat-2", "chat-3", "chat-4"];
             ensure!(names(&seen) == five, "{:?}", names(&seen));
+            check_public_services(&trial.chat, &five).await?;
             trial.check_progress().await?;
             check_rules(trial).await?;
             ensure!(
@@ -226,7 +229,7 @@ async fn single_node_grows_to_five_and_keeps_zones_when_it_scales_in_during_a_ro
                 "{candidate} must leave: {:?}",
                 names(&seen)
             );
-            Ok(())
+            check_public_services(&trial.chat, &names(&seen)).await
         })
         .await
 }
