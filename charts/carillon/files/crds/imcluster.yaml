@@ -2215,7 +2215,9 @@ spec:
                 nullable: true
                 properties:
                   lagSeconds:
-                    description: Seconds from replicatedThrough to observedTime. Up to 60 are normal while the source is idle.
+                    description: |-
+                      Seconds from replicatedThrough to observedTime. Up to 60 are normal while the source is idle.
+                      Unset when the standby has not answered for a minute.
                     format: int64
                     nullable: true
                     type: integer
