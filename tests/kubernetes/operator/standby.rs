@@ -173,7 +173,13 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             let mut resume = command()?;
             resume.args(["kubernetes", "--namespace", &trial.chat.namespace.name]);
             resume.args(["admin", NAME, "demote", "--cancel", "--force"]);
-            let resumed = resume.output().await?;
+            let rejected = resume.output().await?;
+            let error = String::from_utf8_lossy(&rejected.stderr);
+            ensure!(
+                !rejected.status.success() && error.contains("has replaced this one"),
+                "{rejected:?}"
+            );
+            let resumed = resume.arg("--standby-deleted").output().await?;
             ensure!(resumed.status.success(), "{resumed:?}");
 
             // The node reads the changed Secret without a restart.

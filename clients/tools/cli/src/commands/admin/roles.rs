@@ -9,8 +9,9 @@ use carillon_proto::json::to_value;
 use clap::Args;
 use indicatif::ProgressBar;
 use proto::{DemotionPhase, PromotionMode, StandbyPhase};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::placement::warn;
 use crate::arguments::Output;
 use crate::failure::advised;
 use crate::format::{self, printable};
@@ -18,6 +19,10 @@ use crate::output;
 
 /// Interval between two queries of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between two lines of progress without a terminal.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for the archive's store to say whether a standby has taken over, before `--force` applies.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub struct PromoteArguments {
@@ -36,11 +41,16 @@ pub struct DemoteArguments {
     /// Accept writes again, unless a standby has taken over
     #[arg(long)]
     cancel: bool,
-    /// Cancel even if a standby may have taken over
+    /// Cancel even if the archive's store is unreachable
     ///
     /// Both clusters may then accept writes. Cancel the promotion of each standby first.
     #[arg(long, requires = "cancel")]
     pub force: bool,
+    /// Cancel although a standby has taken over
+    ///
+    /// Use it only after you have deleted that cluster. Its changes are lost.
+    #[arg(long, requires = "force")]
+    standby_deleted: bool,
 }
 
 /// Describes the role of a cluster; `None` for an ordinary primary cluster.
@@ -120,6 +130,12 @@ pub async fn promote(
     };
     let requested = admin.promote(mode).await;
     requested.context("cannot promote the standby")?;
+    if output == Output::Table {
+        output::note(
+            "the promotion stays requested if you interrupt this command; cancel it with: \
+             carillon admin promote --cancel",
+        )?;
+    }
     let cluster = wait(admin, output, |cluster| {
         let standby = cluster.standby.as_ref();
         standby.is_none_or(|standby| standby.promotion_mode() == PromotionMode::Unspecified)
@@ -139,23 +155,17 @@ pub async fn demote(
     output: Output,
 ) -> anyhow::Result<()> {
     if arguments.cancel {
-        let cancelled = admin.cancel_demotion(arguments.force).await;
+        let cancelled = cancel_demotion(admin, arguments, output).await;
         cancelled.context("cannot cancel the demotion")?;
     } else {
         admin.demote().await.context("cannot demote the cluster")?;
     }
-    let cluster = wait(admin, output, |cluster| {
-        let phase = cluster.demotion.as_ref().map(proto::Demotion::phase);
-        !matches!(
-            phase,
-            Some(DemotionPhase::Demoting | DemotionPhase::Resuming)
-        )
-    });
-    let cluster = cluster.await;
+    let cluster = wait(admin, output, is_settled).await;
     match &cluster.demotion {
         Some(demotion) if arguments.cancel => Err(advised(
             format!("the cluster stays {}", demotion_line(demotion)),
-            "send clients to the cluster that has taken over",
+            "send clients to the cluster that has taken over; to go back, recreate this cluster \
+             as its standby",
         )),
         None if !arguments.cancel => Err(advised(
             "the demotion was cancelled",
@@ -163,6 +173,39 @@ pub async fn demote(
         )),
         _ => show(&cluster, output),
     }
+}
+
+/// Requests the cancellation. It is forced only if the cluster cannot find out whether a standby
+/// has taken over, or if that standby is deleted.
+async fn cancel_demotion(
+    admin: &AdminClient,
+    arguments: &DemoteArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut warning = "the changes in the cluster that had taken over are lost; if it still runs, \
+                       both clusters accept writes";
+    if !arguments.standby_deleted {
+        admin.cancel_demotion(false).await?;
+        let settled = wait(admin, output, is_settled);
+        if !arguments.force || timeout(CLAIM_TIMEOUT, settled).await.is_ok() {
+            return Ok(());
+        }
+        warning = "the archive's store has not said whether a standby has taken over; if one has \
+                   or does later, both clusters accept writes";
+    }
+    if admin.cancel_demotion(true).await?.changed {
+        warn(&[warning.to_owned()])?;
+    }
+    Ok(())
+}
+
+/// Whether no demotion is beginning or being cancelled.
+fn is_settled(cluster: &proto::GetClusterResponse) -> bool {
+    let phase = cluster.demotion.as_ref().map(proto::Demotion::phase);
+    !matches!(
+        phase,
+        Some(DemotionPhase::Demoting | DemotionPhase::Resuming)
+    )
 }
 
 /// Shows the role and the problems until the cluster is in the wanted state, and returns that.
@@ -175,8 +218,9 @@ async fn wait(
         Output::Table => ProgressBar::new_spinner(),
         Output::Json => ProgressBar::hidden(),
     };
+    let mut report_at = Instant::now();
     loop {
-        match admin.get_cluster().await {
+        let progress = match admin.get_cluster().await {
             Ok(cluster) if is_done(&cluster) => {
                 bar.finish_and_clear();
                 return cluster;
@@ -185,11 +229,17 @@ async fn wait(
                 let problems = admin.list_problems().await.unwrap_or_default().problems;
                 let problems = problems.iter().map(|problem| printable(&problem.message));
                 let lines: Vec<String> = role_line(&cluster).into_iter().chain(problems).collect();
-                bar.set_message(lines.join("; "));
+                lines.join("; ")
             }
             // The operation continues while a node is unreachable.
-            Err(error) => bar.set_message(error.to_string()),
+            Err(error) => error.to_string(),
+        };
+        if output == Output::Table && bar.is_hidden() && Instant::now() >= report_at {
+            report_at = Instant::now() + REPORT_INTERVAL;
+            // The wait does not depend on a reader of the progress.
+            let _ = output::note(&progress);
         }
+        bar.set_message(progress);
         bar.tick();
         sleep(POLL_INTERVAL).await;
     }
