@@ -255,11 +255,17 @@ impl<'a> Diagnosis<'a> {
             }
         }
         let recovery = "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster";
+        let shard_recovery = match unavailable.shards.first() {
+            Some(shard) if quorums.contains_key(&META_SHARD) => format!(
+                "start the nodes that are down; if their disks are lost for good, run for each shard: carillon admin recover-shard {shard}"
+            ),
+            _ => recovery.to_owned(),
+        };
         let mut problems = Vec::from_iter(unavailable.problem(Problem::new(
             Kind::ShardUnavailable,
             Critical,
             "no quorum, so sends and reads fail".to_owned(),
-            &format!("an election takes a few seconds; after that, {recovery}"),
+            &format!("an election takes a few seconds; after that, {shard_recovery}"),
         )));
         problems.extend(reduced.problem(Problem::new(
             Kind::ShardUnderReplicated,

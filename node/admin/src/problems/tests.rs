@@ -118,6 +118,12 @@ fn leader_without_a_working_majority_is_unavailable() {
     is_unavailable(|_, all| group(all).stalled_ms = 6_000);
     is_unavailable(|_, all| status(all, 1).replicas[1].group = None);
     check(
+        |_, all| group(all).stalled_ms = 6_000,
+        Health::Unavailable,
+        &[Kind::ShardUnavailable],
+        "recover-shard 1",
+    );
+    check(
         |meta, _| *meta = MetaState::default(),
         Health::Unavailable,
         &[Kind::ClusterNotStarted],

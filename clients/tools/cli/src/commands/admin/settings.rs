@@ -11,6 +11,9 @@ use crate::arguments::Output;
 use crate::format;
 use crate::output;
 
+/// The fewest replicas with which a shard keeps its quorum while a node is down.
+const REDUNDANT_REPLICAS_MIN: u32 = 3;
+
 /// The settings to change. The others keep their values.
 #[derive(Debug, Args)]
 pub struct SettingsArguments {
@@ -126,6 +129,7 @@ pub async fn run(
         force: arguments.options.force,
         ..proto::UpdateClusterSettingsRequest::default()
     };
+    let warnings = warnings(admin, &change).await?;
     if arguments.options.dry_run {
         let change = proto::PlanPlacementRequest {
             added_nodes: arguments.add_nodes.unwrap_or(0),
@@ -133,7 +137,8 @@ pub async fn run(
             removed_node_ids: arguments.remove_nodes.clone(),
             ..proto::PlanPlacementRequest::default()
         };
-        return placement::dry_run(admin, change, output).await;
+        placement::dry_run(admin, change, output).await?;
+        return Ok(placement::warn(&warnings)?);
     }
     let settings = if change == proto::UpdateClusterSettingsRequest::default() {
         let settings = admin.get_cluster_settings().await;
@@ -142,9 +147,37 @@ pub async fn run(
         let updated = admin.update_cluster_settings(change).await;
         let updated = updated.context("cannot change the cluster settings")?;
         placement::warn(&updated.warnings)?;
+        placement::warn(&warnings)?;
         updated.settings.unwrap_or_default()
     };
     show(&settings, output)
+}
+
+/// The warnings about a change that is valid, but may be a mistake.
+async fn warnings(
+    admin: &AdminClient,
+    change: &proto::UpdateClusterSettingsRequest,
+) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if let Some(factor) = change.replication_factor
+        && factor < REDUNDANT_REPLICAS_MIN
+    {
+        warnings.push(format!(
+            "with fewer than {REDUNDANT_REPLICAS_MIN} replicas, a shard is unavailable while any \
+             of its nodes is down; with one replica, a lost disk loses its data"
+        ));
+    }
+    if let Some(preferred) = &change.preferred_leader_zones {
+        let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
+        for zone in &preferred.zones {
+            if nodes.iter().all(|node| node.zone != *zone) {
+                warnings.push(format!(
+                    "no node is in zone {zone}; see the zones with: carillon admin nodes"
+                ));
+            }
+        }
+    }
+    Ok(warnings)
 }
 
 fn show(settings: &proto::ClusterSettings, output: Output) -> anyhow::Result<()> {
