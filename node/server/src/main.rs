@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use carillon_base::stderr::{self, Stderr};
 use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
-use carillon_node::node::{DamagePolicy, ExitReason};
+use carillon_node::node::{DamagePolicy, ExitReason, is_new_data_dir};
 use carillon_node::probe::ProbeKind;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
@@ -89,16 +89,26 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         Mode::Production
     };
+    // The variable of a Pod is empty until the operator knows the ID.
+    let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
     if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
         carillon_base::security::Security::load(&config)?;
+        let condition = match config.validate_new_cluster() {
+            Ok(()) => String::new(),
+            Err(error) if existing_cluster.is_none() && is_new_data_dir(&config) => {
+                return Err(error.into());
+            }
+            // A start that has failed leaves files, too.
+            Err(error) => format!(", but only for a cluster that exists: {error}"),
+        };
         if arguments.check_stores {
             until_terminated(carillon_base::objects::check_stores(&config))?;
         }
         if arguments.check_restore {
             check_restore(&config, arguments.disk_bytes)?;
         }
-        println!("{} is valid", arguments.config.display());
+        println!("{} is valid{condition}", arguments.config.display());
         return Ok(ExitCode::SUCCESS);
     }
     let config = match arguments.command {
@@ -113,8 +123,6 @@ fn main() -> anyhow::Result<ExitCode> {
             } else {
                 DamagePolicy::Rebuild
             };
-            // The variable of a Pod is empty until the operator knows the ID.
-            let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
             let code = run(config, policy, existing_cluster).unwrap_or_else(|error| {
                 carillon_base::exit::report_disks();
                 stderr::print(format!("Error: {error:?}"));

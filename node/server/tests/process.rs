@@ -115,6 +115,23 @@ fn node_serves_and_counts_lines_when_standard_error_is_full_or_closed() {
 }
 
 #[test]
+fn check_rejects_too_few_peers_only_for_a_new_cluster() {
+    let machine = Machine::new();
+    let check = || {
+        let mut command = Command::new(PROGRAM);
+        command.args(["--dev", "--config", "node.toml", "--check"]);
+        command.env("CARILLON_NODE__CLUSTER__REPLICATION_FACTOR", "3");
+        command.current_dir(&machine.directory).output().unwrap()
+    };
+    let new = check();
+    let error = String::from_utf8_lossy(&new.stderr);
+    assert!(error.contains("replication_factor: is 3"), "{new:?}");
+    fs::create_dir_all(machine.directory.path().join("data/state")).unwrap();
+    let existing = check();
+    assert!(existing.status.success(), "{existing:?}");
+}
+
+#[test]
 fn node_exits_when_its_files_are_deleted() {
     let machine = Machine::new();
     let mut node = machine.start("true");

@@ -50,6 +50,11 @@ pub(super) struct NodeData {
     pub(super) local: Arc<LocalReplicas>,
 }
 
+/// Whether no node has opened the data directory yet.
+pub fn is_new_data_dir(config: &Config) -> bool {
+    matches!(config.data_dir.join(STATE).try_exists(), Ok(false))
+}
+
 /// Opens the data, or replaces it if it is damaged. Sets the node's id in `config`.
 pub(super) async fn open(
     config: &mut Config,

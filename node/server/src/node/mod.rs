@@ -91,8 +91,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 
 use crate::node::controller::NodeLiveness;
-pub use crate::node::data::DamagePolicy;
 use crate::node::data::NodeData;
+pub use crate::node::data::{DamagePolicy, is_new_data_dir};
 use crate::node::local::LocalReplicas;
 use crate::node::problems::ProblemState;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
