@@ -64,6 +64,15 @@ impl Planner<'_> {
         self.add_shard_blocker(*shard_id, format!("move {move_id} waits: {why}"));
     }
 
+    /// Whether the next plan cancels the running move of a shard.
+    pub(super) fn cancels_move(&self, shard_id: ShardId) -> bool {
+        let running = self.state.moves.get(&shard_id);
+        let both = self.state.map.shard(shard_id).zip(running);
+        both.is_some_and(|(shard, running)| {
+            running.step == MoveStep::CatchingUp && self.cancel_reason(shard, running).is_some()
+        })
+    }
+
     /// Why a move should be cancelled, if that is still possible; none if it should continue.
     fn cancel_reason(&self, shard: &ShardDescriptor, running: &Move) -> Option<String> {
         let move_id = running.move_id;

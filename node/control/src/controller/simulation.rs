@@ -40,7 +40,9 @@ impl Simulation {
 
     /// All work that a cluster has to do.
     pub(super) fn run(state: MetaState, observed: ClusterObservation) -> Forecast {
-        let running = Planner::new(&state, &observed).running_moves();
+        let planner = Planner::new(&state, &observed);
+        let mut running = planner.running_moves();
+        running.retain(|one| !planner.cancels_move(one.shard_id));
         let mut simulation = Simulation::new(state, observed);
         simulation.make_moves(&running);
         simulation.finish_running();

@@ -246,9 +246,10 @@ fn change_back_cancels_running_moves() {
         let observed = healthy(&state);
         step(&mut state, &observed);
         assert!(!state.moves.is_empty());
-        update(&mut state, |change| {
+        let predicted = predict_and_update(&mut state, |change| {
             change.replication_factor = Some(factor)
         });
+        assert_eq!(predicted.forecast.moves, []);
         assert_eq!(settle(&mut state, None), []);
         assert_eq!(state.map.shards, before);
     }
