@@ -169,7 +169,7 @@ pub enum DrainViolation {
     },
     /// Too few active nodes would remain for the replicas.
     #[error(
-        "without node {node_id}, {active} active nodes remain for {replication_factor} replicas; add nodes first"
+        "without node {node_id}, {active} active nodes remain for {replication_factor} replicas; add nodes or lower the replication factor first"
     )]
     TooFewNodes {
         /// The node.

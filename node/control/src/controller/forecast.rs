@@ -19,6 +19,8 @@ use crate::placement::{Assignment, Fit};
 const STEP_S: u64 = 1;
 /// The maximum number of shards that a forecast names for their missing replicas.
 const SHORTFALLS_MAX: usize = 16;
+/// The maximum number of nodes that a forecast names as the cause of missing replicas.
+const INACTIVE_NODES_MAX: usize = 4;
 /// Why a cluster that accepts no writes does not follow its settings and rules.
 const SHARDS_FIXED: &str = "only a primary cluster chooses its splits and merges";
 
@@ -232,9 +234,10 @@ impl Planner<'_> {
                 rule: None,
                 shard_id: Some(shard_id),
                 reason: format!(
-                    "shard {shard_id} can have only {healthy} of {} replicas: {}{}",
+                    "shard {shard_id} can have only {healthy} of {} replicas: {}{}{}",
                     shortfall.expected,
                     shortfall.reason,
+                    self.inactive_nodes(),
                     self.full_disks()
                 ),
             });
@@ -259,6 +262,17 @@ impl Planner<'_> {
         forecast.unmet.extend(leader_zone);
         forecast.notes.extend(self.notes());
         forecast.rebalancing_paused = self.rebalance_blocker();
+    }
+
+    /// Names the nodes that get no replicas because of their state, as the end of a sentence.
+    fn inactive_nodes(&self) -> String {
+        let nodes = self.state.node_states.iter();
+        let inactive = nodes.filter_map(|(node, node_state)| match node_state {
+            NodeState::Active if self.observed.stays_up(*node) => None,
+            NodeState::Active => Some(format!("; node {node} is unreachable or stopping")),
+            other => Some(format!("; node {node} is {other}")),
+        });
+        inactive.take(INACTIVE_NODES_MAX).collect()
     }
 
     /// The first leader zone, if it works but cannot have a replica of each shard. While it does

@@ -170,7 +170,12 @@ impl Planner<'_> {
             }
             if !observed.is_caught_up(replica) {
                 let node = replica.node_id;
-                self.add_move_blocker(running, &format!("node {node} receives the shard's state"));
+                let why = if self.observed.is_up(node) {
+                    format!("node {node} receives the shard's state")
+                } else {
+                    format!("node {node} is unreachable")
+                };
+                self.add_move_blocker(running, &why);
                 return;
             }
         }

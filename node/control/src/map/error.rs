@@ -92,7 +92,7 @@ pub enum MetaCommandError {
     ClusterSettings(#[from] ClusterSettingsError),
     /// Without the node, too few active nodes remain for the replicas.
     #[error(
-        "without node {node_id}, {active} active nodes remain for {replication_factor} replicas; add nodes first, or force it"
+        "without node {node_id}, {active} active nodes remain for {replication_factor} replicas; add nodes or lower the replication factor first, or force it"
     )]
     #[codec(tag = 13)]
     TooFewNodes {

@@ -30,7 +30,7 @@ pub struct Shortfall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ShortfallReason {
     /// Every active node already has a replica.
-    #[error("there are only {active} active nodes; add nodes or activate some")]
+    #[error("there are only {active} active nodes; add nodes, or start or uncordon the others")]
     TooFewNodes {
         /// The number of active nodes.
         active: u32,
