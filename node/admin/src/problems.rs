@@ -40,6 +40,14 @@ impl AdminService {
         // Before the cluster exists, the map has no nodes.
         let own = statuses.entry(self.jobs.cluster.me());
         own.or_insert_with(|| Some(self.node.status()));
+        // The meta group's first leader creates the cluster, so it knows what prevents that.
+        if !meta.exists()
+            && let Some(leader) = self.jobs.cluster.leader(META_SHARD).map(|route| route.node)
+            && leader != self.jobs.cluster.me()
+        {
+            let status = self.jobs.calls.status_of(leader).await;
+            statuses.insert(leader, status);
+        }
         let answered = statuses.values().flatten().count();
         (diagnose(&meta, &statuses, now()), answered)
     }
@@ -122,7 +130,12 @@ impl<'a> Diagnosis<'a> {
         }
     }
 
+    /// Adds the general problem, unless a node has reported the cause.
     fn add_not_started(&mut self) {
+        let is_cause = |problem: &Problem| problem.kind() == Kind::ClusterNotStarted;
+        if self.problems.iter().any(is_cause) {
+            return;
+        }
         self.problems.push(Problem::new(
             Kind::ClusterNotStarted,
             Critical,

@@ -129,6 +129,17 @@ fn leader_without_a_working_majority_is_unavailable() {
         &[Kind::ClusterNotStarted],
         "initial peers",
     );
+    check(
+        |meta, all| {
+            *meta = MetaState::default();
+            let cause = "the store has no backup".to_owned();
+            let problem = Problem::new(Kind::ClusterNotStarted, Critical, cause, "");
+            status(all, 1).problems = vec![problem];
+        },
+        Health::Unavailable,
+        &[Kind::ClusterNotStarted],
+        "has no backup",
+    );
 }
 
 #[test]

@@ -56,6 +56,8 @@ pub struct Archive {
     pub(super) base_backups: FailureStreak,
     /// The steps of a standby or a demotion.
     pub(super) role_steps: FailureStreak,
+    /// Why a new standby has not found its source yet.
+    pub(super) source_error: Mutex<Option<String>>,
     /// The callers that wait for a checkpoint which has not begun.
     pub(super) requests: Mutex<Vec<oneshot::Sender<Result<(), String>>>>,
     pub(super) requested: Notify,
@@ -87,6 +89,7 @@ impl Archive {
             checkpoints: FailureStreak::default(),
             base_backups: FailureStreak::default(),
             role_steps: FailureStreak::default(),
+            source_error: Mutex::default(),
             requests: Mutex::default(),
             requested: Notify::new(),
         })
@@ -112,6 +115,11 @@ impl Archive {
     /// failing.
     pub fn role_error(&self) -> Option<String> {
         self.role_steps.error()
+    }
+
+    /// Why this node cannot create a standby, from the first attempt on.
+    pub fn source_error(&self) -> Option<String> {
+        self.source_error.lock().clone()
     }
 
     /// Whether checkpoints have been failing for some seconds.

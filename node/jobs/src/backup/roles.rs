@@ -20,6 +20,8 @@ use crate::backup::{BackupStore, demotion};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a retry of a step that keeps failing.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Maximum length of a shown error, in characters. Object stores may answer with whole pages.
+const ERROR_CHARS_MAX: usize = 1_024;
 
 /// Waits until the configured archive has a base backup. Returns it with the slots of its shards,
 /// with which the standby is created.
@@ -30,6 +32,9 @@ pub async fn wait_for_source(
     loop {
         let found = find_source(config).await;
         let delay = record(context, &found);
+        let error = found.as_ref().err().map(|error| format!("{error:#}"));
+        *context.archive.source_error.lock() =
+            error.map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
         match found {
             Ok(found) => return found,
             Err(_) => sleep(delay).await,

@@ -248,6 +248,14 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             };
             warning(kind, check_store)(format!("{what}: {error}"))
         });
+        let source = self.archive.source_error().map(|error| {
+            Problem::new(
+                Kind::ClusterNotStarted,
+                Critical,
+                format!("the standby cannot find its source: {error}"),
+                "check restore.store and restore.backup, and that the source writes its [log_archive] there",
+            )
+        });
         let search = self.services.search.as_ref().map(|search| search.lag());
         let search = search.filter(|lag| *lag > LAG_MAX).map(|lag| {
             format!(
@@ -266,7 +274,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             archive.map(warning(Kind::ArchiveLagging, check_store)),
             cold.map(|error| format!("the cold tier fails: {error}"))
                 .map(warning(Kind::ColdTierFailing, check_store)),
-            role,
+            source.or(role),
             search.map(warning(
                 Kind::SearchIndexLagging,
                 "read the node's log; a new index needs time and CPU",

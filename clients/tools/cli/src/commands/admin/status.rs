@@ -51,6 +51,10 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
         Health::Degraded => paint.warn(name),
         Health::Unavailable | Health::Unspecified => paint.bad(name),
     };
+    // A cluster that is not created yet has no name and no parts.
+    if seen.nodes.is_empty() {
+        return vec![format!("the cluster is {name}: {}", seen.why())];
+    }
     let title = paint.bold(&format::printable(&cluster.cluster_name));
     let mut lines = vec![format!("{title} is {name}: {}", seen.why()), String::new()];
     let mut row = |name: &str, text: String| lines.push(format!("{name:<11} {text}"));
