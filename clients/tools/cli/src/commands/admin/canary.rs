@@ -9,6 +9,7 @@ use carillon_proto::json::to_value;
 use clap::Args;
 use serde_json::json;
 
+use super::placement::warn;
 use crate::arguments::Output;
 use crate::duration::parse_duration;
 use crate::format;
@@ -67,6 +68,10 @@ pub(super) async fn run(
         }
         canary = current(admin).await?;
     }
+    if let Some(canary) = &canary {
+        let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
+        warn(warning(canary, &nodes).as_slice())?;
+    }
     match canary {
         Some(canary) => output::result(output, &line(&canary), &to_value(&canary)),
         None => output::result(output, "there is no canary", &json!({})),
@@ -76,6 +81,13 @@ pub(super) async fn run(
 async fn current(admin: &AdminClient) -> anyhow::Result<Option<proto::Canary>> {
     let cluster = admin.get_cluster().await;
     Ok(cluster.context("cannot get the canary")?.canary)
+}
+
+/// Says that a canary has no effect, if its node is down.
+pub(super) fn warning(canary: &proto::Canary, nodes: &[proto::NodeStatus]) -> Option<String> {
+    let id = canary.node_id;
+    let is_up = nodes.iter().any(|node| node.node_id == id && node.up);
+    (!is_up).then(|| format!("the canary has no effect while node {id} is down"))
 }
 
 /// Describes a canary in one line.

@@ -17,6 +17,8 @@ use crate::output::{self, Paint};
 #[derive(Debug, PartialEq, Eq)]
 struct Finding {
     what: &'static str,
+    /// The headline if the check has failed.
+    failure: &'static str,
     problems: Vec<String>,
 }
 
@@ -31,6 +33,7 @@ pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode
     let findings = [
         Finding {
             what: "the cluster reports no problem",
+            failure: "the cluster reports problems",
             problems: problems
                 .map(|problem| {
                     format::printable(&format!("{}; {}", problem.message, problem.action))
@@ -72,6 +75,7 @@ fn slots(shards: &[proto::ShardStatus]) -> Finding {
     }
     Finding {
         what: "each slot belongs to one shard",
+        failure: "some slots do not belong to exactly one shard",
         problems: gaps,
     }
 }
@@ -115,6 +119,7 @@ async fn compare(
     bar.finish_and_clear();
     Ok(Finding {
         what: "the replicas of each shard are identical",
+        failure: "the replicas of some shards differ, or cannot be compared",
         problems,
     })
 }
@@ -133,7 +138,7 @@ fn show(findings: &[Finding], healthy: bool, output: Output) -> std::io::Result<
             output::line(&format!("{} {}", paint.good("✓"), finding.what))?;
             continue;
         }
-        output::line(&format!("{} {}", paint.bad("✗"), finding.what))?;
+        output::line(&format!("{} {}", paint.bad("✗"), finding.failure))?;
         for problem in &finding.problems {
             output::line(&format!("    {problem}"))?;
         }

@@ -37,7 +37,8 @@ struct SetArguments {
     name: String,
     /// Place the shard of this conversation
     ///
-    /// A direct conversation is `direct:a,b` with the smaller ID first.
+    /// A direct conversation is `direct:a,b` with the smaller ID first. The conversation need not
+    /// exist yet, so check the spelling.
     #[arg(long, value_name = "ID")]
     conversation: Option<String>,
     /// Place the shard of this user's inbox
@@ -73,7 +74,13 @@ pub async fn run(
     let (options, done) = match arguments.command {
         None | Some(RulesCommand::List) => return list(admin, output).await,
         Some(RulesCommand::Set(set)) => {
-            let done = format!("set rule {}", set.name);
+            let settings = admin.get_cluster_settings().await;
+            let rules = settings.context("cannot list the rules")?.rules;
+            let done = if rules.iter().any(|rule| rule.name == set.name) {
+                format!("replaced rule {}", set.name)
+            } else {
+                format!("added rule {}", set.name)
+            };
             let conversation = set.conversation.map(Subject::ConversationId);
             change.rules.push(proto::PlacementRule {
                 name: set.name,

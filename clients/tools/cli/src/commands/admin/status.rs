@@ -113,6 +113,9 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     }
     if let Some(canary) = &cluster.canary {
         row("canary", super::canary::line(canary));
+        if let Some(warning) = super::canary::warning(canary, &seen.nodes) {
+            row("", warning);
+        }
     }
     if seen.join_open {
         row(
