@@ -4,23 +4,18 @@
 //!
 //! Has no state.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_control::map::{META_SHARD, MetaState};
 use carillon_core::ids::NodeId;
-use carillon_proto::internal::StatusResponse;
 
 use crate::AdminService;
-use crate::quorum::quorums;
+use crate::quorum::{Statuses, quorums};
 
 /// Timeout for catching up. After it the node answers with the state that it has, because operators
 /// must also see a cluster whose nodes cannot reach each other.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The status of each node in the map; `None` for nodes that do not answer.
-pub(super) type Statuses = BTreeMap<NodeId, Option<StatusResponse>>;
 
 impl AdminService {
     /// The meta group's state, and the status of each node.

@@ -21,8 +21,7 @@ use tonic::Status;
 use crate::actor::AdminActor;
 use crate::convert::{move_reason, split_reason};
 use crate::errors::{map_peer_error, meta_error_to_status, status_with_reason};
-use crate::observation::Statuses;
-use crate::quorum::quorums;
+use crate::quorum::{Statuses, quorums};
 use crate::settings::{cluster_settings_change, forced_warnings};
 use crate::{AdminService, META_TIMEOUT};
 

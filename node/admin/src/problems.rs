@@ -18,9 +18,8 @@ use carillon_proto::admin::{
 use carillon_proto::internal::StatusResponse;
 
 use crate::AdminService;
-use crate::observation::Statuses;
 use crate::placement::reported_work;
-use crate::quorum::quorums;
+use crate::quorum::{Statuses, quorums};
 
 /// Percentage of a node's capacity from which it has a problem.
 const CAPACITY_WARNING_PERCENT: u64 = 80;

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use carillon_core::ids::{NodeId, ShardId};
-use carillon_proto::internal::{GroupStatus, RaftReplica};
-
-use crate::observation::Statuses;
+use carillon_proto::internal::{GroupStatus, RaftReplica, StatusResponse};
 
 /// A follower counts if it has answered its leader within this time, in milliseconds.
 const ANSWERED_MS_MAX: u64 = 3_000;
@@ -14,6 +12,9 @@ const ANSWERED_MS_MAX: u64 = 3_000;
 const STALLED_MS_MAX: u64 = 5_000;
 /// A voter is current if it lacks at most this many entries.
 const LAG_ENTRIES_MAX: u64 = 10_000;
+
+/// The status of each node in the map; `None` for nodes that do not answer.
+pub(super) type Statuses = BTreeMap<NodeId, Option<StatusResponse>>;
 
 /// A Raft group with a recent proof of its quorum.
 pub(super) struct Quorum {

@@ -19,8 +19,8 @@
 //! 8. `new_moves`: new moves, where `disk_space` allows them.
 //!
 //! `desired` calls the placement solver once per plan. `drain` reports the progress of a drain, and
-//! what the drain would break. `forecast` and `simulation` tell the work that remains, and
-//! `dry_run` the work that a change would cause.
+//! what the drain would break. `remaining_work` and `simulation` tell the work that remains, and
+//! `dry_run` the work that a change would cause. `forecast` has the types that describe this work.
 //!
 //! Invariants: a plan changes the members of each group at most once; it starts at most one split,
 //! and as many moves as the cluster settings allow; it marks at most one node lost; it has no steps
@@ -41,6 +41,7 @@ mod new_moves;
 mod node_states;
 mod observation;
 mod recoveries;
+mod remaining_work;
 mod simulation;
 mod source_shards;
 mod splits;
@@ -66,13 +67,15 @@ pub use self::observation::{
     ClusterObservation, FollowerObservation, LAG_ENTRIES_MAX, MetaGroupObservation,
     NodeObservation, ShardObservation,
 };
-pub use self::splits::SPLIT_PAUSE_MS;
 pub use self::step::{Blocker, Plan, Step};
 use crate::map::{MetaCommand, MetaState, NodeState};
 use crate::placement::Constraints;
 
 /// The maximum number of blockers in a plan.
 pub const BLOCKERS_MAX: usize = 64;
+/// The pause before a split for size or load, in milliseconds. Loads are averages over about a
+/// minute.
+pub const SPLIT_PAUSE_MS: i64 = 180_000;
 
 /// Plans the next steps. An empty plan means that the cluster is healthy, or that it waits for a
 /// blocker.

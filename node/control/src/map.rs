@@ -52,9 +52,9 @@ pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,
     JoinNode, MetaCommand, OperatorCommand, PrepareMerge, Promote, RecordRewind, RecoverShard,
-    RemoveNode, RestartVoterChange, RotateJoinToken, SetNodeState, SetPreferredLeaders, StartMerge,
-    StartMove, StartSplit, TypedMetaCommand, UpdateClusterSettings, UpdateNode, UpdateStandby,
-    WithActor,
+    RemoveNode, RestartVoterChange, RestoredFrom, RotateJoinToken, SetNodeState,
+    SetPreferredLeaders, StartMerge, StartMove, StartSplit, TypedMetaCommand,
+    UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
 pub use self::command::{CancelDemotion, Demote, UpdateDemotion};
 pub use self::error::MetaCommandError;
@@ -79,7 +79,7 @@ pub use self::settings::{
     PREFERRED_LEADER_ZONES_MAX,
 };
 pub use self::splits::{SPLITS_MAX, Split, SplitError, SplitReason};
-pub use self::state::{MetaState, RestoredFrom};
+pub use self::state::MetaState;
 pub use self::upgrades::{VersionedRequest, upgrade_blockers};
 pub use self::versions::{ClusterVersion, SupportedVersions};
 use crate::placement::{PROBLEM_SHARDS_MAX, Zone};

@@ -57,7 +57,6 @@ use carillon_core::ids::{NodeId, ShardId};
 
 pub use self::check::PlacementError;
 use self::layout::Layout;
-pub use self::preferences::Fit;
 pub use self::report::{Shortfall, ShortfallReason};
 
 /// The maximum number of nodes.
@@ -198,6 +197,27 @@ impl Constraints {
         let zones = &self.preferred_leader_zones;
         let position = zones.iter().position(|preferred| preferred == zone);
         position.unwrap_or(usize::MAX)
+    }
+}
+
+/// How well a node suits a replica of a shard, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fit {
+    /// The shard is pinned to the node.
+    Pinned,
+    /// No preference applies.
+    Neutral,
+    /// The node is exclusive, and the shard is not pinned to it.
+    Excluded,
+}
+
+impl Fit {
+    fn of(is_pinned: bool, is_exclusive: bool) -> Fit {
+        match (is_pinned, is_exclusive) {
+            (true, _) => Fit::Pinned,
+            (false, false) => Fit::Neutral,
+            (false, true) => Fit::Excluded,
+        }
     }
 }
 

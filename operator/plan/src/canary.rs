@@ -7,37 +7,12 @@
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
-use crate::observed::{ClusterObservation, NodeId, ObservedState};
+use crate::observed::{Canary, CanaryClients, ClusterObservation, ObservedState};
 use crate::rolling_update::{fails_its_clients, soaking};
 use crate::steps::{BlockerKind, Plan, Step};
 
 /// How long clients stay away from a failed member, in seconds. The operator then renews this.
 const FAILED_DURATION_S: u32 = 86_400;
-
-/// The clients of a canary.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CanaryClients {
-    pub users: Vec<String>,
-    pub app_versions: Vec<String>,
-    /// The share of all users.
-    pub percent: u32,
-}
-
-impl CanaryClients {
-    /// Whether they include no client.
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
-/// A node that chosen clients connect to, as the cluster reports it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Canary {
-    pub node: NodeId,
-    pub clients: CanaryClients,
-    /// The operator has set it.
-    pub is_managed: bool,
-}
 
 /// Runs before the member returns to service, so that no other client reaches it first.
 pub fn plan(

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::canary::CanaryClients;
-use crate::hibernation;
-use crate::observed::{MemberName, ObservedState, Promotion, Revision, Rule, ShardSettings};
+use crate::observed::{
+    CanaryClients, MemberName, ObservedState, Promotion, Revision, Rule, ShardSettings, endangered,
+};
 
 /// The desired state of a Carillon cluster.
 #[derive(Debug, Clone, PartialEq)]
@@ -89,7 +89,7 @@ pub enum Preflight {
 }
 
 impl DesiredState {
-    /// The number of replicas to make room for. The cluster's own factor may still be higher.
+    /// The number of replicas that need a member. The cluster's own factor may still be higher.
     pub(crate) fn replicas_needed(&self, observed: &ObservedState) -> u32 {
         let cluster = observed.cluster.as_ref();
         let current = cluster.map_or(0, |cluster| cluster.settings.replication_factor);
@@ -98,7 +98,7 @@ impl DesiredState {
 
     /// Whether the plan only stops the Pods, or has stopped them, for a hibernation.
     pub fn stops(&self, observed: &ObservedState) -> bool {
-        self.hibernated && !self.paused && hibernation::endangered(observed).is_none()
+        self.hibernated && !self.paused && endangered(observed).is_none()
     }
 }
 

@@ -7,20 +7,8 @@
 //!   Pod delays that.
 
 use crate::bootstrap;
-use crate::observed::{HostName, MemberName, ObservedState};
+use crate::observed::{HostName, ObservedState, endangered};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
-
-/// Returns a member whose claim is being deleted, and only its Pod keeps the volume.
-pub fn endangered(observed: &ObservedState) -> Option<&MemberName> {
-    let found = observed.claims.iter().find(|(name, claim)| {
-        let warm = observed.warm.get(*name);
-        let is_deleted = claim.terminating || warm.is_some_and(|warm| warm.terminating);
-        let pod = observed.pods.get(*name);
-        let is_used = pod.is_some_and(|pod| pod.host.is_some() && !pod.terminating && !pod.ended);
-        is_deleted && is_used && !claim.released
-    });
-    found.map(|(name, _)| name)
-}
 
 /// Says why the Pods still run.
 pub fn report_delay(observed: &ObservedState, plan: &mut Plan) {

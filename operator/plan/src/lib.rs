@@ -43,13 +43,12 @@ pub mod versions;
 pub mod volume_sets;
 mod volumes;
 
-pub use canary::{Canary, CanaryClients};
 pub use desired::{DesiredState, Placement, Places, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
-    Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName, Inactive,
-    InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState, PlacementState,
-    Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
+    Canary, CanaryClients, Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName,
+    Inactive, InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState,
+    PlacementState, Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
 pub use observed::{ClusterRole, Promotion};
 pub use settings::{Capacity, Obstacle};

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::canary::Canary;
-
 /// Name of a member. Its Pod and its Service have the same name, and its volume claims have the
 /// prefix `data-` or `warm-`, and the suffix of their set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -358,4 +356,41 @@ pub struct Drain {
     pub sessions_remaining: u32,
     /// Start of the drain, in seconds since 1970.
     pub since_s: u64,
+}
+
+/// The clients of a canary.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CanaryClients {
+    pub users: Vec<String>,
+    pub app_versions: Vec<String>,
+    /// The share of all users.
+    pub percent: u32,
+}
+
+impl CanaryClients {
+    /// Whether they include no client.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A node that chosen clients connect to, as the cluster reports it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Canary {
+    pub node: NodeId,
+    pub clients: CanaryClients,
+    /// The operator has set it.
+    pub is_managed: bool,
+}
+
+/// Returns a member whose claim is being deleted, and only its Pod keeps the volume.
+pub fn endangered(observed: &ObservedState) -> Option<&MemberName> {
+    let found = observed.claims.iter().find(|(name, claim)| {
+        let warm = observed.warm.get(*name);
+        let is_deleted = claim.terminating || warm.is_some_and(|warm| warm.terminating);
+        let pod = observed.pods.get(*name);
+        let is_used = pod.is_some_and(|pod| pod.host.is_some() && !pod.terminating && !pod.ended);
+        is_deleted && is_used && !claim.released
+    });
+    found.map(|(name, _)| name)
 }

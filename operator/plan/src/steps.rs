@@ -1,7 +1,8 @@
 //! A plan: steps, blockers, and the current operation.
 
-use crate::canary::CanaryClients;
-use crate::observed::{ClusterSettings, MemberName, NodeId, NodeState, Promotion, Uid, Volume};
+use crate::observed::{
+    CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, Uid, Volume,
+};
 
 /// The steps that are safe now, and the blockers of the others.
 #[derive(Debug, Clone, Default, PartialEq)]

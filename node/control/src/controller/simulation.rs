@@ -20,6 +20,21 @@ const RESHAPES_MAX: usize = 512;
 /// second one leaves.
 const PLACEMENTS_MAX: usize = 4;
 
+impl PlannedMove {
+    pub(super) fn new(desired_move: &DesiredMove, observed: &ClusterObservation) -> Self {
+        let shard = observed.shards.get(&desired_move.shard_id);
+        let copied = shard.filter(|_| desired_move.to.is_some());
+        PlannedMove {
+            shard_id: desired_move.shard_id,
+            from: desired_move.from,
+            to: desired_move.to,
+            reason: desired_move.reason,
+            bytes: copied.map_or(0, |shard| shard.size_bytes),
+            sender: shard.map(|shard| shard.leader),
+        }
+    }
+}
+
 pub(super) struct Simulation {
     state: MetaState,
     observed: ClusterObservation,

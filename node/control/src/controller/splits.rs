@@ -9,12 +9,8 @@ use std::cmp::Reverse;
 
 use carillon_core::ids::ShardId;
 
-use super::{PlannedSplit, Planner, Step};
+use super::{PlannedSplit, Planner, SPLIT_PAUSE_MS, Step};
 use crate::map::{FinishSplit, MetaCommand, ShardDescriptor, SplitReason, StartSplit};
-
-/// The pause before a split for size or load, in milliseconds. Loads are averages over about a
-/// minute.
-pub const SPLIT_PAUSE_MS: i64 = 180_000;
 
 impl Planner<'_> {
     pub(super) fn plan_running_splits(&mut self) {

@@ -8,7 +8,8 @@ mod shards;
 use carillon_codec::{Decode, Encode, Record};
 
 pub use self::cluster::{
-    CreateCluster, FinalizeUpgrade, RecordRewind, RotateJoinToken, UpdateClusterSettings,
+    CreateCluster, FinalizeUpgrade, RecordRewind, RestoredFrom, RotateJoinToken,
+    UpdateClusterSettings,
 };
 pub use self::nodes::{JoinNode, RemoveNode, SetNodeState, UpdateNode};
 pub use self::roles::{CancelDemotion, Demote, Promote, UpdateDemotion, UpdateStandby};

@@ -9,7 +9,7 @@ use super::merges::MergeError;
 use super::moves::{MoveId, MoveStep};
 use super::registry::NodeState;
 use super::roles::RoleError;
-use super::settings::ClusterSettingsError;
+use super::settings::{ClusterSettingsError, Manager};
 use super::splits::SplitError;
 use super::versions::ClusterVersion;
 
@@ -343,4 +343,11 @@ pub enum MetaCommandError {
         /// The name of the manager.
         manager: String,
     },
+}
+
+impl Manager {
+    pub(super) fn rejection(&self, what: String) -> MetaCommandError {
+        let manager = self.name.clone();
+        MetaCommandError::Managed { what, manager }
+    }
 }

@@ -7,7 +7,6 @@ use carillon_codec::{Decode, Encode};
 use thiserror::Error;
 
 use super::SHARDS_MAX;
-use super::error::MetaCommandError;
 use super::rules::PlacementRule;
 use crate::placement::{NODES_MAX, REPLICATION_FACTOR_MAX, Zone};
 
@@ -138,13 +137,6 @@ pub struct Manager {
     pub settings: Vec<ClusterSetting>,
     /// The names of the managed rules, sorted.
     pub rules: Vec<String>,
-}
-
-impl Manager {
-    pub(super) fn rejection(&self, what: String) -> MetaCommandError {
-        let manager = self.name.clone();
-        MetaCommandError::Managed { what, manager }
-    }
 }
 
 /// One of the settings.

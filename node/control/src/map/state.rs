@@ -8,7 +8,7 @@ use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
 use super::canary::Canary;
-use super::command::StartMove;
+use super::command::{RestoredFrom, StartMove};
 use super::error::MetaCommandError;
 use super::events::ClusterEvent;
 use super::merges::Merge;
@@ -25,19 +25,6 @@ use super::{NodeInfo, SHARDS_MAX, ShardDescriptor, ShardMap};
 /// The identity of the nodes without which the meta group was recovered. They may be a majority of
 /// its old voters, so no node talks to them again.
 pub(super) const REVOKED_IDENTITY: &str = "revoked";
-
-/// The backup from which a cluster was restored.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
-pub struct RestoredFrom {
-    /// The URL of the object store that holds the backup.
-    pub store: String,
-    /// The name of the backup there: the id of the original cluster, a slash, and the backup's
-    /// name.
-    pub backup: String,
-    /// The cluster is a standby of the original one. Its shards begin empty, and load a backup
-    /// through their logs.
-    pub is_standby: bool,
-}
 
 /// The state of the meta group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]

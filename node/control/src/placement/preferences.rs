@@ -3,30 +3,8 @@
 //! This module owns no state. No preference leaves a shard with fewer healthy replicas, and only a
 //! pin may worsen its spread over the zones.
 
-use super::PlacementEligibility;
 use super::layout::{Layout, NodeAt, Search, ShardAt, Target, ZoneAt};
-use super::repair::least_needed;
-
-/// How well a node suits a replica of a shard, best first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fit {
-    /// The shard is pinned to the node.
-    Pinned,
-    /// No preference applies.
-    Neutral,
-    /// The node is exclusive, and the shard is not pinned to it.
-    Excluded,
-}
-
-impl Fit {
-    pub(super) fn of(is_pinned: bool, is_exclusive: bool) -> Fit {
-        match (is_pinned, is_exclusive) {
-            (true, _) => Fit::Pinned,
-            (false, false) => Fit::Neutral,
-            (false, true) => Fit::Excluded,
-        }
-    }
-}
+use super::{Fit, PlacementEligibility};
 
 impl Layout {
     pub(super) fn fit(&self, shard: ShardAt, node: NodeAt) -> Fit {
@@ -96,6 +74,31 @@ impl Layout {
             self.shards[shard].pinned.is_empty() && self.in_zone(shard, *zone, leaving) == 0
         })
     }
+}
+
+/// The replica that a shard loses first, of those that `may_go` accepts. The order is: on a lost,
+/// an unreachable or a decommissioning node; not pinned; in the zone with the most replicas; on an
+/// exclusive node; in the least preferred zone; not the leader; on the most used node.
+pub(super) fn least_needed(
+    layout: &Layout,
+    shard: ShardAt,
+    may_go: impl Fn(NodeAt) -> bool,
+) -> Option<NodeAt> {
+    let replicas = layout.shards[shard].replicas.iter().copied();
+    replicas.filter(|node| may_go(*node)).max_by_key(|node| {
+        let uses = &layout.nodes[*node];
+        let unhealthy = (
+            uses.eligibility == PlacementEligibility::Lost,
+            uses.is_unreachable,
+            uses.eligibility == PlacementEligibility::Decommissioning,
+        );
+        let fit = layout.fit(shard, *node);
+        let crowd = layout.in_zone(shard, uses.zone, None);
+        let follows = layout.shards[shard].leader != Some(*node);
+        let gain = layout.gain_of_removing(shard, *node);
+        let misplaced = (fit != Fit::Pinned, crowd, fit, uses.zone_rank);
+        (unhealthy, misplaced, follows, gain, *node)
+    })
 }
 
 /// Moves replicas to the shard's pinned nodes. True if one moved.

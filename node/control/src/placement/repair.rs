@@ -15,37 +15,12 @@ use super::{Fit, PlacementEligibility, displace, preferences};
 pub(super) fn remove_surplus(layout: &mut Layout) {
     for shard in 0..layout.shards.len() {
         while layout.shards[shard].replicas.len() > layout.replication_factor {
-            let Some(node) = least_needed(layout, shard, |_| true) else {
+            let Some(node) = preferences::least_needed(layout, shard, |_| true) else {
                 break;
             };
             layout.remove_replica(shard, node);
         }
     }
-}
-
-/// The replica that a shard loses first, of those that `may_go` accepts. The order is: on a lost,
-/// an unreachable or a decommissioning node; not pinned; in the zone with the most replicas; on an
-/// exclusive node; in the least preferred zone; not the leader; on the most used node.
-pub(super) fn least_needed(
-    layout: &Layout,
-    shard: ShardAt,
-    may_go: impl Fn(NodeAt) -> bool,
-) -> Option<NodeAt> {
-    let replicas = layout.shards[shard].replicas.iter().copied();
-    replicas.filter(|node| may_go(*node)).max_by_key(|node| {
-        let uses = &layout.nodes[*node];
-        let unhealthy = (
-            uses.eligibility == PlacementEligibility::Lost,
-            uses.is_unreachable,
-            uses.eligibility == PlacementEligibility::Decommissioning,
-        );
-        let fit = layout.fit(shard, *node);
-        let crowd = layout.in_zone(shard, uses.zone, None);
-        let follows = layout.shards[shard].leader != Some(*node);
-        let gain = layout.gain_of_removing(shard, *node);
-        let misplaced = (fit != Fit::Pinned, crowd, fit, uses.zone_rank);
-        (unhealthy, misplaced, follows, gain, *node)
-    })
 }
 
 /// Adds missing replicas, replaces those on unhealthy nodes, follows the preferences, and spreads

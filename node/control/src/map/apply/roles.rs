@@ -3,7 +3,9 @@
 use carillon_core::ids::{Slot, TimestampMs};
 use carillon_core::records::RoleEpoch;
 
-use crate::map::command::{CancelDemotion, Demote, Promote, UpdateDemotion, UpdateStandby};
+use crate::map::command::{
+    CancelDemotion, Demote, Promote, RestoredFrom, UpdateDemotion, UpdateStandby,
+};
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::reply::MetaStateUpdated;
@@ -11,7 +13,7 @@ use crate::map::roles::{
     Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
     StandbyStep,
 };
-use crate::map::state::{MetaState, RestoredFrom};
+use crate::map::state::MetaState;
 
 type Updated = Result<MetaStateUpdated, MetaCommandError>;
 

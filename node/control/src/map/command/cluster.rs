@@ -5,9 +5,21 @@ use carillon_core::ids::{NodeId, TimestampMs};
 
 use crate::map::registry::JoinToken;
 use crate::map::settings::ClusterSettingsChange;
-use crate::map::state::RestoredFrom;
 use crate::map::versions::ClusterVersion;
 use crate::map::{NodeInfo, ShardDescriptor};
+
+/// The backup from which a cluster was restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct RestoredFrom {
+    /// The URL of the object store that holds the backup.
+    pub store: String,
+    /// The name of the backup there: the id of the original cluster, a slash, and the backup's
+    /// name.
+    pub backup: String,
+    /// The cluster is a standby of the original one. Its shards begin empty, and load a backup
+    /// through their logs.
+    pub is_standby: bool,
+}
 
 /// Creates the cluster. Works only once.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
