@@ -34,8 +34,6 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
         .disrupts_nodes()
         .run(async |trial| {
             let (chat, pods) = (&trial.chat, trial.chat.namespace.api::<Pod>());
-            // Other tests may have powered off Kubernetes nodes since the cluster was created.
-            let before = restarts(&chat.ready().await?);
             // Default caches would need minutes to reach the limit, so also read what the node chose.
             let log = pods.logs("chat-0", &LogParams::default()).await?;
             let fitted = log.lines().find(|line| line.contains("fitted caches"));
@@ -46,7 +44,13 @@ async fn members_fit_limit_range_and_report_restarts() -> anyhow::Result<()> {
                 .wait_acknowledged(MESSAGES, MESSAGES_LIMIT)
                 .await?;
             let seen = chat.ready().await?;
-            ensure!(restarts(&seen) == before, "{:?}", seen.status);
+            // Another test may have powered off a Kubernetes node, which the status shows only
+            // later. Kubernetes calls the reason of such an exit Unknown.
+            let members = seen.status.iter().flat_map(|status| &status.members);
+            let mut exits = members.filter_map(|member| member.last_exit.as_ref());
+            let crash = exits.find(|exit| !exit.starts_with("Unknown"));
+            ensure!(crash.is_none(), "{:?}", seen.status);
+            let before = restarts(&seen);
             // The operator restarts members by these figures.
             let nodes = printed(trial, &["admin", NAME, "nodes", "-o", "json"]).await?;
             let node = &serde_json::from_str::<serde_json::Value>(&nodes)?["nodes"][0];
