@@ -73,10 +73,14 @@ impl Events {
             type_,
             reason: reason.to_owned(),
             note: Some(shortened(NOTE_BYTES_MAX)),
-            // The note of a warning may differ with each retry.
-            action: match type_ {
-                EventType::Normal => shortened(ACTION_BYTES_MAX),
-                EventType::Warning => reason.to_owned(),
+            // The note of a warning may differ with each retry. A warning about a new spec is a new
+            // event, so that it does not repeat the note of a corrected mistake.
+            action: match (type_, cluster.meta().generation) {
+                (EventType::Normal, _) => shortened(ACTION_BYTES_MAX),
+                (EventType::Warning, Some(generation)) => {
+                    format!("{reason} in generation {generation}")
+                }
+                (EventType::Warning, None) => reason.to_owned(),
             },
             secondary: member.map(|member| ObjectReference {
                 api_version: Some("v1".to_owned()),

@@ -24,7 +24,7 @@ const NAMED: usize = 3;
 
 /// What the applications have seen.
 #[derive(Default)]
-struct Seen {
+struct Observations {
     /// The endpoint of each client's last stream.
     endpoints: BTreeMap<usize, String>,
     sent: usize,
@@ -32,7 +32,7 @@ struct Seen {
     problems: Vec<String>,
 }
 
-type Shared = Arc<Mutex<Seen>>;
+type Shared = Arc<Mutex<Observations>>;
 
 fn user(index: usize) -> String {
     format!("user-{index}")

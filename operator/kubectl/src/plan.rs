@@ -78,7 +78,9 @@ pub(super) async fn run(
     let hibernated = cluster.spec.hibernated;
     if hibernated || (cluster.is_hibernating() && objects.pods.is_empty()) {
         let text = if hibernated {
-            format!("{name} would be hibernated. All other changes would wait until it wakes.")
+            format!(
+                "{name} would be or stay hibernated. All other changes would wait until it wakes."
+            )
         } else {
             format!("{name} would wake. Only a running cluster can predict all other changes.")
         };
@@ -124,6 +126,8 @@ struct ChangePlan {
     shards: PlanPlacementResponse,
     /// The member of each node, also of those that would join.
     names: BTreeMap<u64, MemberName>,
+    /// What the user may not expect of the change.
+    risks: Vec<String>,
 }
 
 impl ChangePlan {
@@ -153,6 +157,7 @@ impl ChangePlan {
         let mut planned = ChangePlan {
             names: names.collect(),
             shards: PlanPlacementResponse::default(),
+            risks: risks(cluster, &members, answers.cluster.replication_factor),
             members,
         };
         if planned.members.restores {
@@ -199,6 +204,7 @@ impl ChangePlan {
         });
         let role = self.members.role_change.map(role_note).map(str::to_owned);
         role.into_iter()
+            .chain(self.risks.iter().cloned())
             .chain(self.members.scale_in_wait.clone())
             .chain(zones)
             .chain(unmet)
@@ -335,6 +341,35 @@ impl ChangePlan {
             "notes": self.notes(),
         })
     }
+}
+
+fn risks(cluster: &ImCluster, members: &Preview, current_factor: u32) -> Vec<String> {
+    let (spec, mut risks) = (&cluster.spec, Vec::new());
+    let factor = spec.replication_factor;
+    if factor < current_factor {
+        risks.push(format!(
+            "the replication factor would fall from {current_factor} to {factor}; a shard would \
+             survive the loss of {} of its members",
+            factor / 2
+        ));
+    }
+    if factor == 1 && !members.restarted.is_empty() {
+        risks.push("each shard has one replica, so a restart STOPS the chat meanwhile".to_owned());
+    }
+    let running = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.current_version.as_ref());
+    if let Some(running) = running.filter(|running| **running != spec.version)
+        && spec.image.is_some()
+        && members.restarted.is_empty()
+    {
+        risks.push(format!(
+            "spec.version is {}, but the members would still run {running}; change spec.image, too",
+            spec.version
+        ));
+    }
+    risks
 }
 
 fn role_note(change: RoleChange) -> &'static str {

@@ -105,10 +105,16 @@ fn unscheduled(status: &PodStatus) -> Option<&str> {
 
 /// Returns the error for a cluster without a ready member.
 pub(super) fn no_ready_member(cluster: &str, pods: &[Pod]) -> anyhow::Error {
-    let waits = match waits(pods) {
-        waits if waits.is_empty() => "the cluster has no Pods".to_owned(),
-        waits => waits.join("; "),
-    };
+    let waits = waits(pods).join("; ");
+    if waits.is_empty() {
+        return advised(
+            format!("no member of {cluster} is ready: the cluster has no Pods"),
+            format!(
+                "check the cluster with: kubectl carillon status {cluster}; if it is hibernated, \
+                 run: kubectl carillon wake {cluster}"
+            ),
+        );
+    }
     advised(
         format!("no member of {cluster} is ready: {waits}"),
         format!(

@@ -130,6 +130,7 @@ pub(super) async fn until_ready(
     };
     let ready = ready?;
     match output {
+        Output::Table if ready.spec.hibernated => output::line(&format!("{name} is hibernated"))?,
         Output::Table => output::line(&format!("{name} matches its spec"))?,
         Output::Json => output::json_line(&as_json(&ready)?)?,
     }

@@ -74,7 +74,13 @@ pub(super) async fn dry_run(
         }
     };
     let params = params.dry_run().validation_strict();
-    let stored = clusters.patch(name, &params, &patch).await;
+    let mut stored = clusters.patch(name, &params, &patch).await;
+    // The API server quotes the whole object before it names an unknown field.
+    if let Err(kube::Error::Api(status)) = &mut stored
+        && let Some(start) = status.message.rfind("strict decoding error")
+    {
+        status.message.drain(..start);
+    }
     Ok((stored.map_err(explained)?, current.is_some()))
 }
 
