@@ -15,7 +15,7 @@ use super::os;
 /// The name of the TUN interface.
 pub const INTERFACE: &str = "delay";
 /// Maximum number of waiting packets. Further ones are dropped, as by a router.
-pub const PACKETS_MAX: usize = 100_000;
+pub const PACKETS_MAX: usize = 30_000;
 /// Maximum size of an IP packet.
 const PACKET_BYTES_MAX: usize = 65_535;
 /// Maximum time until the thread notices that the line is dropped.
