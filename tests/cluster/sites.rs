@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_proto::admin::{ShardStatus, UpdateClusterSettingsRequest};
+use carillon_proto::admin::{ShardStatus, UpdateClusterSettingsRequest, Zones};
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, Network, NodeOptions, is_simulated};
 use carillon_tests::load::Load;
@@ -85,9 +85,11 @@ fn is_led_in_a(shard: &ShardStatus) -> bool {
 
 async fn prefer_leaders_in_a(cluster: &Cluster) -> Result<()> {
     let change = UpdateClusterSettingsRequest {
-        preferred_leader_zones: Some(carillon_client::admin_proto::Zones {
-            zones: vec![zone(A).to_owned()],
+        preferred_leader_zones: Some(Zones {
+            zones: vec![zone(A).to_owned(), zone(B).to_owned()],
         }),
+        // After this time, site B takes over from a lost site A.
+        unavailable_after_s: Some(3),
         ..UpdateClusterSettingsRequest::default()
     };
     cluster.update_cluster_settings(change).await?;
@@ -158,7 +160,10 @@ async fn lose_a(cluster: &Cluster, sites: &[Vec<Probe>]) -> Result<Duration> {
     let times = try_join_all(sites.iter().flatten().map(Probe::time_until_acknowledged)).await?;
     let recovery = times.into_iter().max().unwrap_or_default();
     ensure!(recovery < RECOVERY_MAX, "sends waited for {recovery:?}");
-    wait_leaders(cluster, |shard| shard.leader_node_id != A).await?;
+    wait_leaders(cluster, |shard| {
+        shard.shard_id == 0 || shard.leader_node_id == B
+    })
+    .await?;
     Ok(recovery)
 }
 
@@ -198,9 +203,7 @@ async fn run_phases(cluster: &Cluster, load: &Load, table: &mut Table) -> Result
 
     let (only_a, others) = sites.split_at(1);
     let recovery = lose_a(cluster, others).await?;
-    table
-        .measure(cluster, "in B and C; A is lost", others)
-        .await?;
+    table.measure(cluster, "in B; A is lost", others).await?;
     load.wait_progress().await?;
     restore_a(cluster).await?;
 
