@@ -44,6 +44,18 @@ pub fn clear_unused(observed: &ObservedState, plan: &mut Plan) {
                 uid: claim.uid.clone(),
             });
         }
+        // A plan from a stale read may have created a Pod for the deleted claim. It cannot start.
+        let pod = observed.pods.get(member);
+        if let Some(pod) = pod.filter(|pod| claim.terminating && is_unused && !pod.terminating)
+            && !plan.deletes(member)
+        {
+            plan.step(Step::DeletePod {
+                member: member.clone(),
+                uid: pod.uid.clone(),
+                force: false,
+                why: "its claim is being deleted".to_owned(),
+            });
+        }
     }
 }
 

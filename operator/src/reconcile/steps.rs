@@ -244,7 +244,8 @@ impl<C: Connect> Reconciler<C> {
         let claim = observed.claims.get(member);
         if claim.is_some_and(|claim| claim.node.is_some()) {
             pod::relax_spread(context, &mut pod);
-        } else {
+        } else if claim.is_none_or(|claim| claim.host.is_none()) {
+            // A volume that is bound has decided the place. Excluding it would strand the Pod.
             let members = Members::of(desired, observed);
             let zone_key = &cluster.spec.topology.zone_key;
             placement::require_new_place(zone_key, &members, observed, &mut pod.body);

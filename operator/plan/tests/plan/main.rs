@@ -27,6 +27,8 @@ use world::{World, WrongPlan};
 const SEEDS: u64 = 3_000;
 /// `make test` runs this many of them. `make soak` sets `CARILLON_TEST_SOAK`, and runs all.
 const USUAL_SEEDS: u64 = 300;
+/// Seeds that once found a bug: a bound volume in a repair, and a Pod of a deleted claim.
+const FAILED_SEEDS: [u64; 2] = [704, 719];
 /// The claims are pruned in one of this many.
 const PRUNING_STEP: usize = 5;
 /// Number of ticks with faults.
@@ -50,7 +52,7 @@ fn seeds() -> Vec<u64> {
     match std::env::var("CARILLON_TEST_SEED") {
         Ok(seed) => vec![seed.parse().expect("CARILLON_TEST_SEED is a number")],
         Err(_) if std::env::var_os("CARILLON_TEST_SOAK").is_some() => (0..SEEDS).collect(),
-        Err(_) => (0..USUAL_SEEDS).collect(),
+        Err(_) => (0..USUAL_SEEDS).chain(FAILED_SEEDS).collect(),
     }
 }
 

@@ -247,7 +247,8 @@ fn excluded_hosts(
         Some(MoveReason::SharedHost) => others.iter().any(|other| other.host() == Some(name)),
         Some(MoveReason::Superseded) | None => false,
     };
-    let is_new = others.iter().all(|other| &other.name != name);
+    let claim = observed.claims.get(name);
+    let is_new = claim.is_none_or(|claim| claim.node.is_none() && claim.host.is_none());
     let hosts = world.hosts_seen().into_iter();
     let taken = hosts.filter(|(name, host)| is_new && is_taken(name, &host.zone));
     taken.map(|(name, _)| name).collect()
