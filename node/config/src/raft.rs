@@ -33,6 +33,11 @@ pub struct RaftConfig {
     /// Maximum time to collect commands. Default: 40ms.
     #[serde(with = "humantime_serde")]
     pub batch_linger_max: Duration,
+    /// Under steady load, deliveries to inboxes, cursors and read marks are collected for this time,
+    /// so that they need few log entries. An inbox gets a message up to this much later than an open
+    /// conversation. Use the same value on all nodes. At most 1s. Default: 50ms.
+    #[serde(with = "humantime_serde")]
+    pub deferral_interval: Duration,
     /// Maximum number of log entries of a shard that are proposed and not applied. Default: 4.
     pub entries_in_flight_max: usize,
     /// Maximum bytes of commands in one log entry. While a thread applies an entry, it does nothing
@@ -52,6 +57,7 @@ impl Default for RaftConfig {
             preferred_leader_delay: Duration::from_secs(10),
             batch_linger_per_entry: Duration::from_millis(2),
             batch_linger_max: Duration::from_millis(40),
+            deferral_interval: Duration::from_millis(50),
             entries_in_flight_max: 4,
             entry_bytes_max: 256 << 10,
             proposals_waiting_max: 8_192,

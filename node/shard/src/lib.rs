@@ -20,6 +20,7 @@
 pub mod checksums;
 mod cold;
 pub mod conversation_list_cache;
+mod deferral;
 mod ephemeral;
 pub mod events;
 pub mod fanout;
@@ -68,6 +69,7 @@ use crate::machine::MachineEnded;
 use crate::proposal_batcher::ProposalBatcher;
 pub use crate::proposal_pause::{ProposalPause, ReplicaCheckpoint};
 use crate::queue::Queue;
+use crate::queue::Urgency;
 use crate::replicas::Replicas;
 use crate::subscribers::Subscribers;
 use crate::timers::{TimerWakeup, Timers};
@@ -164,8 +166,8 @@ pub struct Replica {
     services: Services,
     config: RaftConfig,
     queue: Mutex<Queue>,
-    /// Whether the replica is registered with the batcher.
-    armed: AtomicBool,
+    /// The highest urgency with which the replica is registered with the batcher.
+    armed: Mutex<Option<Urgency>>,
     /// Held while entries are proposed, so that they keep their order.
     proposing: tokio::sync::Mutex<()>,
     shared: Shared,
@@ -214,7 +216,7 @@ impl Replica {
             services,
             config,
             queue: Mutex::new(Queue::default()),
-            armed: AtomicBool::new(false),
+            armed: Mutex::new(None),
             proposing: tokio::sync::Mutex::new(()),
             shared,
             subscribers: Subscribers::default(),

@@ -7,7 +7,10 @@
 //! round, or for as long as an entry takes to apply, if that is longer; at most `batch_linger_max`.
 //! It continues early if all entries are applied and enough commands wait.
 //!
-//! Owner of the state: this module. Invariant: a replica is registered at most once.
+//! Commands that are not [urgent](Urgency) start no such round. They ride along with the next entry
+//! of their shard, or wait for a deferred round.
+//!
+//! Owner of the state: this module. Invariant: a replica is at most once in each list.
 
 use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -19,6 +22,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Replica;
+use crate::deferral::Deferral;
+use crate::queue::Urgency;
+use carillon_base::clock;
 use carillon_config::RaftConfig;
 
 /// Number of commands from which an entry costs little more than its commands.
@@ -29,10 +35,52 @@ const ROUND_TRIP_WEIGHT: u64 = 16;
 /// waits for the disk to store its vote, and that must not stop the other shards.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// Time for which the deliveries of one node wait for those of the others.
+const DELIVERY_LINGER: Duration = Duration::from_millis(2);
+
+/// The replicas whose commands wait for a deferred round.
+struct DeferredRound {
+    replicas: Vec<Weak<Replica>>,
+    /// When the round starts; `None` without replicas.
+    start: Option<Instant>,
+    deferral: Deferral,
+    /// The pace of deliveries. It only tells whether those of other nodes are likely to follow.
+    deliveries: Deferral,
+}
+
+impl DeferredRound {
+    /// Adds a replica. Returns whether the round now starts earlier.
+    fn add(&mut self, replica: Weak<Replica>, urgency: Urgency) -> bool {
+        if !self.replicas.iter().any(|other| other.ptr_eq(&replica)) {
+            self.replicas.push(replica);
+        }
+        let delay = match urgency {
+            Urgency::Deferrable if self.start.is_some() => return false,
+            Urgency::Deferrable => {
+                let delay = self.deferral.schedule(clock::now());
+                delay.map(|delay| delay + DELIVERY_LINGER)
+            }
+            Urgency::Delivery | Urgency::Urgent => {
+                let delay = self.deliveries.schedule(clock::now());
+                delay.map(|_| DELIVERY_LINGER)
+            }
+        };
+        let start = Instant::now() + delay.unwrap_or_default();
+        let is_earlier = self.start.is_none_or(|planned| start < planned);
+        if is_earlier {
+            self.start = Some(start);
+        }
+        is_earlier
+    }
+}
+
 /// The replicas that have something to propose, and the time of the next round.
 pub struct ProposalBatcher {
     armed: Mutex<Vec<Weak<Replica>>>,
     wake: Notify,
+    deferred: Mutex<DeferredRound>,
+    /// The deferred round has a new start.
+    rescheduled: Notify,
     batch_linger_per_entry: Duration,
     interval_max: Duration,
     /// Moving average of the time from proposing an entry to applying it, in microseconds.
@@ -52,6 +100,13 @@ impl ProposalBatcher {
         Arc::new(Self {
             armed: Mutex::new(Vec::new()),
             wake: Notify::new(),
+            deferred: Mutex::new(DeferredRound {
+                replicas: Vec::new(),
+                start: None,
+                deferral: Deferral::new(config.deferral_interval),
+                deliveries: Deferral::new(config.deferral_interval),
+            }),
+            rescheduled: Notify::new(),
             batch_linger_per_entry: config.batch_linger_per_entry,
             interval_max: config.batch_linger_max,
             round_trip_us: AtomicU64::new(0),
@@ -61,8 +116,15 @@ impl ProposalBatcher {
         })
     }
 
-    /// Registers a replica for the next round. The replica must not register twice.
-    pub fn arm(&self, replica: Weak<Replica>) {
+    /// Registers a replica for the next round of this urgency. The replica must not register twice
+    /// as urgent.
+    pub(crate) fn arm(&self, replica: Weak<Replica>, urgency: Urgency) {
+        if urgency != Urgency::Urgent {
+            if self.deferred.lock().add(replica, urgency) {
+                self.rescheduled.notify_one();
+            }
+            return;
+        }
         let first = {
             let mut armed = self.armed.lock();
             armed.push(replica);
@@ -123,27 +185,60 @@ impl ProposalBatcher {
 
     /// Runs rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
+        tokio::join!(self.run_urgent_rounds(), self.run_deferred_rounds());
+    }
+
+    async fn run_urgent_rounds(&self) {
         let mut next = Instant::now();
         loop {
             self.wake.notified().await;
-            // Both branches are cancel-safe: a stale notification only ends a later pause early.
-            tokio::select! {
-                () = tokio::time::sleep_until(next) => {}
-                () = self.early.notified() => {}
+            // A timer would round the present up to its next millisecond.
+            if next > Instant::now() {
+                // Both branches are cancel-safe: a stale notification only ends a later pause
+                // early.
+                tokio::select! {
+                    () = tokio::time::sleep_until(next) => {}
+                    () = self.early.notified() => {}
+                }
             }
             let started = Instant::now();
             let round = std::mem::take(&mut *self.armed.lock());
-            // All replicas propose concurrently, since each waits for the decision of its group.
-            let replicas = round.iter().filter_map(Weak::upgrade);
-            let mut proposed = join_all(replicas.map(Replica::propose));
-            let entries = match tokio::time::timeout(ROUND_TIMEOUT, &mut proposed).await {
-                Ok(entries) => entries.into_iter().sum(),
-                Err(_) => {
-                    tokio::spawn(proposed);
-                    0
+            next = started + self.pause(propose(round).await);
+        }
+    }
+
+    async fn run_deferred_rounds(&self) {
+        loop {
+            let start = self.deferred.lock().start;
+            match start {
+                None => self.rescheduled.notified().await,
+                Some(start) if start > Instant::now() => {
+                    // Either way the start is read again.
+                    let _ = tokio::time::timeout_at(start, self.rescheduled.notified()).await;
                 }
-            };
-            next = started + self.pause(entries);
+                Some(_) => {
+                    let round = {
+                        let mut deferred = self.deferred.lock();
+                        deferred.start = None;
+                        std::mem::take(&mut deferred.replicas)
+                    };
+                    propose(round).await;
+                }
+            }
+        }
+    }
+}
+
+/// Lets the replicas of a round propose. Returns the number of new entries.
+async fn propose(round: Vec<Weak<Replica>>) -> u32 {
+    // All replicas propose concurrently, since each waits for the decision of its group.
+    let replicas = round.iter().filter_map(Weak::upgrade);
+    let mut proposed = join_all(replicas.map(Replica::propose));
+    match tokio::time::timeout(ROUND_TIMEOUT, &mut proposed).await {
+        Ok(entries) => entries.into_iter().sum(),
+        Err(_) => {
+            tokio::spawn(proposed);
+            0
         }
     }
 }

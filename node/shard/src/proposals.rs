@@ -5,7 +5,6 @@
 //! held.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
@@ -22,7 +21,7 @@ use carillon_raft::ProposalOutcome;
 use crate::Replica;
 use crate::fanout::DeliverBatch;
 use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
-use crate::queue::{EnqueueError, Origin, Proposal};
+use crate::queue::{EnqueueError, Origin, Proposal, Urgency};
 use crate::replication_benchmark::ReplicationBenchmark;
 use carillon_base::clock;
 use carillon_base::convert::Envelope;
@@ -120,9 +119,9 @@ impl Replica {
                         unreachable!("the queue accepted the whole batch under this lock");
                     }
                 }
-                let proposable = queue.proposable(self.config.entries_in_flight_max);
+                let urgency = queue.urgency(self.config.entries_in_flight_max);
                 drop(queue);
-                self.list(proposable);
+                self.list(urgency);
                 self.services.batcher.queued(count);
             }
             Payload::Query(query) => {
@@ -181,37 +180,39 @@ impl Replica {
                 self.config.proposals_waiting_max + DELIVERIES_WAITING_EXTRA
             }
         };
-        let proposable = {
+        let urgency = {
             let mut queue = self.queue.lock();
             queue.push(proposal, waiting_max)?;
-            queue.proposable(self.config.entries_in_flight_max)
+            queue.urgency(self.config.entries_in_flight_max)
         };
-        self.list(proposable);
+        self.list(urgency);
         self.services.batcher.queued(1);
         Ok(())
     }
 
     /// Registers this replica with the batcher if it has something to propose.
     pub(super) fn arm(&self) {
-        let proposable = self
-            .queue
-            .lock()
-            .proposable(self.config.entries_in_flight_max);
-        self.list(proposable);
+        let urgency = self.queue.lock().urgency(self.config.entries_in_flight_max);
+        self.list(urgency);
     }
 
-    fn list(&self, proposable: bool) {
-        if proposable && !self.armed.swap(true, Ordering::AcqRel) {
-            self.services.batcher.arm(self.me.clone());
+    fn list(&self, urgency: Option<Urgency>) {
+        let mut armed = self.armed.lock();
+        if let Some(urgency) = urgency
+            && *armed < Some(urgency)
+        {
+            *armed = Some(urgency);
+            drop(armed);
+            self.services.batcher.arm(self.me.clone(), urgency);
         }
     }
 
     /// Proposes waiting commands within the limit of entries in flight. Returns the number of new
     /// entries. The batcher calls this.
     pub async fn propose(self: Arc<Self>) -> u32 {
-        // The replica stays armed meanwhile, so at most one call waits here.
+        // The replica stays armed meanwhile, so few calls wait here.
         let _in_order = self.proposing.lock().await;
-        self.armed.store(false, Ordering::Release);
+        *self.armed.lock() = None;
         let mut entries = 0;
         loop {
             let Some(at) = self.entry_time() else {
@@ -253,16 +254,16 @@ impl Replica {
     }
 
     /// Keeps the waiting commands in the queue until the clocks are compared. The replica counts as
-    /// armed meanwhile, so at most one task waits.
+    /// armed meanwhile, so few tasks wait.
     fn arm_when_time_is_trusted(&self) {
-        if self.armed.swap(true, Ordering::AcqRel) {
+        if self.armed.lock().replace(Urgency::Urgent) == Some(Urgency::Urgent) {
             return;
         }
         let me = self.me.clone();
         tokio::spawn(async move {
             clock::until_trusted().await;
             if let Some(me) = me.upgrade() {
-                me.armed.store(false, Ordering::Release);
+                *me.armed.lock() = None;
                 me.arm();
             }
         });

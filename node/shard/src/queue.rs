@@ -15,12 +15,27 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use carillon_core::command::{allowed_during_merge, is_exclusive, pushed_bytes};
+use carillon_core::command::{allowed_during_merge, is_deferrable, is_exclusive, pushed_bytes};
 
 use crate::fanout::DeliverBatch;
 use crate::replication_benchmark::ReplicationBenchmark;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_routing::local::RequestSource;
+
+/// Number of waiting commands from which all are urgent, so that deferred ones never fill a queue.
+const DEFERRED_COMMANDS_MAX: usize = 512;
+
+/// How soon a command must start a log entry. Any entry takes all waiting commands along.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Within `raft.deferral_interval`.
+    #[default]
+    Deferrable,
+    /// A delivery. Its node has deferred it already, so it waits only for those of the other nodes.
+    Delivery,
+    /// At once.
+    Urgent,
+}
 
 /// The recipient of a command's reply.
 pub enum Origin {
@@ -54,6 +69,16 @@ pub struct Proposal {
     pub epoch: LeaderEpoch,
 }
 
+impl Proposal {
+    fn urgency(&self) -> Urgency {
+        match self.origin {
+            Origin::Deliver { .. } => Urgency::Delivery,
+            _ if is_deferrable(&self.command) => Urgency::Deferrable,
+            _ => Urgency::Urgent,
+        }
+    }
+}
+
 /// Why the queue rejected a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EnqueueError {
@@ -78,6 +103,8 @@ pub struct LeadershipState {
 #[derive(Default)]
 pub struct Queue {
     waiting: VecDeque<Proposal>,
+    /// The highest urgency of a command since the queue was last empty.
+    urgency: Urgency,
     leadership: LeadershipState,
     /// Whether the shard is prepared for a merge.
     merge_prepared: bool,
@@ -100,6 +127,11 @@ impl Queue {
             return Err((proposal, problem));
         }
         self.passing += usize::from(allowed_during_merge(&proposal.command));
+        self.urgency = match self.waiting.len() {
+            0 => proposal.urgency(),
+            DEFERRED_COMMANDS_MAX.. => Urgency::Urgent,
+            _ => self.urgency.max(proposal.urgency()),
+        };
         self.waiting.push_back(proposal);
         Ok(())
     }
@@ -223,6 +255,12 @@ impl Queue {
             && self.next().is_some()
     }
 
+    /// How soon the next entry is needed; `None` if none can be proposed now.
+    pub fn urgency(&self, entries_in_flight_max: usize) -> Option<Urgency> {
+        self.proposable(entries_in_flight_max)
+            .then_some(self.urgency)
+    }
+
     /// The index of the first command that can be proposed now.
     fn next(&self) -> Option<usize> {
         let due = |proposal: &Proposal| proposal.epoch <= self.leadership.epoch;
@@ -287,7 +325,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use carillon_core::command::{Checksum, RollbackMerge, TypedCommand as _};
+    use carillon_core::command::{AdvanceOutbox, Checksum, RollbackMerge, TypedCommand as _};
     use carillon_core::ids::ReplicaId;
     use carillon_core::merge::MergeId;
 
@@ -307,6 +345,31 @@ mod tests {
             origin: Origin::Nobody,
             epoch: epoch(term),
         }
+    }
+
+    #[test]
+    fn most_urgent_command_takes_all_others_along() {
+        let deferrable = || Proposal {
+            command: AdvanceOutbox { items: Vec::new() }.encoded(),
+            ..proposal(3, 0)
+        };
+        let mut queue = Queue::default();
+        queue.set_leadership(epoch(3), true, true);
+        let mut urgency_after = |proposals: Vec<Proposal>| {
+            let count = proposals.len();
+            for proposal in proposals {
+                assert!(queue.push(proposal, usize::MAX).is_ok());
+            }
+            let urgency = queue.urgency(1);
+            assert_eq!(queue.dequeue(usize::MAX).len(), count);
+            urgency
+        };
+        let mixed = vec![deferrable(), proposal(3, 1), deferrable()];
+        assert_eq!(urgency_after(mixed), Some(Urgency::Urgent));
+        assert_eq!(urgency_after(vec![deferrable()]), Some(Urgency::Deferrable));
+        let many = (0..=DEFERRED_COMMANDS_MAX).map(|_| deferrable());
+        assert_eq!(urgency_after(many.collect()), Some(Urgency::Urgent));
+        assert_eq!(urgency_after(Vec::new()), None);
     }
 
     #[test]

@@ -457,6 +457,7 @@ impl Node {
             .clone()
             .map(|webhooks| webhooks as Arc<dyn ShardObserver>);
         let fanout = Fanout::new(
+            config.raft.deferral_interval,
             cluster.clone(),
             router.clone(),
             replicas.clone(),

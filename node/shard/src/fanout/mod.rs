@@ -15,22 +15,20 @@ use bytes::Bytes;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
 use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
 use carillon_core::records::MessageRecord;
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
 pub use batch::DeliverBatch;
 use state::{FanoutState, Recipients, Source};
 
+use crate::deferral::Deferral;
 use crate::events::ShardObserver;
 use crate::replicas::Replicas;
+use carillon_base::clock;
 use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::router::Router;
-
-/// Minimum time between two rounds of batches under load. The first round after a pause starts at
-/// once.
-const ROUND_INTERVAL: Duration = Duration::from_millis(4);
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -54,7 +52,13 @@ pub struct Fanout {
     /// The routing by which entries are grouped. It changes only together with the state, after the
     /// cluster's routing: entries must not overtake those that were grouped by an older routing.
     routing: Mutex<Routing>,
+    deferral_interval: Duration,
+    /// There is work for a round.
     wake: Notify,
+    /// A destination that has missed a round is ready for its batch.
+    overdue: Notify,
+    /// An outbox can be advanced.
+    advanced: Notify,
     observer: Option<Arc<dyn ShardObserver>>,
     me: Weak<Fanout>,
 }
@@ -62,6 +66,7 @@ pub struct Fanout {
 impl Fanout {
     /// Creates a worker that leads no shard yet. [`Fanout::run`] must run.
     pub fn new(
+        deferral_interval: Duration,
         cluster: Arc<Cluster>,
         router: Arc<Router>,
         replicas: Arc<Replicas>,
@@ -73,7 +78,10 @@ impl Fanout {
             replicas,
             state: Mutex::new(FanoutState::default()),
             routing: Mutex::new(Arc::from([])),
+            deferral_interval,
             wake: Notify::new(),
+            overdue: Notify::new(),
+            advanced: Notify::new(),
             observer,
             me: me.clone(),
         })
@@ -167,26 +175,34 @@ impl Fanout {
 
     /// Runs delivery rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
-        let mut round = Instant::now() - ROUND_INTERVAL;
-        let mut advanced = Instant::now();
-        let mut advance_timer = tokio::time::interval(ADVANCE_INTERVAL);
-        loop {
-            // Both branches are cancel-safe.
-            tokio::select! {
-                () = self.wake.notified() => {
-                    if round.elapsed() < ROUND_INTERVAL {
-                        tokio::time::sleep_until(round + ROUND_INTERVAL).await;
-                    }
-                    round = Instant::now();
-                    self.send_batches();
+        let rounds = async {
+            let mut deferral = Deferral::new(self.deferral_interval);
+            loop {
+                self.wake.notified().await;
+                match deferral.schedule(clock::now()) {
+                    Some(delay) => tokio::time::sleep(delay).await,
+                    // The acknowledgements and live messages of the same commit go first.
+                    None => tokio::task::yield_now().await,
                 }
-                _ = advance_timer.tick() => {}
+                // This round has the work of all notifications so far.
+                self.wake.notified().now_or_never();
+                self.send_batches(FanoutState::batches);
             }
-            if advanced.elapsed() >= ADVANCE_INTERVAL {
-                advanced = Instant::now();
+        };
+        let overdue = async {
+            loop {
+                self.overdue.notified().await;
+                self.send_batches(FanoutState::overdue_batches);
+            }
+        };
+        let advances = async {
+            loop {
+                self.advanced.notified().await;
+                tokio::time::sleep(ADVANCE_INTERVAL).await;
                 self.advance_outboxes();
             }
-        }
+        };
+        tokio::join!(rounds, overdue, advances);
     }
 
     /// The current grouping. Must be called while the state is locked.
@@ -199,12 +215,14 @@ impl Fanout {
         routing.clone()
     }
 
-    fn send_batches(&self) {
+    fn send_batches(&self, take: fn(&mut FanoutState) -> Vec<(ShardId, Bytes)>) {
         let (batches, reroutes) = {
             let mut state = self.state.lock();
             state.fill(self);
-            (state.batches(), state.reroutes())
+            (take(&mut state), state.reroutes())
         };
+        // Entries without recipients are delivered without a batch.
+        self.advanced.notify_one();
         for (to, batch) in batches {
             let sink = Sink {
                 fanout: self.me.clone(),
@@ -302,11 +320,15 @@ impl DeliverSink for Sink {
         };
         match result {
             Ok(()) => {
-                let more = {
+                let (is_overdue, more) = {
                     let mut state = fanout.state.lock();
                     state.delivered(self.to);
-                    state.has_work()
+                    (state.is_overdue(self.to), state.has_work())
                 };
+                fanout.advanced.notify_one();
+                if is_overdue {
+                    fanout.overdue.notify_one();
+                }
                 if more {
                     fanout.wake.notify_one();
                 }

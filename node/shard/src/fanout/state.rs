@@ -92,6 +92,8 @@ struct Destination {
     /// The batch in flight was rejected because users have moved. Its entries are sent again after
     /// the next reroute.
     moved: bool,
+    /// The collected batch has missed a round, because another one was in flight.
+    is_overdue: bool,
 }
 
 /// The deliveries from conversations led by this node to inbox shards. Decides which batches are
@@ -378,16 +380,33 @@ impl FanoutState {
         }
     }
 
-    /// The batches that can be sent now: at most one for each destination.
+    /// The batches of a round: at most one for each destination.
     pub fn batches(&mut self) -> Vec<(ShardId, Bytes)> {
+        for destination in self.destinations.values_mut() {
+            destination.is_overdue = destination.writer.items() > 0;
+        }
+        self.overdue_batches()
+    }
+
+    /// The batches that have missed their round, and can be sent now.
+    pub fn overdue_batches(&mut self) -> Vec<(ShardId, Bytes)> {
         let mut out = Vec::new();
         for (shard, destination) in &mut self.destinations {
-            if destination.under_way.is_none() && destination.writer.items() > 0 {
+            if destination.under_way.is_none()
+                && std::mem::take(&mut destination.is_overdue)
+                && destination.writer.items() > 0
+            {
                 destination.under_way = Some(std::mem::take(&mut destination.refs));
                 out.push((*shard, destination.writer.finish()));
             }
         }
         out
+    }
+
+    /// Whether the next batch of a destination has missed its round.
+    pub fn is_overdue(&self, to: ShardId) -> bool {
+        let destination = self.destinations.get(&to);
+        destination.is_some_and(|destination| destination.is_overdue)
     }
 
     /// Handles a batch that its destination has applied.

@@ -87,6 +87,20 @@ fn outbox_advances_after_all_destinations() {
 }
 
 #[test]
+fn only_a_batch_that_missed_its_round_is_sent_before_the_next() {
+    let (mut state, source) = leading();
+    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    assert_eq!(state.batches().len(), 2);
+    state.delivered(ShardId(1));
+    state.stored(ShardId(7), &group(), Seq(2), &record(true), &source);
+    assert!(state.overdue_batches().is_empty());
+    assert_eq!(state.batches().len(), 1);
+    state.delivered(ShardId(2));
+    assert!(state.is_overdue(ShardId(2)) && !state.is_overdue(ShardId(1)));
+    assert_eq!(state.overdue_batches().len(), 1);
+}
+
+#[test]
 fn each_destination_has_one_batch_in_flight() {
     let (mut state, source) = leading();
     state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);

@@ -1,0 +1,96 @@
+//! Decides when work runs that no open conversation waits for: deliveries to inboxes, cursors, read
+//! marks.
+//!
+//! On a quiet node such work runs at once. Under steady load it runs once an interval, at multiples
+//! of the interval in cluster time. So the batches of all nodes reach a shard together, and become
+//! one log entry (`docs/internals/decisions/0076-live-messages.md`).
+//!
+//! The allowance for a quiet node is the generic cell rate algorithm (ITU-T I.371).
+
+use std::time::Duration;
+
+use carillon_core::TimestampMs;
+
+/// Number of rounds that may run without a delay after a quiet time.
+const BURST_ROUNDS: i64 = 20;
+
+/// The pace of one kind of deferred work.
+#[derive(Debug)]
+pub(crate) struct Deferral {
+    interval_ms: i64,
+    /// The time at which the recent rounds would end if each took an interval.
+    spent_until: TimestampMs,
+}
+
+impl Deferral {
+    /// With an interval below a millisecond, nothing is deferred.
+    pub(crate) fn new(interval: Duration) -> Self {
+        Self {
+            interval_ms: interval.as_millis() as i64,
+            spent_until: TimestampMs(0),
+        }
+    }
+
+    /// Schedules a round. Returns its delay, or `None` if it may run at once.
+    pub(crate) fn schedule(&mut self, now: TimestampMs) -> Option<Duration> {
+        let (interval_ms, burst_ms) = (self.interval_ms, self.interval_ms * BURST_ROUNDS);
+        // The upper bound is for a clock that was set back.
+        let spent_ms = (self.spent_until.0 - now.0).clamp(0, burst_ms + interval_ms);
+        if interval_ms == 0 || spent_ms + interval_ms <= burst_ms {
+            self.spent_until = TimestampMs(now.0 + spent_ms + interval_ms);
+            return None;
+        }
+        let delay_ms = interval_ms - now.0.rem_euclid(interval_ms);
+        self.spent_until = TimestampMs(now.0 + delay_ms + burst_ms);
+        Some(Duration::from_millis(delay_ms as u64))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_millis(50);
+
+    /// The times of the rounds for work that arrives at this interval, for ten seconds.
+    fn rounds(deferral: &mut Deferral, start_ms: i64, gap_ms: i64) -> Vec<(i64, i64)> {
+        let (mut now_ms, mut rounds) = (start_ms, Vec::new());
+        while now_ms < start_ms + 10_000 {
+            let delay = deferral.schedule(TimestampMs(now_ms)).unwrap_or_default();
+            assert!(delay <= INTERVAL, "{delay:?} at {now_ms}");
+            let delay_ms = delay.as_millis() as i64;
+            rounds.push((now_ms + delay_ms, delay_ms));
+            now_ms += delay_ms + gap_ms;
+        }
+        rounds
+    }
+
+    #[test]
+    fn rare_work_never_waits() {
+        let rounds = rounds(&mut Deferral::new(INTERVAL), 1_007, 50);
+        assert!(rounds.iter().all(|(_, delay_ms)| *delay_ms == 0));
+    }
+
+    #[test]
+    fn steady_work_runs_at_the_same_times_on_all_nodes() {
+        for (start_ms, gap_ms) in [(1_007, 1), (1_033, 7), (1_049, 30)] {
+            let rounds = rounds(&mut Deferral::new(INTERVAL), start_ms, gap_ms);
+            assert!(rounds.len() <= 201 + BURST_ROUNDS as usize);
+            assert!(rounds[100..].iter().all(|(at_ms, _)| at_ms % 50 == 0));
+        }
+    }
+
+    #[test]
+    fn clock_that_is_set_back_delays_by_one_interval_at_most() {
+        let mut deferral = Deferral::new(INTERVAL);
+        rounds(&mut deferral, 1_000_000, 1);
+        let rounds = rounds(&mut deferral, 0, 100);
+        assert_eq!(rounds.last().map(|(_, delay_ms)| *delay_ms), Some(0));
+    }
+
+    #[test]
+    fn interval_of_zero_defers_nothing() {
+        let mut deferral = Deferral::new(Duration::ZERO);
+        assert!((0..100).all(|_| deferral.schedule(TimestampMs(5)).is_none()));
+    }
+}
