@@ -5,6 +5,8 @@
 //! field names of the `.proto` files, and with numbers for 64-bit integers, too. Only integers that
 //! JavaScript would round are strings. Parsers accept both forms. Enum values
 //! are names, and `bytes` are Base64. Fields with their default value are omitted.
+//!
+//! The web port has a quicker converter for this form. Its tests compare it with this module.
 
 use std::io;
 use std::sync::LazyLock;
@@ -21,7 +23,7 @@ const OPTIONS: SerializeOptions = SerializeOptions::new()
     .use_proto_field_name(true)
     .stringify_64_bit_integers(false);
 /// The largest integer that JavaScript distinguishes from all others: `Number.MAX_SAFE_INTEGER`.
-const JAVASCRIPT_INTEGER_MAX: u64 = (1 << 53) - 1;
+pub const JAVASCRIPT_INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// Descriptors of all types of the contract.
 pub static CONTRACT: LazyLock<DescriptorPool> = LazyLock::new(|| {

@@ -75,15 +75,23 @@ pub fn request_seeds() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Accepted JSON becomes valid protobuf, whose JSON is accepted again.
+/// The gateway reads JSON as prost-reflect does. Accepted JSON becomes valid protobuf, whose JSON is
+/// accepted again.
 pub fn json(input: &[u8]) -> bool {
     let Some((kind, body)) = typed(input) else {
         return false;
     };
+    let expected = read_by_reflection(&kind, body);
     let Some(encoded) = gateway::from_json(&kind, body) else {
+        // Only a large body can have too many values.
+        assert!(expected.is_none() || body.len() > UNCOUNTED_BYTES_MAX);
         return false;
     };
     let written = gateway::to_json(&kind, &encoded).expect("the message has a JSON form");
+    match expected {
+        Some(expected) => assert_json_of(&expected, &written),
+        None => assert_eq!(kind.name(), "ClientFrame", "only frames ignore names"),
+    }
     let again = gateway::from_json(&kind, written.as_bytes());
     assert_eq!(
         again.map(|again| again.len()),
@@ -91,6 +99,19 @@ pub fn json(input: &[u8]) -> bool {
         "{written}"
     );
     true
+}
+
+fn read_by_reflection(kind: &MessageDescriptor, json: &[u8]) -> Option<DynamicMessage> {
+    let mut json = serde_json::Deserializer::from_slice(json);
+    let message = DynamicMessage::deserialize(kind.clone(), &mut json).ok()?;
+    json.end().ok().map(|()| message)
+}
+
+/// Compares values, because prost-reflect writes the keys of a map in random order.
+fn assert_json_of(message: &DynamicMessage, written: &str) {
+    let parse = |json: &[u8]| serde_json::from_slice::<serde_json::Value>(json).expect("JSON");
+    let expected = json::write(message).expect("a JSON form");
+    assert_eq!(parse(written.as_bytes()), parse(&expected));
 }
 
 pub fn json_seeds() -> Vec<Vec<u8>> {
@@ -134,6 +155,10 @@ pub fn content(input: &[u8]) -> bool {
     }
     let content = v1::Content::decode(input).expect("readers decode it");
     json::from_value::<v1::Content>(json::to_value(&content)).expect("web clients decode it");
+    let kind = descriptor("Content");
+    let written = gateway::to_json(&kind, input).expect("the content has a JSON form");
+    let expected = DynamicMessage::decode(kind, input).expect("readers decode it");
+    assert_json_of(&expected, &written);
     assert!(
         gateway::is_valid_content(&content.encode_to_vec()),
         "{content:?}"

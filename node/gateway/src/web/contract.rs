@@ -1,13 +1,15 @@
 //! The methods and frames of `carillon.v1`, and their JSON encoding.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use carillon_proto::json;
 use carillon_proto::v1::{backend_server, chat_server};
-use prost::Message as _;
-use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
+use prost_reflect::MessageDescriptor;
 use tonic::Status;
 
+use crate::web::json::SCHEMA;
+pub(crate) use crate::web::json::UnknownNames;
 use carillon_base::error::{Failure, Reason};
 
 /// The request and response types of a method.
@@ -26,6 +28,8 @@ pub(super) struct Contract {
 
 impl Contract {
     pub fn load() -> Self {
+        // At the start, so that no client waits for it.
+        LazyLock::force(&SCHEMA);
         let (mut calls, mut stream) = (HashMap::new(), None);
         for name in [chat_server::SERVICE_NAME, backend_server::SERVICE_NAME] {
             let service = json::CONTRACT.get_service_by_name(name);
@@ -62,39 +66,21 @@ pub(super) enum Encoding {
     Proto,
 }
 
-/// What happens to unknown names of fields and enum values in JSON.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum UnknownNames {
-    /// For calls: with a misspelled field, a call would do something that the caller did not mean.
-    Reject,
-    /// For frames: a newer client must be able to open and keep its stream.
-    Ignore,
-}
-
 /// Converts JSON to a protobuf message.
 pub(crate) fn from_json(
     kind: &MessageDescriptor,
     json: &[u8],
     unknown: UnknownNames,
 ) -> Result<Vec<u8>, Status> {
-    let mut json = serde_json::Deserializer::from_slice(json);
-    let options = DeserializeOptions::new().deny_unknown_fields(unknown == UnknownNames::Reject);
-    let message = DynamicMessage::deserialize_with_options(kind.clone(), &mut json, &options);
-    let message = message.and_then(|message| json.end().map(|()| message));
-    let message = message.map_err(|error| {
+    SCHEMA.read(kind, json, unknown).map_err(|error| {
         let message = format!("the JSON is not a valid {}: {error}", kind.name());
-        Failure::new(Reason::InvalidRequest, message)
-    })?;
-    Ok(message.encode_to_vec())
+        Failure::new(Reason::InvalidRequest, message).into()
+    })
 }
 
 /// Converts a protobuf message to JSON.
 pub(crate) fn to_json(kind: &MessageDescriptor, message: &[u8]) -> Result<String, Status> {
-    let write = || {
-        let message = DynamicMessage::decode(kind.clone(), message)?;
-        anyhow::Ok(String::from_utf8(json::write(&message)?)?)
-    };
-    write().map_err(|error| {
+    SCHEMA.write(kind, message).map_err(|error| {
         Failure::internal(format!("cannot encode the response as JSON: {error}")).into()
     })
 }

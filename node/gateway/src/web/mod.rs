@@ -10,6 +10,7 @@ mod errors;
 mod fragments;
 mod frames;
 mod health;
+mod json;
 mod origins;
 mod stream;
 
