@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use carillon_core::ids::NodeId;
 use carillon_peer::is_clock_skewed;
+use carillon_shard::Replica;
 use futures_util::future::join_all;
 
 use crate::node::Node;
@@ -93,33 +94,36 @@ impl Node {
         join_all(skewed).await.into_iter().flatten().collect()
     }
 
+    /// Transfers all leaderships concurrently, so that failing transfers do not add up.
     async fn transfer_all_leaders(&self) {
         let skewed = self.skewed_nodes().await;
-        for replica in self.replicas().all() {
-            if !replica.is_leader() {
-                continue;
+        let replicas = self.replicas().all();
+        let mut transfers = Vec::new();
+        for replica in &replicas {
+            if replica.is_leader() {
+                transfers.push(self.transfer_leader_at_shutdown(replica, &skewed));
             }
-            let status = replica.group().status();
-            let mut targets: Vec<NodeId> = status
-                .voters
-                .iter()
-                .map(|member| member.node)
-                .filter(|node| *node != self.config.node() && self.cluster().is_up(*node))
-                .collect();
-            let targets_count = targets.len().max(1);
-            targets.rotate_left(replica.shard().0 as usize % targets_count);
-            targets.sort_by_key(|node| skewed.contains(node));
-            for target in targets {
-                match replica
-                    .group()
-                    .transfer_leader(target, HANDOVER_TIMEOUT)
-                    .await
-                {
-                    Ok(()) => break,
-                    Err(error) => {
-                        tracing::info!(shard = replica.shard().0, %error, "cannot transfer leadership")
-                    }
-                }
+        }
+        join_all(transfers).await;
+    }
+
+    /// Tries the reachable voters in turn, those with a skewed clock last.
+    async fn transfer_leader_at_shutdown(&self, replica: &Replica, skewed: &[NodeId]) {
+        let (shard, group) = (replica.shard(), replica.group());
+        let mut targets: Vec<NodeId> = group
+            .status()
+            .voters
+            .iter()
+            .map(|member| member.node)
+            .filter(|node| *node != self.config.node() && self.cluster().is_up(*node))
+            .collect();
+        let targets_count = targets.len().max(1);
+        targets.rotate_left(shard.0 as usize % targets_count);
+        targets.sort_by_key(|node| skewed.contains(node));
+        for target in targets {
+            match group.transfer_leader(target, HANDOVER_TIMEOUT).await {
+                Ok(()) => return,
+                Err(error) => tracing::info!(shard = shard.0, %error, "cannot transfer leadership"),
             }
         }
     }
