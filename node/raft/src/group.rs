@@ -417,15 +417,16 @@ impl Group {
     /// process must end.
     pub async fn stopped(&self) -> String {
         use openraft::async_runtime::WatchReceiver;
-        let mut metrics = self.inner.raft.metrics();
+        // The server metrics close with the Raft core. The full ones would wake this task several
+        // times for each entry.
+        let mut server = self.inner.raft.server_metrics();
         let core_stopped = async {
-            loop {
-                if let Err(fatal) = &metrics.borrow_watched().running_state {
-                    return fatal.to_string();
-                }
-                if metrics.changed().await.is_err() {
-                    return "the Raft core has stopped".to_owned();
-                }
+            while server.changed().await.is_ok() {}
+            let metrics = self.inner.raft.metrics();
+            let state = metrics.borrow_watched().running_state.clone();
+            match state {
+                Err(fatal) => fatal.to_string(),
+                Ok(()) => "the Raft core has stopped".to_owned(),
             }
         };
         let mut divergence = self.inner.divergence.subscribe();
