@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::grid;
 use carillon_config::reserve::Reserve;
 
 /// The limit named in the error of a rejected command.
@@ -207,8 +208,7 @@ impl DiskMonitor {
     /// Checks one disk. Each disk has its own loop, so that a hanging disk does not delay the
     /// other.
     async fn watch_disk(&self, observed: &ObservedDisk) {
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = grid::interval(CHECK_INTERVAL);
         loop {
             ticks.tick().await;
             // A disk that hangs blocks only a thread of its own.

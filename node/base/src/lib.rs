@@ -5,6 +5,7 @@
 //!
 //! Code map:
 //! - [`clock`]: the cluster time. [`leader_epoch`]: the order of a shard's leaders.
+//!   [`grid`]: timers for periodic work.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
@@ -42,3 +43,5 @@ pub mod stderr;
 pub mod time_zones;
 pub mod trace;
 pub mod uploads;
+
+pub use carillon_raft::grid;

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::clock;
 use crate::error::{Failure, Reason};
 use crate::failing::FailureStreak;
+use crate::grid;
 use crate::listen::ConnectionInfo;
 use carillon_config::Config;
 
@@ -148,7 +149,7 @@ impl Security {
         if self.state.is_none() {
             return;
         }
-        let mut ticks = tokio::time::interval(RELOAD_INTERVAL);
+        let mut ticks = grid::interval(RELOAD_INTERVAL);
         let mut reported = String::new();
         loop {
             ticks.tick().await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
+use carillon_base::grid;
 use carillon_base::overload::OverloadMonitor;
 use carillon_control::map::{META_SHARD, NodeState};
 use carillon_control::streams::{
@@ -22,7 +23,7 @@ use carillon_routing::frames::STREAMS;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom as _;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use crate::metrics::GatewayMetrics;
 use crate::session::SessionTable;
@@ -137,8 +138,7 @@ impl Redirects {
 
     /// Redirects streams and reports to the other nodes, until the node stops.
     pub async fn run(&self, ready: &watch::Receiver<bool>, overload: &OverloadMonitor) {
-        let mut ticks = tokio::time::interval(PLAN_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = grid::interval(PLAN_INTERVAL);
         loop {
             ticks.tick().await;
             let is_ready = *ready.borrow();

@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use carillon_base::clock::{self, ClockAnswer};
+use carillon_base::grid;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::NodeId;
 use carillon_raft::Link;
 use carillon_routing::frames::{CLOCK_ANSWER, CLOCK_REQUEST};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::Peers;
 
@@ -42,7 +43,7 @@ impl Peers {
                 });
             }
             if clock::trusted_now().is_some() {
-                let _ = timeout(COMPARE_INTERVAL, clock::until_untrusted()).await;
+                let _ = timeout_at(grid::after(COMPARE_INTERVAL), clock::until_untrusted()).await;
             } else {
                 sleep(COMPARE_INTERVAL_UNTRUSTED).await;
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use carillon_base::damage::Damage;
 use carillon_base::exit::die_damaged;
+use carillon_base::grid;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::Packet;
@@ -71,8 +72,7 @@ impl Peers {
             return out.map(packet).left_stream();
         }
         let (watermarks, mut sent) = (self.watermarks.clone(), 0);
-        let mut ticks = tokio::time::interval(IDLE_INTERVAL);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = grid::interval(IDLE_INTERVAL);
         // Yields `None` for a tick, and ends with the connection.
         let ticked = stream::poll_fn(move |cx| match out.poll_next_unpin(cx) {
             std::task::Poll::Pending => ticks.poll_tick(cx).map(|_| Some(None)),

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_base::clock;
+use carillon_base::grid;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::ids::NodeId;
 use carillon_raft::{GroupRegistry, Link, LinkEpoch, Links, OutStream, next_frame, run_link};
@@ -126,7 +127,7 @@ impl Peers {
     /// Looks for peers without a link at their other addresses, until the process ends.
     pub async fn find_moved_nodes(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(FIND_INTERVAL).await;
+            grid::sleep(FIND_INTERVAL).await;
             let peers = self.cluster.linked_peers().into_iter();
             let missing = peers.filter(|peer| !self.is_connected(*peer)).collect();
             self.identity

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use carillon_base::grid;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::ShardId;
 use carillon_log::LogEngine;
@@ -161,7 +162,7 @@ impl Flusher {
 /// Allows compactions only while the disk, and the warm disk if there is one, has space for their
 /// output. Runs until the node stops.
 pub async fn compact_within(disk_monitor: Arc<DiskMonitor>, store: Store) {
-    let mut ticks = tokio::time::interval(DISK_CHECK_INTERVAL);
+    let mut ticks = grid::interval(DISK_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         let needed_bytes = store.compaction_bytes();
@@ -188,7 +189,7 @@ pub async fn run(
     config: LogConfig,
     archive: Arc<dyn LogRetention>,
 ) {
-    let mut check = tokio::time::interval(CHECK_INTERVAL);
+    let mut check = grid::interval(CHECK_INTERVAL);
     let (mut bytes_before, mut flushed_at) = (log.stats().bytes, Instant::now());
     loop {
         check.tick().await;

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_base::grid;
 use carillon_core::command::{ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
 use carillon_core::consent::Who;
 use carillon_core::records::ScheduledRecord;
@@ -36,7 +37,7 @@ const CONCURRENT_MAX: usize = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which a waiting worker reads the time. A longer sleep would miss the time that
 /// passes while the machine sleeps.
-const CLOCK_INTERVAL: Duration = Duration::from_millis(200);
+const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
 
@@ -99,7 +100,7 @@ impl TimerWakeup {
                 Some(now) => CLOCK_INTERVAL.min(Duration::from_millis(next_ms.abs_diff(now.0))),
                 None => CLOCK_INTERVAL,
             };
-            let woken = tokio::time::timeout(wait, self.changed.notified());
+            let woken = tokio::time::timeout_at(grid::after(wait), self.changed.notified());
             if woken.await.is_ok() {
                 return;
             }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carillon_base::clock::{self, ClockState};
+use carillon_base::grid;
 use carillon_control::map::NodeState;
 use carillon_core::ids::NodeId;
 use carillon_proto::admin;
@@ -38,7 +39,7 @@ impl Node {
                 };
                 self.transfer_leaders_away("skewed clock", may_lead).await;
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            grid::sleep(CHECK_INTERVAL).await;
         }
     }
 }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use carillon_admin::{plan_placement, remaining_work};
 use carillon_base::clock;
+use carillon_base::grid;
 use carillon_control::controller::{
     ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
     NodeObservation, ShardObservation, Step, drain_status, drain_violations, plan,
@@ -164,7 +165,7 @@ impl Node {
             if self.stopping.load(Ordering::Acquire) {
                 return;
             }
-            next_check = tokio::time::Instant::now() + CHECK_INTERVAL;
+            next_check = grid::after(CHECK_INTERVAL);
             let Some(meta_group) = self.meta_group_if_leader().await else {
                 merge_in_progress = false;
                 *self.liveness.lock().await = NodeLiveness::default();

@@ -13,6 +13,7 @@ use std::{fs, io};
 use anyhow::Context as _;
 use carillon_base::damage::Damage;
 use carillon_base::exit::{die, die_damaged};
+use carillon_base::grid;
 use carillon_config::Config;
 use carillon_log::{LogEngine, LogError};
 use carillon_raft::GroupError;
@@ -113,7 +114,7 @@ pub(super) async fn exit_when_deleted(data_dir: PathBuf) {
         data_dir.join("log/lock"),
     ]);
     loop {
-        tokio::time::sleep(DELETION_CHECK_INTERVAL).await;
+        grid::sleep(DELETION_CHECK_INTERVAL).await;
         let files = files.clone();
         // A disk that hangs blocks only a thread of its own.
         let checked = tokio::task::spawn_blocking(move || {

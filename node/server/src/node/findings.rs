@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::damage::Damage;
+use carillon_base::grid;
 use carillon_codec::{Decode, Encode, Record};
 use carillon_core::TimestampMs;
 use carillon_core::ids::ShardId;
@@ -113,7 +114,7 @@ impl Node {
     pub(super) async fn save_findings(self: Arc<Self>) {
         let mut saved = Findings::default();
         loop {
-            sleep(SAVE_INTERVAL).await;
+            grid::sleep(SAVE_INTERVAL).await;
             let findings = self.findings();
             if findings == saved {
                 continue;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use carillon_base::grid;
 use tokio::time::timeout;
 
 use crate::node::Node;
@@ -21,7 +22,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 impl Node {
     /// Checks the Raft groups led here, until the node stops.
     pub(super) async fn finish_voter_changes(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
+        let mut ticks = grid::interval(CHECK_INTERVAL);
         let mut previous = HashMap::new();
         while !self.stopping.load(Ordering::Acquire) {
             ticks.tick().await;

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use carillon_base::grid;
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::StatusResponse;
 use futures_util::future::join_all;
-use tokio::time::MissedTickBehavior;
 
 use crate::node::Node;
 
@@ -58,8 +58,7 @@ impl Node {
     /// stops.
     pub(super) async fn transfer_leaders_on_partial_partition(self: Arc<Self>) {
         let mut wider_reach = WiderReach::default();
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = grid::interval(CHECK_INTERVAL);
         loop {
             ticks.tick().await;
             if self.stopping.load(Ordering::Acquire) {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use carillon_base::grid;
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_raft::TransferError;
 
@@ -90,8 +91,7 @@ impl Node {
     /// Transfers leaderships to preferred leaders until the node stops.
     pub(super) async fn restore_preferred_leaders(self: Arc<Self>) {
         let mut timers = LeaderTimers::default();
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = grid::interval(CHECK_INTERVAL);
         let after = self.config.raft.preferred_leader_delay;
         loop {
             ticks.tick().await;

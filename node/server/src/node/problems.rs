@@ -9,6 +9,7 @@ use std::time::Duration;
 use carillon_base::clock;
 use carillon_base::damage::Damage;
 use carillon_base::failing::FailureStreak;
+use carillon_base::grid;
 use carillon_core::ids::ShardId;
 use carillon_proto::admin::ProblemKind as Kind;
 use carillon_proto::admin::Severity::{Critical, Warning};
@@ -18,7 +19,7 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::node::Node;
 use crate::node::findings::{Pass, Progress};
@@ -93,7 +94,7 @@ impl Node {
     pub(super) async fn watch_progress(self: Arc<Self>) {
         let state = &self.problems;
         loop {
-            sleep(PROGRESS_INTERVAL).await;
+            grid::sleep(PROGRESS_INTERVAL).await;
             let before = state.waiting.lock().clone();
             let leaders = self
                 .replicas()
@@ -126,7 +127,7 @@ impl Node {
         let (admin, state) = (self.admin_service(), &self.problems);
         let mut exported = BTreeMap::new();
         loop {
-            sleep(DIAGNOSIS_INTERVAL).await;
+            grid::sleep(DIAGNOSIS_INTERVAL).await;
             let is_first = self.cluster().reachable_nodes().first() == Some(&self.config.node());
             let (diagnosis, nodes) = if is_first {
                 admin.diagnose().await

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::clock;
+use carillon_base::grid;
 use carillon_codec::Record as _;
 use carillon_control::map::{META_SHARD, RecordRewind};
 use carillon_core::ids::NodeId;
@@ -91,7 +92,7 @@ impl Node {
     /// cut off. With another such node it could go on as the old cluster.
     pub(super) async fn exit_when_revoked(self: Arc<Self>) {
         loop {
-            sleep(REVOCATION_CHECK_INTERVAL).await;
+            grid::sleep(REVOCATION_CHECK_INTERVAL).await;
             // The survivors have no link to a revoked node.
             let (cluster, meta) = (self.cluster(), self.cluster().meta());
             let mut nodes = meta.map.nodes.iter().map(|node| node.node_id);

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carillon_base::clock;
+use carillon_base::grid;
 use carillon_base::metrics::MetricValues;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState};
 use carillon_core::ids::{LogPosition, ShardId};
@@ -139,7 +140,7 @@ impl Node {
     }
 
     pub(super) async fn watch_ready(self: Arc<Self>) {
-        let mut interval = tokio::time::interval(RETRY_INTERVAL);
+        let mut interval = grid::interval(RETRY_INTERVAL);
         loop {
             interval.tick().await;
             let ready = self.not_ready().is_none();
