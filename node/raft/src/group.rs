@@ -5,7 +5,7 @@
 //! current leader, `control` changes of leader and members. `maintenance` flushes, purges and
 //! installs snapshots, `entries` reads the log, `status` reports the state. `step_down` ends a
 //! leadership whose followers answer too late. `divergence` stops a replica whose leader has lost
-//! committed entries.
+//! committed entries. `pacing` triggers heartbeats and parks ticks.
 //!
 //! Invariants:
 //! - purged ≤ flushed ≤ applied ≤ committed ≤ stored.
@@ -18,6 +18,7 @@ mod divergence;
 mod entries;
 mod leadership;
 mod maintenance;
+mod pacing;
 mod read;
 mod status;
 mod step_down;
@@ -159,11 +160,13 @@ struct Inner {
     flushing: Mutex<()>,
     /// Held during a leadership transfer, so that only one runs at a time.
     transferring: Mutex<()>,
+    pacing: AbortHandle,
     tasks: Vec<AbortHandle>,
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
+        self.pacing.abort();
         self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
@@ -264,7 +267,9 @@ impl Group {
             Arc::clone(&links),
             leadership.clone(),
             options.election_timeout_max,
+            options.heartbeat,
         );
+        let pacing = pacing::spawn(me, raft.clone(), &options);
         let inner = Inner {
             shard,
             me,
@@ -281,6 +286,7 @@ impl Group {
             divergence: watch::Sender::new(None),
             flushing: Mutex::new(()),
             transferring: Mutex::new(()),
+            pacing,
             tasks: vec![watching, reading, stepping_down],
         };
         Ok(Group {
@@ -439,6 +445,8 @@ impl Group {
     /// Stops the replica and waits until it has stopped. After this returns, the group no longer
     /// uses its log and machine.
     pub async fn shutdown(&self) {
+        // First, because openraft logs an error for each request to a stopped core.
+        self.inner.pacing.abort();
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(shard = self.inner.shard.0, %error, "Raft group did not stop cleanly");
         }

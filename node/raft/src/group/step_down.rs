@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::Leadership;
+use crate::grid;
 use crate::link::Links;
 use crate::machine::Raft;
 use crate::types::{RaftReplica, voters};
@@ -28,6 +29,7 @@ pub(super) fn spawn(
     links: Arc<Links>,
     mut leadership: watch::Receiver<Leadership>,
     lease: Duration,
+    heartbeat: Duration,
 ) -> AbortHandle {
     let task = tokio::spawn(async move {
         let (mut term, mut checks) = (0, 0_u32);
@@ -36,7 +38,9 @@ pub(super) fn spawn(
             if now.term != term {
                 (term, checks) = (now.term, 0);
             }
-            tokio::time::sleep(lease).await;
+            // Shares the wake-up of a heartbeat.
+            let check_at = grid::round_down(tokio::time::Instant::now() + lease, heartbeat);
+            tokio::time::sleep_until(check_at).await;
             let Some(successor) = successor_without_lease(me, &raft, &links, lease) else {
                 checks = checks.saturating_sub(1);
                 continue;

@@ -2,6 +2,7 @@
 
 mod chaos;
 mod harness;
+mod idle;
 mod membership;
 mod snapshots;
 
