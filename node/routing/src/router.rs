@@ -53,7 +53,7 @@ use crate::router::lane::{
 /// Maximum number of operations in a lane, both waiting and in flight.
 pub const LANE_OPERATIONS_MAX: usize = 100_000;
 
-/// Interval between checks of deadlines.
+/// Interval between checks of deadlines, while operations are outstanding.
 const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Routes operations of this node to the leaders of the shards.
@@ -61,6 +61,8 @@ pub struct Router {
     cluster: Arc<Cluster>,
     lanes: parking_lot::RwLock<Vec<Arc<Lane>>>,
     wake: Notify,
+    /// Notified after an operation has entered a lane.
+    entered: Notify,
     closed: std::sync::atomic::AtomicBool,
     /// Only one change of the routing at a time.
     rerouting: Mutex<()>,
@@ -71,6 +73,7 @@ carillon_base::shareable! {
         cluster,
         lanes,
         wake,
+        entered,
         closed,
         rerouting,
     }
@@ -83,6 +86,7 @@ impl Router {
             cluster,
             lanes: parking_lot::RwLock::new(Vec::new()),
             wake: Notify::new(),
+            entered: Notify::new(),
             closed: std::sync::atomic::AtomicBool::new(false),
             rerouting: Mutex::new(()),
         })
@@ -346,6 +350,7 @@ impl Router {
                     Ok(lane_share) => {
                         operation._lane_share = lane_share;
                         state.waiting.push_back(operation);
+                        self.entered.notify_one();
                         self.flow(&lane, &mut state, &mut completed);
                     }
                     Err(error) => completed.push((operation.sink, Err(error))),
@@ -516,6 +521,10 @@ impl Router {
     pub async fn run(self: Arc<Self>) {
         let mut deadlines = tokio::time::interval(DEADLINE_CHECK_INTERVAL);
         loop {
+            if self.outstanding() == 0 {
+                self.entered.notified().await;
+                deadlines.reset();
+            }
             // Both branches are cancel-safe.
             let expire = tokio::select! {
                 _ = deadlines.tick() => true,

@@ -122,6 +122,7 @@ impl Router {
             for operation in moved.remove(&to).unwrap_or_default().into_iter().rev() {
                 target_state.waiting.push_front(operation);
             }
+            self.entered.notify_one();
             target_state.awaited_handovers -= 1;
             target_state.retry_at = None;
             self.flow(&target, &mut target_state, completed);
