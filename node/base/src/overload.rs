@@ -27,9 +27,12 @@ use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
 use crate::error::{Failure, Reason};
+use crate::grid;
 
 /// Interval at which the delay of a task is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval after a run in time on a calm node. That run already settles the next decision.
+const CHECK_INTERVAL_CALM: Duration = Duration::from_millis(250);
 /// Minimum time between two decisions about load shedding.
 const DECIDE_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum number of samples for a decision. A process that was paused is late only once, by the
@@ -165,12 +168,19 @@ impl OverloadMonitor {
             return;
         };
         let mut gauge = Gauge::new(load_shedding_delay, Instant::now());
+        let mut delay = Duration::ZERO;
         loop {
-            let due = Instant::now() + CHECK_INTERVAL;
+            let is_calm = gauge.level.max(gauge.level_of(delay)) == OverloadLevel::Calm;
+            let due = grid::after(if is_calm {
+                CHECK_INTERVAL_CALM
+            } else {
+                CHECK_INTERVAL
+            });
             tokio::time::sleep_until(due).await;
             let now = Instant::now();
             let before = gauge.level;
-            let level = gauge.update(now.saturating_duration_since(due), now);
+            delay = now.saturating_duration_since(due);
+            let level = gauge.update(delay, now);
             if level == before {
                 continue;
             }
