@@ -19,6 +19,7 @@ nav:
           - chat/timelines.md
           - chat/edits-and-reactions.md
           - chat/revisions.md
+          - chat/live-messages.md
           - chat/typing-and-receipts.md
           - chat/retention.md
           - chat/scheduled-messages.md

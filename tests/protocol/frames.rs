@@ -19,6 +19,7 @@ pub async fn try_watch(
     let watch = v1::Watch {
         conversation_ids: owned(conversations),
         user_ids: owned(users),
+        live_messages: false,
     };
     let request_id = session.request(FromClient::Watch(watch)).await?;
     let answer = session.expect("the answer to a Watch", |frame| match frame {

@@ -18,6 +18,7 @@ mod ids;
 mod inbox;
 mod joining;
 mod large_groups;
+mod live_messages;
 mod messages;
 mod name_search;
 mod pages;

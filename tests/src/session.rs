@@ -218,6 +218,7 @@ impl Session {
         let watch = v1::Watch {
             conversation_ids: owned(conversations),
             user_ids: owned(users),
+            live_messages: false,
         };
         let request = self.request(client_frame::Frame::Watch(watch)).await?;
         let answer = self.expect("a WatchAck", |frame| match frame {

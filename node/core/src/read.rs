@@ -18,6 +18,7 @@ mod feed;
 mod invitations;
 mod joining;
 mod large;
+mod live;
 pub(crate) mod offloading;
 mod pages;
 mod readers;
@@ -48,6 +49,7 @@ pub use self::joining::join_requests;
 pub use self::large::{
     LargeGroupSummaries, LargeGroupSummary, large_group_summary, large_rows, recipients,
 };
+pub use self::live::LiveAudience;
 pub use self::offloading::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
     next_offloaded_range, offloaded_range_at, offloaded_to, tombstones, trimmed_through,

@@ -37,6 +37,7 @@ pub struct GatewayMetrics {
     pub(super) sessions: Gauge,
     pub(super) deliveries: Counter,
     pub(super) delivery_duration: DurationHistogram,
+    pub(super) live_messages: Counter,
     /// Room messages that newer ones replaced in a stream's queue.
     pub(super) skipped: Counter,
     pub(super) bytes_out: Counter,
@@ -137,6 +138,7 @@ impl Default for GatewayMetrics {
             sessions: Gauge::default(),
             deliveries: Counter::default(),
             delivery_duration: DurationHistogram::default(),
+            live_messages: Counter::default(),
             skipped: Counter::default(),
             bytes_out: Counter::default(),
             sends_stored: with_outcome("stored"),
@@ -183,6 +185,11 @@ impl GatewayMetrics {
             "Time from the proposal of a message until it is queued to a recipient's streams, in seconds",
             Unit::Seconds,
             self.delivery_duration.clone(),
+        );
+        registry.register(
+            "live_messages",
+            "Live messages queued to streams",
+            self.live_messages.clone(),
         );
         registry.register(
             "room_messages_skipped",

@@ -1,5 +1,5 @@
 //! What the leader of a shard pushes to the nodes that subscribe to its topics: new entries of
-//! inboxes and timelines, new revisions, and changes of presence.
+//! inboxes and timelines, live messages, new revisions, and changes of presence.
 //!
 //! The body of a [`PUSH`] frame, little-endian. An id is its length (u8) and its bytes.
 //!
@@ -10,6 +10,8 @@
 //!   (u32) and encoding of the entry that carries it, encoded message
 //! - revision: `REVISION` (u8), id of the conversation, revision (u64), and the bytes of the id of
 //!   the user who has reacted, if any
+//! - live message: `LIVE` (u8), id of the conversation, revision (u64), length (u32) and encoded
+//!   message; then the id of each user
 //! - presence: `PRESENCE` (u8), and the bytes of the user's id
 //!
 //! Has no state.
@@ -45,6 +47,8 @@ const TIMELINE: u8 = 5;
 const PRESENCE: u8 = 6;
 /// The first byte of a push with a new revision.
 const REVISION: u8 = 8;
+/// The first byte of a push with a live message.
+const LIVE: u8 = 9;
 
 impl EntryKind {
     /// Decodes the number that nodes use for a kind.
@@ -146,6 +150,19 @@ pub struct RevisionUpdate {
     pub reactor: Option<UserId>,
 }
 
+/// A new message of a watched conversation, for the watchers on one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LiveMessage {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// Its revision when the message was stored.
+    pub revision: Revision,
+    /// The encoded `v1.Message`.
+    pub message: Bytes,
+    /// The watchers who may get the message.
+    pub users: Vec<UserId>,
+}
+
 /// Which subscribers of a large group are still members after an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RemainingMembers {
@@ -179,6 +196,8 @@ pub enum Push<'a> {
     Timeline(&'a TimelineUpdate),
     /// Messages of a watched conversation have changed.
     Revision(&'a RevisionUpdate),
+    /// A new message of a watched conversation.
+    Live(&'a LiveMessage),
     /// The presence of the user with this id may have changed.
     Presence(&'a [u8]),
 }
@@ -231,6 +250,16 @@ impl Push<'_> {
                 buffer.put_u64_le(update.revision.0);
                 buffer.put_slice(update.reactor.as_ref().map_or(b"", UserId::as_bytes));
             }
+            Push::Live(live) => {
+                buffer.put_u8(LIVE);
+                put_id(buffer, live.conversation.as_bytes());
+                buffer.put_u64_le(live.revision.0);
+                buffer.put_u32_le(live.message.len() as u32);
+                buffer.put_slice(&live.message);
+                for user in &live.users {
+                    put_id(buffer, user.as_bytes());
+                }
+            }
             Push::Presence(user) => {
                 buffer.put_u8(PRESENCE);
                 buffer.put_slice(user);
@@ -245,10 +274,11 @@ fn put_id(buffer: &mut BytesMut, id: &[u8]) {
 }
 
 /// Sends a push to a subscribed node. If the link's buffer is full, closes the link: the other node
-/// then subscribes again, and learns from the answers what it has missed. Only a change of presence
-/// is dropped instead, since other frames are more important and the node reads presence regularly.
+/// then subscribes again, and learns from the answers what it has missed. Changes of presence and
+/// live messages are dropped instead: the node reads presence regularly, and inboxes have the
+/// messages.
 pub fn send_push(link: &Link, shard: ShardId, push: Push<'_>) {
-    let may_drop = matches!(push, Push::Presence(_));
+    let may_drop = matches!(push, Push::Presence(_) | Push::Live(_));
     let sent = link.send(PUSH, shard, 0, |buffer| push.write(buffer));
     if !sent && !may_drop {
         close_full(link, "a push");
@@ -271,6 +301,8 @@ pub enum ReceivedPush {
     Timeline(TimelineUpdate),
     /// A new revision.
     Revision(RevisionUpdate),
+    /// A live message.
+    Live(LiveMessage),
     /// The id of a user whose presence may have changed.
     Presence(Bytes),
 }
@@ -285,6 +317,7 @@ impl ReceivedPush {
                 revision: Revision(body.try_get_u64_le().ok()?),
                 reactor: UserId::parse(body).ok(),
             }),
+            LIVE => ReceivedPush::Live(read_live_message(body)?),
             PRESENCE => ReceivedPush::Presence(body),
             number => {
                 let kind = EntryKind::numbered(number)?;
@@ -315,6 +348,7 @@ impl ReceivedPush {
             },
             ReceivedPush::Timeline(update) => Push::Timeline(update),
             ReceivedPush::Revision(update) => Push::Revision(update),
+            ReceivedPush::Live(live) => Push::Live(live),
             ReceivedPush::Presence(user) => Push::Presence(user),
         }
     }
@@ -323,6 +357,23 @@ impl ReceivedPush {
 fn take_id(body: &mut Bytes) -> Option<Bytes> {
     let length = usize::from(body.try_get_u8().ok()?);
     (length <= body.len()).then(|| body.split_to(length))
+}
+
+fn read_live_message(mut body: Bytes) -> Option<LiveMessage> {
+    let conversation = ConversationId::parse(take_id(&mut body)?).ok()?;
+    let revision = Revision(body.try_get_u64_le().ok()?);
+    let length = body.try_get_u32_le().ok()? as usize;
+    let message = (length <= body.len()).then(|| body.split_to(length))?;
+    let mut users = Vec::new();
+    while !body.is_empty() {
+        users.push(UserId::parse(take_id(&mut body)?).ok()?);
+    }
+    Some(LiveMessage {
+        conversation,
+        revision,
+        message,
+        users,
+    })
 }
 
 fn read_timeline_update(mut body: Bytes) -> Option<TimelineUpdate> {
@@ -428,12 +479,34 @@ mod tests {
         }
     }
 
+    fn live(message: Bytes) -> LiveMessage {
+        let users = ["al", "bo"].map(|id| UserId::copied(id).expect("an id"));
+        LiveMessage {
+            conversation: ConversationId::copied("team").expect("an id"),
+            revision: Revision(3),
+            message,
+            users: users.to_vec(),
+        }
+    }
+
+    #[test]
+    fn live_messages_round_trip() {
+        let live = live(Bytes::from_static(b"message"));
+        let body = encoded(Push::Live(&live));
+        let received = ReceivedPush::read(body.clone()).expect("intact");
+        assert!(matches!(received.as_push(), Push::Live(other) if *other == live));
+        for length in [7, 20, body.len() - 1] {
+            assert!(ReceivedPush::read(body.slice(..length)).is_none());
+        }
+    }
+
     #[tokio::test]
-    async fn full_link_drops_only_changes_of_presence() {
+    async fn full_link_drops_only_presence_and_live_messages() {
         let link = Link::new(NodeId(2), 100);
         let _out = link.open();
         let long = Bytes::from(vec![b'x'; 200]);
         send_push(&link, ShardId(3), Push::Presence(&long));
+        send_push(&link, ShardId(3), Push::Live(&live(long.clone())));
         assert!(link.watch().borrow().up);
         let push = Push::Inbox {
             kind: EntryKind::Message,

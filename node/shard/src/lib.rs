@@ -147,6 +147,8 @@ pub struct Shared {
     pub wakeup: Arc<TimerWakeup>,
     /// Records stored messages for the search index, if search is enabled.
     pub searched: Option<Arc<Changes>>,
+    /// The nodes that subscribe to topics of the shard.
+    pub subscribers: Arc<Subscribers>,
 }
 
 impl Shared {
@@ -169,7 +171,7 @@ pub struct Replica {
     /// Held while entries are proposed, so that they keep their order.
     proposing: tokio::sync::Mutex<()>,
     shared: Shared,
-    subscribers: Subscribers,
+    subscribers: Arc<Subscribers>,
     /// Notified when the queue is paused and no proposed entry is in flight.
     idle: Notify,
     /// Whether the replica is being deleted.
@@ -216,8 +218,8 @@ impl Replica {
             queue: Mutex::new(Queue::default()),
             armed: AtomicBool::new(false),
             proposing: tokio::sync::Mutex::new(()),
+            subscribers: shared.subscribers.clone(),
             shared,
-            subscribers: Subscribers::default(),
             idle: Notify::new(),
             retired: AtomicBool::new(false),
             machine_ended: Mutex::new(machine_ended),

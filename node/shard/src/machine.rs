@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use carillon_core::apply::{ApplyContext, Effects, SideEffect, apply};
 use carillon_core::command::BatchReader;
-use carillon_core::ids::{ConversationId, Seq, ShardId, TimestampMs};
+use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, TimestampMs};
 use carillon_core::merge::MergeState;
 use carillon_core::records::{MessageRecord, ShardClock};
 use carillon_log::failpoint;
@@ -27,6 +27,7 @@ use crate::fanout::Fanout;
 use crate::flush::Flusher;
 use crate::snapshot::{Content, ReceivedSnapshot, clock_of};
 use carillon_routing::convert::raft_replica;
+use carillon_routing::pushes::LiveMessage;
 
 /// The state machine of one replica.
 pub struct ShardMachine {
@@ -37,6 +38,8 @@ pub struct ShardMachine {
     shared: Shared,
     fanout: Arc<Fanout>,
     stored: Vec<(ConversationId, Seq, MessageRecord)>,
+    /// The live messages among them, each with its node.
+    live: Vec<(NodeId, LiveMessage)>,
     /// Stored messages for the search index, if search is enabled.
     searched: Vec<(ConversationId, Seq)>,
     /// Dropped with the machine, after the store's shard. This resolves [`MachineEnded`].
@@ -70,6 +73,7 @@ impl ShardMachine {
             shared,
             fanout,
             stored: Vec::new(),
+            live: Vec::new(),
             searched: Vec::new(),
             _lives: lives,
         };
@@ -174,6 +178,7 @@ impl Machine for ShardMachine {
                             .and_then(SideEffect::first_stored),
                     );
                 }
+                let stored_before = self.stored.len();
                 match effect.side_effect.take() {
                     Some(SideEffect::Stored {
                         conversation,
@@ -221,6 +226,11 @@ impl Machine for ShardMachine {
                     ) if entry.proposed_here => effect.side_effect = Some(event),
                     _ => {}
                 }
+                for stored in &self.stored[stored_before..] {
+                    // A read outside the batch would first write the pending changes to the engine.
+                    let subscribers = &self.shared.subscribers;
+                    subscribers.add_live_messages(&batch, stored, &mut self.live);
+                }
                 if entry.proposed_here {
                     effects.push(effect);
                 }
@@ -250,6 +260,10 @@ impl Machine for ShardMachine {
         };
         if let Err(error) = committed {
             fatal(self.shard, "write of applied state", &error);
+        }
+        if !self.live.is_empty() {
+            self.fanout.push_live_messages(self.shard, &self.live);
+            self.live.clear();
         }
         if let Some(changes) = &self.shared.searched
             && !self.searched.is_empty()

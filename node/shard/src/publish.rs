@@ -340,7 +340,8 @@ impl Replica {
         }
     }
 
-    fn push(&self, node: NodeId, push: Push<'_>) {
+    /// Sends a push to a node, which may be this one.
+    pub(crate) fn push(&self, node: NodeId, push: Push<'_>) {
         if node == self.services.cluster.me() {
             self.services.sessions.on_push(push);
         } else if let Some(link) = self.services.cluster.relay(node) {

@@ -7,9 +7,14 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use carillon_base::convert::encode_message;
 use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
-use carillon_core::ids::{ConversationId, NodeId, Slot, SlotRange, UserId};
+use carillon_core::ids::{ConversationId, NodeId, Seq, Slot, SlotRange, UserId};
+use carillon_core::read::LiveAudience;
+use carillon_core::records::MessageRecord;
+use carillon_core::view::ReadView;
 use carillon_proto::internal::{SubscribeQuery, TopicKind, TopicRequest};
+use carillon_routing::pushes::LiveMessage;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -108,6 +113,8 @@ pub struct NodeWatchers {
     count: u32,
     /// Empty if they alone make the conversation crowded.
     users: Vec<UserId>,
+    /// This many users at the start of `users` ask for live messages.
+    live_count: usize,
 }
 
 /// The nodes that subscribe to topics of a shard.
@@ -140,6 +147,7 @@ impl Subscribers {
                     .iter()
                     .flat_map(|id| UserId::copied(id))
                     .collect(),
+                live_count: topic.live_user_count as usize,
             }),
             // The inbox reports changes of these.
             TopicKind::LargeGroups | TopicKind::Unspecified => {}
@@ -173,6 +181,43 @@ impl Subscribers {
         nodes
             .map(|(node, there)| (*node, there.users.clone()))
             .collect()
+    }
+
+    /// Adds to `pushes` what each node gets of a new entry as a live message. `view` must have the
+    /// state directly after the entry's command. Crowded conversations have no live messages, which
+    /// bounds the work of an entry.
+    pub fn add_live_messages(
+        &self,
+        view: &impl ReadView,
+        (conversation, seq, record): &(ConversationId, Seq, MessageRecord),
+        pushes: &mut Vec<(NodeId, LiveMessage)>,
+    ) {
+        let watchers = self.watchers.lock();
+        let nodes = watchers.subscriptions(conversation.as_bytes());
+        let count: u32 = nodes.iter().map(|(_, there)| there.count).sum();
+        if count > UNCROWDED_WATCHERS_MAX || nodes.iter().all(|(_, there)| there.live_count == 0) {
+            return;
+        }
+        let Some(audience) = LiveAudience::of(view, conversation, *seq, record) else {
+            return;
+        };
+        let mut message = Vec::new();
+        encode_message(conversation, *seq, record, &mut message);
+        let message = Bytes::from(message);
+        for (node, there) in nodes {
+            let asking = there.users.iter().take(there.live_count);
+            let allowed = asking.filter(|user| audience.includes(view, user));
+            let users: Vec<UserId> = allowed.cloned().collect();
+            if !users.is_empty() {
+                let live = LiveMessage {
+                    conversation: conversation.clone(),
+                    revision: audience.revision,
+                    message: message.clone(),
+                    users,
+                };
+                pushes.push((*node, live));
+            }
+        }
     }
 
     /// Removes all subscriptions, because another replica leads.

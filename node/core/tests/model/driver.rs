@@ -368,6 +368,21 @@ impl Driver {
         });
         assert_eq!(effects.reply, sent);
         self.chat.sent.insert(key, (seq, at));
+        self.check_live_audience(&to, seq);
+    }
+
+    /// Checks that exactly the users who get a new message in their inboxes may get it live.
+    fn check_live_audience(&self, to: &ConversationId, seq: Seq) {
+        let message = read::message(&self.view, to, seq).expect("the message is stored");
+        let audience = read::LiveAudience::of(&self.view, to, seq, &message);
+        let recipients = read::recipients(&self.view, to, seq);
+        for watcher in (0..crate::USERS).map(user) {
+            let is_live = audience
+                .as_ref()
+                .is_some_and(|audience| audience.includes(&self.view, &watcher));
+            let is_delivered = recipients.iter().any(|(other, _)| *other == watcher);
+            assert_eq!(is_live, is_delivered, "{watcher} and {seq:?} of {to}");
+        }
     }
 
     /// Returns the error that a member gets for a message, if any.

@@ -124,6 +124,7 @@ pub(super) fn connect(
         reported_at: now,
         presence: None,
         watched: Vec::new(),
+        gets_live_messages: false,
         has_broadcasts: false,
         direct_sends: None,
         discard: Arc::new(DiscardReplies),
@@ -168,6 +169,8 @@ struct Reader {
     presence: Option<Arc<Watch>>,
     /// The conversations that the stream watches.
     watched: Vec<ConversationId>,
+    /// The stream has asked for the live messages of these conversations.
+    gets_live_messages: bool,
     /// The stream has joined all broadcasts for its user.
     has_broadcasts: bool,
     /// Created by the first send to a direct conversation.

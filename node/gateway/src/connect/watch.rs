@@ -24,6 +24,7 @@ impl Reader {
     /// Replaces what the stream watches, and answers the frame. Later frames of this stream wait,
     /// as they do for a review.
     pub(super) async fn watch(&mut self, identity: &Identity, request_id: u64, watch: v1::Watch) {
+        let is_live = watch.live_messages;
         let checked = match self.check_watch(identity, watch).await {
             Ok(checked) => checked,
             Err(failure) => {
@@ -47,6 +48,14 @@ impl Reader {
             conversations,
             not_found_ids: checked.not_found_ids,
         }));
+        if std::mem::replace(&mut self.gets_live_messages, is_live) != is_live {
+            // The remaining conversations start again, so that a first frame confirms the change.
+            let subscriptions = &self.streams.live.subscriptions;
+            for id in &self.watched {
+                subscriptions.unwatch(id, user, self.number);
+                subscriptions.watch(id, user, self.number, &self.session, is_live);
+            }
+        }
         self.set_watched(user, ids);
         for room in rooms {
             if self.session.enter_room(&room) {
@@ -69,7 +78,13 @@ impl Reader {
             }
         }
         for id in ids.iter().filter(|id| !self.watched.contains(id)) {
-            subscriptions.watch(id, user, self.number, &self.session);
+            subscriptions.watch(
+                id,
+                user,
+                self.number,
+                &self.session,
+                self.gets_live_messages,
+            );
         }
         self.watched = ids;
     }

@@ -4,7 +4,7 @@
 //! - [`registry`]: the streams and waiting calls for each inbox.
 //! - [`timelines`]: the large groups and rooms of this node's users. Their messages are in no
 //!   inbox.
-//! - [`watchers`]: the streams that watch conversations, and the changes that they get.
+//! - [`watchers`]: the streams that watch conversations, and their changes and live messages.
 //! - [`presence`]: which users are online, and the streams that watch them.
 //! - [`ephemeral`]: ephemeral events, such as typing.
 //! - [`push_rounds`]: decides when streams send what was pushed to them.
@@ -220,6 +220,10 @@ impl Sessions for Live {
             } => self.push_entry(kind, subject, targets),
             Push::Timeline(update) => self.subscriptions.on_timeline_update(update),
             Push::Revision(update) => self.subscriptions.on_revision(update),
+            Push::Live(live) => {
+                let queued = self.subscriptions.on_live_message(live);
+                self.metrics.live_messages.inc_by(queued);
+            }
             Push::Presence(user) => {
                 if let Ok(user) = UserId::parse(Bytes::copy_from_slice(user)) {
                     self.subscriptions.on_presence(user);

@@ -36,7 +36,7 @@ use crate::session::Session;
 use carillon_base::error::Failure;
 use carillon_base::limits::SUBSCRIBE_TOPICS_MAX;
 use carillon_routing::operation::OperationError;
-use carillon_routing::pushes::{RevisionUpdate, TimelineUpdate};
+use carillon_routing::pushes::{LiveMessage, RevisionUpdate, TimelineUpdate};
 use carillon_routing::router::Router;
 
 /// Time limit of a query before it is retried.
@@ -59,7 +59,7 @@ enum Topic {
     Timeline(ConversationId),
     /// The presence of a user.
     Presence(UserId),
-    /// The revisions and ephemeral events of a conversation.
+    /// The revisions, live messages and ephemeral events of a conversation.
     Watchers(ConversationId),
 }
 
@@ -250,9 +250,16 @@ impl Subscriptions {
         self.mark(Topic::Timeline(room));
     }
 
-    /// Adds a stream that watches a conversation.
-    pub fn watch(&self, id: &ConversationId, user: &UserId, stream: u64, session: &Arc<Session>) {
-        self.watchers.add(id, user, stream, session);
+    /// Adds a stream that watches a conversation. With `is_live` it gets live messages.
+    pub fn watch(
+        &self,
+        id: &ConversationId,
+        user: &UserId,
+        stream: u64,
+        session: &Arc<Session>,
+        is_live: bool,
+    ) {
+        self.watchers.add(id, user, stream, session, is_live);
         self.mark(Topic::Watchers(id.clone()));
     }
 
@@ -268,6 +275,16 @@ impl Subscriptions {
             // The leader does not know that no stream watches the conversation.
             self.mark(Topic::Watchers(update.conversation.clone()));
         }
+    }
+
+    /// Passes a live message to its watchers. Returns the number of streams that send it.
+    pub fn on_live_message(&self, live: &LiveMessage) -> u64 {
+        let queued = self.watchers.push_live_message(live);
+        if queued.is_none() {
+            // The leader does not know that no stream watches the conversation.
+            self.mark(Topic::Watchers(live.conversation.clone()));
+        }
+        queued.unwrap_or(0)
     }
 
     /// Passes the next entry of a timeline to the streams of its subscribers.
@@ -455,6 +472,10 @@ impl Subscriptions {
                 id: needed.topic.id(),
                 user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
                 participant_count,
+                live_user_count: match &needed.details {
+                    Details::Watchers(request) => request.live_count,
+                    Details::None | Details::Timeline(_) => 0,
+                },
             }
         });
         let subscribe = SubscribeQuery {

@@ -5,14 +5,18 @@
 //! each may see, and pauses. So the work follows the number of watchers, not the number of
 //! reactions, and a slow stream gets the changes later instead of losing them.
 //!
+//! Live messages take a shorter way: the leader names the users who may get one, and their streams
+//! send it at once.
+//!
 //! [`crate::live::subscriptions`] subscribes this node to all watched conversations.
 //!
 //! Owner of the state: the mutex. A conversation has a task only while a watcher is behind.
 //! Invariant: each frame of a stream continues at or before the revision of its previous frame, or
-//! has no messages.
+//! has no messages. A live message never follows a frame with a later revision.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
+use std::task::Waker;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -22,14 +26,14 @@ use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal::{self, ChangesAnswer, ChangesQuery, WatcherView};
 use carillon_proto::v1::MessagesUpdated;
 use carillon_proto::v1::server_frame::Frame;
-use carillon_routing::pushes::RevisionUpdate;
+use carillon_routing::pushes::{LiveMessage, RevisionUpdate};
 use carillon_routing::router::Router;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::live::push_rounds::PushRounds;
 use crate::session::Session;
-use crate::session::frames::put_frame;
+use crate::session::frames::{put_frame, put_live_message};
 
 /// Minimum time between two frames of a conversation to a stream.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
@@ -49,6 +53,8 @@ struct Watcher {
     /// The number of the stream on this node.
     stream: u64,
     session: Weak<Session>,
+    /// It has asked for live messages.
+    is_live: bool,
     /// It gets frames once the leader has answered a subscription with this number, or a later one.
     request: u64,
     /// It has all changes through this revision. `None`: it needs a first frame.
@@ -65,6 +71,12 @@ impl Watcher {
             self.reacted_after
                 .map_or(revision, |after| after.min(revision)),
         )
+    }
+
+    /// Whether it gets a live message that was stored at this revision. After a later revision the
+    /// stream may have had a change of the message, which the live message must not undo.
+    fn gets_live_message(&self, revision: u64) -> bool {
+        self.is_live && self.revision.is_some_and(|sent| sent <= revision)
     }
 
     fn note_reaction_after(&mut self, revision: u64) {
@@ -101,6 +113,8 @@ pub(crate) struct WatchersRequest {
     pub count: u32,
     /// These users, unless they alone make the conversation crowded.
     pub users: Vec<UserId>,
+    /// This many users at the start of `users` have a stream that asks for live messages.
+    pub live_count: u32,
 }
 
 /// The streams of this node that watch conversations.
@@ -120,11 +134,19 @@ impl Watchers {
     }
 
     /// Adds a stream. The conversation must be subscribed again.
-    pub fn add(&self, id: &ConversationId, user: &UserId, stream: u64, session: &Arc<Session>) {
+    pub fn add(
+        &self,
+        id: &ConversationId,
+        user: &UserId,
+        stream: u64,
+        session: &Arc<Session>,
+        is_live: bool,
+    ) {
         let mut state = self.state.lock();
         let watcher = Watcher {
             stream,
             session: Arc::downgrade(session),
+            is_live,
             request: state.requests + 1,
             revision: None,
             reacted_after: None,
@@ -160,14 +182,23 @@ impl Watchers {
         state.requests += 1;
         let users = &state.conversations.get(id)?.users;
         let count = users.len() as u32;
-        (count > 0).then(|| WatchersRequest {
+        let (mut live, mut others) = (Vec::new(), Vec::new());
+        if count <= UNCROWDED_WATCHERS_MAX {
+            for (user, watchers) in users {
+                if watchers.iter().any(|watcher| watcher.is_live) {
+                    live.push(user.clone());
+                } else {
+                    others.push(user.clone());
+                }
+            }
+        }
+        let live_count = live.len() as u32;
+        live.append(&mut others);
+        (count > 0).then_some(WatchersRequest {
             number: state.requests,
             count,
-            users: if count > UNCROWDED_WATCHERS_MAX {
-                Vec::new()
-            } else {
-                users.keys().cloned().collect()
-            },
+            users: live,
+            live_count,
         })
     }
 
@@ -234,6 +265,28 @@ impl Watchers {
             }
         }
         self.push_rounds.add(wakers);
+    }
+
+    /// Sends a live message at once to the streams that ask for it, except to slow ones. Returns
+    /// their number; `None` if no stream watches the conversation.
+    pub fn push_live_message(&self, live: &LiveMessage) -> Option<u64> {
+        let mut frame = BytesMut::new();
+        put_live_message(&mut frame, &live.message);
+        let (mut wakers, mut queued) = (Vec::with_capacity(live.users.len()), 0);
+        {
+            let state = self.state.lock();
+            let users = &state.conversations.get(&live.conversation)?.users;
+            let watchers = live.users.iter().filter_map(|user| users.get(user));
+            for watcher in watchers.flatten() {
+                if watcher.gets_live_message(live.revision.0)
+                    && let Some(session) = watcher.session.upgrade()
+                {
+                    queued += u64::from(session.try_push_encoded(&frame, &mut wakers));
+                }
+            }
+        }
+        wakers.into_iter().for_each(Waker::wake);
+        Some(queued)
     }
 
     fn advance(
@@ -427,4 +480,30 @@ fn update_frame(
     let mut frame = BytesMut::new();
     put_frame(&mut frame, Frame::MessagesUpdated(update));
     frame.freeze()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn live_message_never_follows_later_revision() {
+        let watcher = |is_live, revision| Watcher {
+            stream: 1,
+            session: Weak::new(),
+            is_live,
+            request: 1,
+            revision,
+            reacted_after: None,
+        };
+        for (sent, gets) in [
+            (None, false),
+            (Some(3), true),
+            (Some(4), true),
+            (Some(5), false),
+        ] {
+            assert_eq!(watcher(true, sent).gets_live_message(4), gets, "{sent:?}");
+            assert!(!watcher(false, sent).gets_live_message(4));
+        }
+    }
 }

@@ -16,6 +16,7 @@ use carillon_routing::pushes::EntryKind;
 const FRAME_INBOX_ENTRY: u8 = 3 << 3 | 2;
 const FRAME_EPHEMERAL_EVENT: u8 = 8 << 3 | 2;
 const FRAME_TIMELINE_MESSAGE: u8 = 9 << 3 | 2;
+const FRAME_LIVE_MESSAGE: u8 = 15 << 3 | 2;
 const ENTRY_INBOX_SEQ: u8 = 1 << 3;
 const ENTRY_MESSAGE: u8 = 2 << 3 | 2;
 const ENTRY_UNREAD: u8 = 3 << 3;
@@ -106,6 +107,11 @@ pub(crate) fn put_ephemeral_event(out: &mut BytesMut, event: &[u8]) {
 /// Appends `ServerFrame { timeline_message: .. }` around an encoded `v1::Message`.
 pub(crate) fn put_timeline_message(out: &mut BytesMut, message: &[u8]) {
     put_encoded(out, FRAME_TIMELINE_MESSAGE, message);
+}
+
+/// Appends `ServerFrame { live_message: .. }` around an encoded `v1::Message`.
+pub(crate) fn put_live_message(out: &mut BytesMut, message: &[u8]) {
+    put_encoded(out, FRAME_LIVE_MESSAGE, message);
 }
 
 fn put_encoded(out: &mut BytesMut, key: u8, encoded: &[u8]) {
@@ -335,6 +341,9 @@ mod tests {
             ..Default::default()
         };
         let (mut by_hand, mut by_prost) = (BytesMut::new(), BytesMut::new());
+        put_live_message(&mut by_hand, &message.encode_to_vec());
+        let live = v1::server_frame::Frame::LiveMessage(message.clone());
+        put_frame(&mut by_prost, live);
         put_timeline_message(&mut by_hand, &message.encode_to_vec());
         put_frame(
             &mut by_prost,

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
-use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
+use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::records::MessageRecord;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -26,6 +26,7 @@ use crate::events::ShardObserver;
 use crate::replicas::Replicas;
 use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
+use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
 
 /// Minimum time between two rounds of batches under load. The first round after a pause starts at
@@ -112,6 +113,15 @@ impl Fanout {
             state.begin_recovery(shard)
         };
         self.read_outbox(shard, generation);
+    }
+
+    /// Pushes the live messages of a shard led here to their nodes.
+    pub fn push_live_messages(&self, shard: ShardId, messages: &[(NodeId, LiveMessage)]) {
+        if let Some(replica) = self.replicas.get(shard) {
+            for (node, live) in messages {
+                replica.push(*node, Push::Live(live));
+            }
+        }
     }
 
     /// Called when a shard has absorbed its neighbour, before later entries are reported. The

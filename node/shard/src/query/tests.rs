@@ -311,7 +311,7 @@ fn returns_state_of_subscribed_topics() {
         let topic = |id: &str| internal::TopicRequest {
             id: id.into(),
             user_ids: vec!["alice".into(), "dave".into()],
-            participant_count: 0,
+            ..Default::default()
         };
         let subscribe = internal::SubscribeQuery {
             node_id: 1,

@@ -46,6 +46,7 @@ impl Device {
                 | server_frame::Frame::TimelineHead(_)
                 | server_frame::Frame::WatchAck(_)
                 | server_frame::Frame::MessagesUpdated(_)
+                | server_frame::Frame::LiveMessage(_)
                 | server_frame::Frame::EphemeralEvent(_)
                 | server_frame::Frame::RoomMessagesSkipped(_)
                 | server_frame::Frame::Presence(_),
@@ -53,6 +54,9 @@ impl Device {
                 self.anomaly(
                     "a frame for large groups or watchers, but the load has neither".to_owned(),
                 );
+            }
+            Some(server_frame::Frame::MarkReadAck(_)) => {
+                self.anomaly("a `MarkReadAck`, but the load marks with calls".to_owned());
             }
             Some(server_frame::Frame::Welcome(_)) => {
                 self.anomaly("two `Welcome` frames on one stream".to_owned());

@@ -1,0 +1,46 @@
+//! The users who may get a new message before it is in their inboxes.
+
+use crate::annotations::Revision;
+use crate::ids::{ConversationId, Seq, UserId};
+use crate::keys::ConversationKeys;
+use crate::records::MessageRecord;
+use crate::view::ReadView;
+
+/// Decides who may get a live message: exactly the users among its [`super::recipients`]. It reads
+/// only the records that sends keep in the cache, and no list of members.
+pub struct LiveAudience<'a> {
+    /// The conversation's revision when the message was stored. Each change of the message has a
+    /// later one.
+    pub revision: Revision,
+    keys: ConversationKeys<'a>,
+    seq: Seq,
+    message: &'a MessageRecord,
+}
+
+impl<'a> LiveAudience<'a> {
+    /// The audience of an entry, from the state directly after its command. `None` for system
+    /// messages, imported messages, and messages that are in no inbox.
+    pub fn of(
+        view: &impl ReadView,
+        conversation: &'a ConversationId,
+        seq: Seq,
+        message: &'a MessageRecord,
+    ) -> Option<Self> {
+        let keys = ConversationKeys::new(conversation);
+        let head = keys.head().get(view)?;
+        let is_live =
+            message.countable && seq > head.imported_through && head.is_for_all_inboxes(seq);
+        is_live.then_some(LiveAudience {
+            revision: head.revision,
+            keys,
+            seq,
+            message,
+        })
+    }
+
+    /// Whether the message goes to this user's inbox.
+    pub fn includes(&self, view: &impl ReadView, user: &UserId) -> bool {
+        let member = self.keys.members().get(view, user);
+        self.message.is_seen_by(user) && member.is_some_and(|member| member.receives(self.seq))
+    }
+}
