@@ -232,7 +232,7 @@ reasons! {
             "the conversation or user moved to another shard during the call, until the deadline";
         NotDeliveredYet = "NOT_DELIVERED_YET": Unavailable, After(100),
             "earlier messages must reach the user's inbox first: the user left and was added too \
-             often, or hides a message that is not in the inbox yet";
+             often, or acts on a message or conversation that is not in the inbox yet";
 
         Internal = "INTERNAL": Internal, After(5_000),
             "a bug, which other nodes may not have; the node's log has details";

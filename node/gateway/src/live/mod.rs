@@ -6,12 +6,14 @@
 //!   inbox.
 //! - [`watchers`]: the streams that watch conversations, and their changes and live messages.
 //! - [`presence`]: which users are online, and the streams that watch them.
+//! - [`own_rows`]: commands that wait for a delivery to their user's inbox.
 //! - [`ephemeral`]: ephemeral events, such as typing.
 //! - [`push_rounds`]: decides when streams send what was pushed to them.
 //!
 //! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 
 pub(crate) mod ephemeral;
+mod own_rows;
 pub(crate) mod presence;
 mod push_rounds;
 pub(crate) mod registry;

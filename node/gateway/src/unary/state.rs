@@ -7,7 +7,7 @@
 
 use carillon_core::apply::HIDDEN_MAX;
 use carillon_core::command::{
-    HideMessages, MarkRead, NotifyHidden, UpdateConversationState, UpdateReceipt,
+    HideMessages, MarkRead, NotifyHidden, RoutedCommand, UpdateConversationState, UpdateReceipt,
 };
 use carillon_core::conversation_state::{
     ConversationState, ConversationStateChange, HideHistory, ReadMarker,
@@ -16,6 +16,7 @@ use carillon_core::records::Draft;
 use carillon_core::reply::ReadMarked;
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::v1::{self, ephemeral_event};
+use carillon_routing::operation::CommandResult;
 
 use super::settings::notifications;
 use crate::unary::Call;
@@ -85,8 +86,7 @@ impl Call {
             conversation: conversation.clone(),
             marker: ReadMarker { seq, verified_end },
         };
-        let router = &self.gateway.router;
-        match router.command(&command(None), self.deadline).await? {
+        match self.execute_on_row(conversation, &command(None)).await? {
             Err(CommandError::SeqBeyondEnd { .. }) => {}
             result => return Ok(result?),
         }
@@ -125,8 +125,18 @@ impl Call {
             conversation: conversation.clone(),
             change,
         };
-        let row = self.execute(&command).await?;
+        let row = self.execute_on_row(&conversation, &command).await??;
         self.complete_row(&conversation, &row).await
+    }
+
+    async fn execute_on_row<C: RoutedCommand>(
+        &self,
+        conversation: &ConversationId,
+        command: &C,
+    ) -> Result<CommandResult<C>, Failure> {
+        let live = &self.gateway.live;
+        live.execute_on_row(&self.user, conversation, command, self.deadline)
+            .await
     }
 
     /// Returns a row as the caller sees it, with unread counts from outside the caller's inbox.
@@ -187,7 +197,7 @@ impl Call {
             conversation: conversation.clone(),
             seqs,
         };
-        let row = self.execute(&command).await?;
+        let row = self.execute_on_row(&conversation, &command).await??;
         self.complete_row(&conversation, &row).await
     }
 

@@ -1,0 +1,99 @@
+//! Executes commands on a user's conversation row, which may be behind the conversation: a device
+//! learns of messages and conversations from live messages and responses, before its inbox does.
+//!
+//! Has no state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::error::{Failure, Reason};
+use carillon_core::command::RoutedCommand;
+use carillon_core::{CommandError, ConversationId, UserId};
+use carillon_proto::v1::ConversationKind;
+use carillon_routing::operation::CommandResult;
+use tokio::time::Instant;
+
+use crate::live::Live;
+use crate::live::registry::{InboxWaiter, Listener};
+
+/// Maximum time that a command waits for a delivery to its row.
+const DELIVERY_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Listens to an inbox until it is dropped.
+struct Listening<'a> {
+    live: &'a Live,
+    user: &'a UserId,
+    listener: Listener,
+}
+
+impl Drop for Listening<'_> {
+    fn drop(&mut self) {
+        self.live.unlisten(self.user, &self.listener);
+    }
+}
+
+impl Live {
+    /// Executes a command on the user's row of a conversation. If it needs a delivery that is still
+    /// under way, repeats it whenever the inbox grows. The rejection is
+    /// [`CommandError::NotDeliveredYet`] if the delivery takes too long.
+    pub async fn execute_on_row<C: RoutedCommand>(
+        &self,
+        user: &UserId,
+        conversation: &ConversationId,
+        command: &C,
+        deadline: Instant,
+    ) -> Result<CommandResult<C>, Failure> {
+        let router = &self.shards.router;
+        let lacks_row = match router.command(command, deadline).await? {
+            Err(CommandError::ConversationNotFound) => true,
+            Err(CommandError::NotDeliveredYet) => false,
+            result => return Ok(result),
+        };
+        if lacks_row && !self.gets_row(user, conversation, deadline).await? {
+            return Ok(Err(CommandError::ConversationNotFound));
+        }
+        let waiter = Arc::new(InboxWaiter::default());
+        let listener = Listener::InboxWaiter(waiter.clone());
+        if self.listen(user, listener.clone()).is_err() {
+            return Ok(Err(CommandError::NotDeliveredYet));
+        }
+        let _listening = Listening {
+            live: self,
+            user,
+            listener,
+        };
+        let until = deadline.min(Instant::now() + DELIVERY_WAIT_MAX);
+        loop {
+            let head = self.subscriptions.inbox_head(user, deadline).await?;
+            match router.command(command, deadline).await? {
+                Err(CommandError::ConversationNotFound | CommandError::NotDeliveredYet) => {}
+                result => return Ok(result),
+            }
+            let grown = tokio::time::timeout_at(until, waiter.beyond(head)).await;
+            if grown.is_err() || Instant::now() >= until {
+                return Ok(Err(CommandError::NotDeliveredYet));
+            }
+        }
+    }
+
+    /// Whether deliveries give the user a row of the conversation. Visitors of a room, and agents
+    /// who only read a support conversation, get none.
+    async fn gets_row(
+        &self,
+        user: &UserId,
+        id: &ConversationId,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let conversation = match self.shards.conversation(user, id, deadline).await {
+            Err(failure) if failure.reason == Reason::ConversationNotFound => return Ok(false),
+            found => found?,
+        };
+        Ok(match id.support_pair() {
+            Some((_, customer)) => {
+                let status = conversation.support;
+                customer == *user || status.is_some_and(|status| status.agent_id == user.as_str())
+            }
+            None => conversation.kind() != ConversationKind::Room,
+        })
+    }
+}
