@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
-use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
+use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::records::MessageRecord;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
@@ -28,6 +28,7 @@ use crate::replicas::Replicas;
 use carillon_base::clock;
 use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
+use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
@@ -120,6 +121,15 @@ impl Fanout {
             state.begin_recovery(shard)
         };
         self.read_outbox(shard, generation);
+    }
+
+    /// Pushes the live messages of a shard led here to their nodes.
+    pub fn push_live_messages(&self, shard: ShardId, messages: &[(NodeId, LiveMessage)]) {
+        if let Some(replica) = self.replicas.get(shard) {
+            for (node, live) in messages {
+                replica.push(*node, Push::Live(live));
+            }
+        }
     }
 
     /// Called when a shard has absorbed its neighbour, before later entries are reported. The
