@@ -43,6 +43,7 @@ pub use self::users::{
     UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
+use crate::devices::DeviceEvent;
 use crate::ids::{Slot, SlotRange};
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
@@ -66,6 +67,9 @@ pub trait TypedCommand: Encode {
     const ALLOWED_DURING_MERGE: bool = false;
     /// Whether a shard that is not primary accepts the command.
     const ALLOWED_WHILE_READ_ONLY: bool = false;
+    /// Whether no person waits for the command, so that a busy leader may delay it to save log
+    /// entries.
+    const IS_DEFERRABLE: bool = false;
 
     /// Appends the encoded command to `out`.
     #[inline]
@@ -175,6 +179,14 @@ macro_rules! commands {
             }
         }
 
+        /// Whether an encoded command is deferrable: see [`TypedCommand::IS_DEFERRABLE`].
+        pub fn is_deferrable(command: &[u8]) -> bool {
+            match command.first() {
+                $($(Some(&$tag) => $command::IS_DEFERRABLE && !is_device_connect(command),)+)+
+                _ => false,
+            }
+        }
+
         /// The oldest cluster version in which an encoded command may be written.
         pub fn required_version(command: &[u8]) -> ClusterVersion {
             match command.first() {
@@ -196,7 +208,7 @@ commands! {
         7 EraseMessage(conversation) -> ();
         8 ChangeRelation(conversation) -> RelationChanged;
         9 UpdateContact(user) -> Box<ContactRecord>;
-        10 UpdateDevice(user) -> ();
+        10 UpdateDevice(user) -> (), IS_DEFERRABLE;
         11 DeleteDevice(user) -> ();
         12 ChangeProfile(user) -> Box<UserRecord>;
         13 ChangeAccount(user) -> Box<UserRecord>;
@@ -206,8 +218,8 @@ commands! {
         17 ChangeSchedule(user) -> Option<Box<ScheduledRecord>>;
         18 ImportMessage(conversation) -> MessageSent;
         19 RunTimer(timer) -> Option<Box<ScheduledRecord>>;
-        20 AdvanceOutbox() -> ();
-        21 AdvanceWebhooks() -> ();
+        20 AdvanceOutbox() -> (), IS_DEFERRABLE;
+        21 AdvanceWebhooks() -> (), IS_DEFERRABLE;
         22 ChangeDeadLetter(event) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
@@ -215,16 +227,16 @@ commands! {
         26 UpdateConversationState(user) -> Box<ConversationState>;
         27 NotifyHidden(user) -> Box<ConversationState>;
         28 AnnotateMessage(conversation) -> MessageChanged;
-        29 UpdateReceipt(conversation) -> ();
+        29 UpdateReceipt(conversation) -> (), IS_DEFERRABLE;
         30 HideMessages(conversation) -> MessagesHidden;
-        31 AckCursor(user) -> ();
+        31 AckCursor(user) -> (), IS_DEFERRABLE;
         32 Checksum() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
         33 Noop() -> (), ALLOWED_WHILE_READ_ONLY;
         34 Split() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
         35 PrepareMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
         36 RollbackMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
         37 CommitMerge() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
-        38 MarkRead(user) -> ReadMarked;
+        38 MarkRead(user) -> ReadMarked, IS_DEFERRABLE;
         39 ChangeUserSettings(user) -> UserSettings;
         50 SetInviteCode(conversation) -> ();
         51 SpendContactBudget(user) -> ();
@@ -239,6 +251,19 @@ commands! {
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();
     }
+}
+
+/// Whether an encoded command reports a new stream. Unlike the other reports of a device, it is
+/// urgent: it may end the streams of the user's other devices.
+fn is_device_connect(command: &[u8]) -> bool {
+    command.first() == Some(&UpdateDevice::TAG)
+        && matches!(
+            Command::decode(&Bytes::copy_from_slice(command)),
+            Ok(Command::UpdateDevice(UpdateDevice {
+                device_event: DeviceEvent::Connected { .. },
+                ..
+            }))
+        )
 }
 
 impl Command {

@@ -1,7 +1,10 @@
 //! Receipts: private reads, and the position through which devices have a conversation.
 
-use carillon_core::command::{AckCursor, MarkRead, UpdateReceipt};
+use carillon_core::command::{
+    AckCursor, Command, MarkRead, UpdateDevice, UpdateReceipt, is_deferrable,
+};
 use carillon_core::conversation_state::ReadMarker;
+use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::records::Expires;
 use carillon_core::timers::Expiry;
 use carillon_core::user_settings::UserSettingsChange;
@@ -127,4 +130,26 @@ fn delivered_position_follows_the_most_advanced_device() {
     }
     assert_eq!(chat.acknowledge("laptop", 2), MESSAGES - 1);
     assert_eq!(chat.acknowledge("laptop", 2 * MESSAGES), MESSAGES);
+}
+
+#[test]
+fn receipts_and_device_reports_are_deferrable_except_a_connect() {
+    let report = |device_event| {
+        let command = Command::from(UpdateDevice {
+            user: user("bo"),
+            device: DeviceId::copied("phone").expect("a valid id"),
+            device_event,
+        });
+        is_deferrable(&command.encoded())
+    };
+    let node = NodeId(1);
+    assert!(report(DeviceEvent::StillConnected { node }));
+    assert!(!report(DeviceEvent::Connected {
+        platform: Default::default(),
+        node,
+        concurrent_devices: ConcurrentDevices::One,
+        client: Default::default(),
+    }));
+    assert!(is_deferrable(&Command::from(receipt(1, false)).encoded()));
+    assert!(!is_deferrable(&[]));
 }
