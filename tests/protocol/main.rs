@@ -23,6 +23,7 @@ mod name_search;
 mod pages;
 mod per_user_state;
 mod presence;
+mod read_marks;
 mod restrictions;
 mod revisions;
 mod rooms;

@@ -55,7 +55,7 @@ pub use self::offloading::{
 pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
 };
-pub use self::readers::{HiddenMessages, receipt};
+pub use self::readers::{HiddenMessages, ReadCheck, read_check, receipt};
 pub use self::schedule::scheduled;
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::slots::used_slots;

@@ -8,9 +8,10 @@ use carillon_core::version::ClusterVersion;
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);
 
-static FEATURES: [Feature; 6] = [
+static FEATURES: [Feature; 7] = [
     ("consent", ClusterVersion::V1, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
+    ("mark_read_frame", ClusterVersion::V1, |_| true),
     ("media", ClusterVersion::V1, |config| config.media.is_some()),
     ("message_review", ClusterVersion::V1, |config| {
         let webhooks = config.webhooks.as_ref();

@@ -10,6 +10,7 @@
 //! - [`service`]: the tower service of `Chat`. It passes `Connect` to [`connect`], which reads a
 //!   stream's frames, and all other calls to [`unary`].
 //! - [`intake`]: checks and reviews content before it becomes a command.
+//! - [`read_marks`]: stores read positions and receipts, for the call and the frame.
 //! - [`live`]: passes what happens in the cluster to the streams.
 //! - [`accounts`]: profiles, and whether an account is banned or deleted.
 //! - [`redirects`]: sends streams to other nodes for balance, proximity or a canary.
@@ -36,6 +37,7 @@ mod history;
 mod intake;
 mod live;
 mod metrics;
+mod read_marks;
 mod redirects;
 mod service;
 mod session;
@@ -73,6 +75,7 @@ pub use crate::features::Features;
 pub use crate::intake::Intake;
 use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
+use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
 pub use crate::service::{
     AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
@@ -128,6 +131,7 @@ pub struct Gateway {
     sessions: Arc<SessionTable>,
     live: Arc<Live>,
     accounts: Arc<Accounts>,
+    read_marks: Arc<ReadMarks>,
     streams: Arc<Streams>,
 }
 
@@ -147,6 +151,7 @@ carillon_base::shareable! {
         sessions,
         live,
         accounts,
+        read_marks,
         streams,
     }
 }
@@ -211,6 +216,12 @@ impl Gateway {
             metrics.clone(),
             tracer.clone(),
         ));
+        let read_marks = Arc::new(ReadMarks {
+            cluster: cluster.clone(),
+            shards: shards.clone(),
+            live: live.clone(),
+            transient_events: transient_events.clone(),
+        });
         let streams = Arc::new(Streams {
             node: node_id,
             limits: limits.clone(),
@@ -224,6 +235,7 @@ impl Gateway {
             sessions: sessions.clone(),
             live: live.clone(),
             accounts: accounts.clone(),
+            read_marks: read_marks.clone(),
             redirects,
         });
         Arc::new(Self {
@@ -241,6 +253,7 @@ impl Gateway {
             sessions,
             live,
             accounts,
+            read_marks,
             streams,
         })
     }

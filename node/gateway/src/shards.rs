@@ -7,6 +7,7 @@ use carillon_core::command::RoutedCommand;
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::{internal, v1};
 use carillon_routing::query::TypedQuery;
+use carillon_routing::resolve::slot_of;
 use carillon_routing::router::Router;
 use tokio::time::Instant;
 
@@ -40,6 +41,26 @@ impl Shards {
             .router
             .counted_query(slot, query, deadline, work::add_query);
         Ok(answer.await??)
+    }
+
+    /// Reads the summaries of those large groups in which the user is a member. Each reference has
+    /// the user's read position.
+    pub async fn large_group_summaries(
+        &self,
+        user: &UserId,
+        refs: &[internal::MessageRef],
+        deadline: Instant,
+    ) -> Result<Vec<internal::LargeGroupSummary>, Failure> {
+        let ask = |slot, refs| async move {
+            let query = internal::LargeGroupSummariesQuery {
+                user_id: user.as_str().to_owned(),
+                refs,
+            };
+            self.query(slot, query, deadline).await
+        };
+        let answers = self.router.ask_shards(refs, slot_of, deadline, ask);
+        let answers = answers.await?.into_iter();
+        Ok(answers.flat_map(|(_, answer)| answer.summaries).collect())
     }
 
     /// Reads a conversation that the user may see.

@@ -125,8 +125,7 @@ reasons! {
 
         ConversationNotFound = "CONVERSATION_NOT_FOUND": NotFound, No,
             "no such conversation, or the caller is not in it, or no longer; \
-             in `MarkRead`: not in the caller's list, which has a new \
-             conversation a moment after its creation";
+             in `MarkRead`: not in the caller's list";
         MessageNotFound = "MESSAGE_NOT_FOUND": NotFound, No,
             "no message at this `seq`, a system message, or a message that the caller cannot see";
         NotScheduled = "NOT_SCHEDULED": NotFound, No,

@@ -66,6 +66,8 @@ pub const DEAD_LETTERS_MAX: usize = 100;
 
 /// Maximum number of unanswered sends on a stream.
 pub const SENDS_IN_FLIGHT_MAX: u32 = 256;
+/// Maximum number of unanswered `mark_read` frames on a stream.
+pub const READ_MARKS_IN_FLIGHT_MAX: u32 = 64;
 /// Maximum size of a client frame, in bytes: a content, its ids and some reserve.
 pub const FRAME_BYTES_MAX: usize = 128 << 10;
 /// Number of missed heartbeat intervals after which the server ends a stream.

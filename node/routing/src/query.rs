@@ -71,6 +71,7 @@ queries! {
         15 Blockers: BlockersQuery(user_id) -> internal::BlockersAnswer;
         16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
+        18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
     }
     of_several_slots {
         50 MessagesByRef: MessagesByRefQuery(refs) -> internal::MessagesByRefAnswer;

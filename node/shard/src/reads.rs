@@ -100,6 +100,20 @@ impl Replica {
                     answer
                 }
             }
+            Query::ReadCheck(check) => {
+                // Each state that has the position also has all messages through it, so it need
+                // not be the latest state.
+                let answer = self.read_answer(&query, Ok(())).await?;
+                let has_position = matches!(
+                    &answer.result,
+                    Ok(AnswerKind::ReadCheck(found)) if found.last_seq >= check.read_seq
+                );
+                if has_position {
+                    answer
+                } else {
+                    self.linearizable_answer(&query).await?
+                }
+            }
             Query::Users(users) if users.is_brief => {
                 let confirmed = self.group.read_by_lease().await;
                 self.read_answer(&query, confirmed).await?

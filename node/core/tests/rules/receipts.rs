@@ -153,3 +153,24 @@ fn receipts_and_device_reports_are_deferrable_except_a_connect() {
     assert!(is_deferrable(&Command::from(receipt(1, false)).encoded()));
     assert!(!is_deferrable(&[]));
 }
+
+#[test]
+fn read_check_tells_members_whether_an_expiry_waits_for_them() {
+    let mut chat = Chat::new();
+    let check = |chat: &Chat, reader: &str| {
+        let check = read::read_check(&chat.view, &conversation(DIRECT), &user(reader));
+        check.map(|check| (check.last_seq.0, check.awaits_readers))
+    };
+    assert_eq!(check(&chat, "bo"), Err(CommandError::ConversationNotFound));
+    chat.sent(DIRECT, "al", "m1");
+    assert_eq!(check(&chat, "bo"), Ok((1, false)));
+    assert_eq!(check(&chat, "cy"), Err(CommandError::NotAMember));
+    let expiry = Expiry {
+        after_s: 5,
+        starts_on_read: true,
+    };
+    chat.send_for(DIRECT, "m2", expiry);
+    assert_eq!(check(&chat, "bo"), Ok((2, true)));
+    chat.apply(receipt(2, true));
+    assert_eq!(check(&chat, "bo"), Ok((2, false)));
+}

@@ -78,6 +78,21 @@ impl Accounts {
         restriction.map_or(Ok(()), Err)
     }
 
+    /// Rejects a user whom this node knows to be banned or deleted. That suffices for a frame,
+    /// because the user's shard tells all nodes with streams of the user.
+    pub(crate) fn check_known_account(
+        &self,
+        caller: &Caller,
+        user: &UserId,
+    ) -> Result<(), Failure> {
+        match self.cache.get(user, Instant::now()) {
+            Some((Some(restriction), true)) if !matches!(caller, Caller::Backend(_)) => {
+                Err(restriction)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the tags of a user; `None` if the user's shard does not answer.
     pub(crate) async fn tags(&self, user: &UserId) -> Option<Vec<UserTag>> {
         if let Some(tags) = self.cache.tags(user) {

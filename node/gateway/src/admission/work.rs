@@ -145,6 +145,19 @@ impl Admission {
         Ok(())
     }
 
+    /// Runs the work of a frame, and charges its queries to the user like those of a call.
+    pub(crate) async fn metered<F: Future>(
+        self: &Arc<Self>,
+        caller: &Caller,
+        user: &UserId,
+        work: F,
+    ) -> F::Output {
+        match self.meter_of(caller, user.as_bytes()) {
+            Some(meter) => METER.scope(meter, work).await,
+            None => work.await,
+        }
+    }
+
     fn meter_of(self: &Arc<Self>, caller: &Caller, user: &[u8]) -> Option<Meter> {
         let limits = &self.limits.rate_limits;
         Some(Meter {

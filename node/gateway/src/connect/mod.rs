@@ -7,6 +7,7 @@ mod device;
 mod disconnect;
 mod handover;
 mod identity;
+mod mark_read;
 mod send;
 mod watch;
 
@@ -42,6 +43,7 @@ use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::live::presence::Watch;
 use crate::live::registry::Listener;
 use crate::metrics::GatewayMetrics;
+use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
 use crate::session::frame_decoder::FrameDecoder;
 use crate::session::frames::{ClientFrame, Frame, Hello};
@@ -71,6 +73,7 @@ pub(super) struct Streams {
     pub sessions: Arc<SessionTable>,
     pub live: Arc<Live>,
     pub accounts: Arc<Accounts>,
+    pub read_marks: Arc<ReadMarks>,
     pub redirects: Arc<Redirects>,
 }
 
@@ -469,6 +472,7 @@ impl Reader {
                         .on_client_event(&identity.user, event);
                 }
             }
+            Some(Frame::MarkRead(request)) => self.mark_read(identity, frame.request_id, request),
             Some(Frame::RoundTrips(round_trips)) => {
                 let redirects = &self.streams.redirects;
                 redirects.set_round_trips(self.number, &round_trips);

@@ -32,6 +32,7 @@ pub(crate) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
             }
         }
         Some(Frame::EphemeralEvent(event)) => resolve(caller, &mut event.conversation_id),
+        Some(Frame::MarkRead(mark)) => resolve(caller, &mut mark.conversation_id),
         Some(Frame::Watch(watch)) => {
             // A longer list is rejected.
             let ids = watch

@@ -28,7 +28,7 @@ const ENTRY_CONTACT: u8 = 6 << 3 | 2;
 pub(crate) struct ClientFrame {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    #[prost(oneof = "Frame", tags = "2, 3, 5, 7, 8, 9, 10")]
+    #[prost(oneof = "Frame", tags = "2, 3, 5, 7, 8, 9, 10, 11")]
     pub frame: Option<Frame>,
 }
 
@@ -50,6 +50,8 @@ pub(crate) enum Frame {
     Heartbeat(v1::Heartbeat),
     #[prost(message, tag = "10")]
     RoundTrips(v1::RoundTrips),
+    #[prost(message, tag = "11")]
+    MarkRead(v1::MarkReadRequest),
 }
 
 /// Mirror of `v1::Hello`.

@@ -248,6 +248,22 @@ impl Session {
         }
     }
 
+    /// Counts a new read mark. Returns false when too many are unanswered.
+    pub fn begin_read_mark(&self) -> bool {
+        self.inner.lock().queue.begin_read_mark()
+    }
+
+    /// Queues the answer to a read mark that was counted.
+    pub fn finish_read_mark(&self, answer: Frame) {
+        let closed = self.change(|queue| {
+            queue.finish_read_mark(answer);
+            queue.is_closed()
+        });
+        if closed {
+            self.reader.wake();
+        }
+    }
+
     /// Queues the answer to any other frame.
     pub fn answer(&self, frame: Frame) {
         self.change(|queue| queue.answer(frame));

@@ -12,7 +12,7 @@
 //!   another `TimelineHead`.
 //! - Deliveries fill the queue up to `bytes_max`, as far as the user's budget allows. Answers may
 //!   exceed both; they are bounded because frames are read only while the queue is shorter.
-//! - `in_flight ≤ SENDS_IN_FLIGHT_MAX`.
+//! - `in_flight ≤ SENDS_IN_FLIGHT_MAX`, and `read_marks_in_flight ≤ READ_MARKS_IN_FLIGHT_MAX`.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 use crate::admission::budget::{Charge, UNCHARGED_BYTES};
 use crate::session::frames::{Entry, inbox_entry_len, put_frame, put_inbox_entry};
 use crate::session::rooms::Rooms;
-use carillon_base::limits::SENDS_IN_FLIGHT_MAX;
+use carillon_base::limits::{READ_MARKS_IN_FLIGHT_MAX, SENDS_IN_FLIGHT_MAX};
 
 /// Ephemeral events are dropped while more than 1/N of the queue is full; N is this value.
 const EPHEMERAL_QUEUE_PARTS: usize = 4;
@@ -119,6 +119,7 @@ pub(crate) struct SessionQueue {
     /// The rooms that the stream has entered, and their waiting messages.
     rooms: Rooms,
     in_flight: u32,
+    read_marks_in_flight: u32,
 }
 
 impl SessionQueue {
@@ -134,6 +135,7 @@ impl SessionQueue {
             pending_heads: BTreeMap::new(),
             rooms: Rooms::default(),
             in_flight: 0,
+            read_marks_in_flight: 0,
         }
     }
 
@@ -300,6 +302,20 @@ impl SessionQueue {
         self.end_if_finished();
     }
 
+    /// Counts a new read mark. Returns false when too many are unanswered.
+    pub fn begin_read_mark(&mut self) -> bool {
+        let fits = self.read_marks_in_flight < READ_MARKS_IN_FLIGHT_MAX;
+        self.read_marks_in_flight += u32::from(fits);
+        fits
+    }
+
+    /// Queues the answer to a read mark that was counted.
+    pub fn finish_read_mark(&mut self, answer: Frame) {
+        self.read_marks_in_flight -= 1;
+        self.answer(answer);
+        self.end_if_finished();
+    }
+
     /// Queues a frame that is not a delivery.
     pub fn answer(&mut self, frame: Frame) {
         if !matches!(self.phase, Phase::Closed(_)) {
@@ -312,7 +328,7 @@ impl SessionQueue {
         self.overflowed_after.unwrap_or(self.last)
     }
 
-    /// Ends the stream once every send is answered. Returns false if it is already ending.
+    /// Ends the stream once every send and read mark is answered. Returns false if it is already ending.
     pub fn finish(&mut self, end: End) -> bool {
         if self.is_ending() {
             return false;
@@ -415,7 +431,8 @@ impl SessionQueue {
     }
 
     fn end_if_finished(&mut self) {
-        if self.in_flight > 0 || !matches!(self.phase, Phase::Finishing(_)) {
+        let is_answering = self.in_flight > 0 || self.read_marks_in_flight > 0;
+        if is_answering || !matches!(self.phase, Phase::Finishing(_)) {
             return;
         }
         let Phase::Finishing(end) = std::mem::replace(&mut self.phase, Phase::Closed(None)) else {

@@ -113,17 +113,6 @@ impl Call {
             conversation: Some(conversation),
         })
     }
-
-    /// Reads a conversation that the caller may see.
-    pub(super) async fn conversation(
-        &self,
-        id: &ConversationId,
-    ) -> Result<v1::Conversation, Failure> {
-        self.gateway
-            .shards
-            .conversation(&self.user, id, self.deadline)
-            .await
-    }
 }
 
 /// Default of `retention_entries` for rooms.

@@ -3,7 +3,6 @@
 
 use carillon_proto::internal::{self, MessageRef};
 use carillon_proto::v1;
-use carillon_routing::resolve::slot_of;
 
 use crate::unary::Call;
 use carillon_base::error::Failure;
@@ -57,19 +56,10 @@ impl Call {
         if refs.is_empty() {
             return Ok(Vec::new());
         }
-        let ask = |slot, refs| async move {
-            let query = internal::LargeGroupSummariesQuery {
-                user_id: self.user_id(),
-                refs,
-            };
-            self.query(slot, query).await
-        };
-        let gateway = &self.gateway;
-        let answers = gateway
-            .router
-            .ask_shards(&refs, slot_of, self.deadline, ask);
-        let answers = answers.await?.into_iter();
-        Ok(answers.flat_map(|(_, answer)| answer.summaries).collect())
+        let shards = &self.gateway.shards;
+        shards
+            .large_group_summaries(&self.user, &refs, self.deadline)
+            .await
     }
 }
 

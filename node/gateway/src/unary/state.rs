@@ -6,18 +6,14 @@
 //! call.
 
 use carillon_core::apply::HIDDEN_MAX;
-use carillon_core::command::{
-    HideMessages, MarkRead, NotifyHidden, UpdateConversationState, UpdateReceipt,
-};
-use carillon_core::conversation_state::{
-    ConversationState, ConversationStateChange, HideHistory, ReadMarker,
-};
+use carillon_core::command::{HideMessages, NotifyHidden, UpdateConversationState};
+use carillon_core::conversation_state::{ConversationState, ConversationStateChange, HideHistory};
 use carillon_core::records::Draft;
-use carillon_core::reply::ReadMarked;
-use carillon_core::{CommandError, ConversationId, Seq};
-use carillon_proto::v1::{self, ephemeral_event};
+use carillon_core::{ConversationId, Seq};
+use carillon_proto::v1;
 
 use super::settings::notifications;
+use crate::read_marks::ReadMark;
 use crate::unary::Call;
 use carillon_base::convert::conversation_state;
 use carillon_base::error::{Failure, Reason};
@@ -28,73 +24,13 @@ impl Call {
         self,
         request: v1::MarkReadRequest,
     ) -> Result<v1::MarkReadResponse, Failure> {
-        let conversation = ConversationId::parse(request.conversation_id)?;
-        let seq = Seq(request.read_seq);
-        let marked = self.move_read_position(&conversation, seq).await?;
-        let receipt = UpdateReceipt {
-            conversation: conversation.clone(),
-            user: self.user.clone(),
-            seq,
-            is_private: request.private || marked.hides_receipts,
-        };
-        // A rejection means that the caller was just removed; then the members need no receipt.
-        let stored = self.gateway.router.command(&receipt, self.deadline).await?;
-        // Direct conversations have no events during a block. In groups, a user who blocks too many
-        // users to name them gives no live receipts.
-        let blocked = if conversation.is_direct() {
-            Some(&[][..])
-        } else {
-            marked.blocked.all()
-        };
-        if let Some(blocked) = blocked.filter(|_| stored.is_ok() && !receipt.is_private) {
-            // The caller's own position may be further, after a private read.
-            let kind = ephemeral_event::Kind::ReadSeq(seq.0);
-            self.gateway.live.ephemeral_events.send_except(
-                &self.user,
-                &conversation,
-                Some(kind),
-                blocked,
-            );
+        let mark = ReadMark::parse(&self.user, request)?;
+        let read_marks = &self.gateway.read_marks;
+        let (response, receipt) = read_marks.mark(&mark, self.deadline).await?;
+        if let Some(receipt) = receipt {
+            read_marks.store_receipt(receipt, self.deadline).await?;
         }
-        let state = self.complete_row(&conversation, &marked.state).await?;
-        let read_seq = state.read_seq;
-        if let Some(transient_events) = &self.gateway.transient_events {
-            let read = v1::ReadPosition {
-                user_id: self.user_id(),
-                conversation_id: conversation.as_str().to_owned(),
-                read_seq,
-                unread: state.unread,
-            };
-            transient_events.read(read, &self.gateway.history_generation());
-        }
-        Ok(v1::MarkReadResponse {
-            read_seq,
-            unread: state.unread,
-        })
-    }
-
-    /// Moves the caller's read position. If the caller's shard does not know the position yet, the
-    /// conversation's shard confirms that it exists.
-    async fn move_read_position(
-        &self,
-        conversation: &ConversationId,
-        seq: Seq,
-    ) -> Result<ReadMarked, Failure> {
-        let command = |verified_end| MarkRead {
-            user: self.user.clone(),
-            conversation: conversation.clone(),
-            marker: ReadMarker { seq, verified_end },
-        };
-        let router = &self.gateway.router;
-        match router.command(&command(None), self.deadline).await? {
-            Err(CommandError::SeqBeyondEnd { .. }) => {}
-            result => return Ok(result?),
-        }
-        let end = Seq(self.conversation(conversation).await?.last_seq);
-        if seq > end {
-            return Err(CommandError::SeqBeyondEnd { end }.into());
-        }
-        self.execute(&command(Some(end))).await
+        Ok(response)
     }
 
     pub(super) async fn update_conversation_state(

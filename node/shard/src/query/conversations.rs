@@ -38,3 +38,15 @@ impl Answerable for internal::ConversationQuery {
         })
     }
 }
+
+impl Answerable for internal::ReadCheckQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let id = ConversationId::copied(&self.conversation_id)?;
+        let check = read::read_check(reader, &id, &UserId::copied(&self.user_id)?)?;
+        Ok(internal::ReadCheckAnswer {
+            last_seq: check.last_seq.0,
+            delivered_through: check.delivered_through.0,
+            awaits_readers: check.awaits_readers,
+        })
+    }
+}

@@ -27,7 +27,7 @@ use super::{Phase, Position, Progress};
 use crate::access::Target;
 use crate::harness::WAVE;
 use crate::history::{
-    ClientMessageId, Clock, ConversationId, DeviceHistory, Event, InboxSeq, Record, Seq,
+    At, ClientMessageId, Clock, ConversationId, DeviceHistory, Event, InboxSeq, Record, Seq,
     StreamNumber, UserId,
 };
 use crate::rpc::Chat;
@@ -75,6 +75,13 @@ struct OutgoingMessage {
     retry_at: Instant,
 }
 
+/// A `mark_read` frame without an answer.
+struct OutgoingMark {
+    started: At,
+    conversation: ConversationId,
+    requested: Seq,
+}
+
 pub(super) struct Device {
     parts: DeviceParts,
     records: Vec<Record>,
@@ -96,6 +103,10 @@ pub(super) struct Device {
     /// The last own message that was acknowledged and is not deleted, for each conversation.
     acked_through: HashMap<ConversationId, Seq>,
     calls: JoinSet<CallResult>,
+    /// The unanswered `mark_read` frames of the current stream, by request.
+    marks: HashMap<u64, OutgoingMark>,
+    /// The node of the current stream takes `mark_read` frames. An older release does not.
+    has_mark_frame: bool,
     /// Number of calls that change something. The final state is not known before they end.
     changing: usize,
     target: usize,
@@ -134,6 +145,8 @@ impl Device {
             delivered_through: HashMap::new(),
             acked_through: HashMap::new(),
             calls: JoinSet::new(),
+            marks: HashMap::new(),
+            has_mark_frame: false,
             changing: 0,
             target,
             last_frame_at: Instant::now(),
@@ -159,6 +172,8 @@ impl Device {
                 Ok((open, welcome)) => {
                     self.welcomed(&welcome);
                     self.serve(open).await;
+                    // Like calls that have failed, they may have taken effect.
+                    self.marks.clear();
                 }
                 Err(OpenError::Transient(why)) => self.not_opened(&why),
                 Err(OpenError::Protocol(what)) => self.anomaly(what),
@@ -201,7 +216,7 @@ impl Device {
         let position = Position {
             cursor: self.inbox.cursor(),
             delivered: self.delivered_through.values().map(|seq| seq.0).sum(),
-            outstanding: self.outstanding.len() + self.changing,
+            outstanding: self.outstanding.len() + self.marks.len() + self.changing,
             has_stopped_sending: self.phase() != Phase::Sending,
         };
         self.parts.position.send_if_modified(|old| {
@@ -228,6 +243,10 @@ impl Device {
         }
         let stream = self.stream;
         self.record(Event::StreamOpened { stream, inbox_head });
+        self.has_mark_frame = welcome
+            .features
+            .iter()
+            .any(|name| name == "mark_read_frame");
         self.streamed = inbox_head;
         self.inbox.want(inbox_head);
         self.last_frame_at = Instant::now();
@@ -266,7 +285,7 @@ impl Device {
                 _ = pace.tick(), if self.phase() == Phase::Sending => self.send_some(&open),
                 () = WAVE.notified(), if self.phase() == Phase::Sending => self.join_wave(&open),
                 _ = heartbeat.tick() => self.on_heartbeat(&open),
-                _ = call.tick() => self.start_calls(),
+                _ = call.tick() => self.start_calls(&open),
                 Some(done) = self.calls.join_next(), if !self.calls.is_empty() => match done {
                     Ok(done) => self.on_done(done),
                     Err(error) => std::panic::resume_unwind(error.into_panic()),

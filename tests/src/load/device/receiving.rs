@@ -13,6 +13,12 @@ impl Device {
         self.last_frame_at = Instant::now();
         match frame.frame {
             Some(server_frame::Frame::SendAck(sent)) => self.on_sent(&sent),
+            Some(server_frame::Frame::MarkReadAck(ack)) => self.on_mark_ack(&ack),
+            Some(server_frame::Frame::Error(error))
+                if self.marks.contains_key(&error.request_id) =>
+            {
+                self.on_mark_error(error);
+            }
             Some(server_frame::Frame::Error(error)) => self.on_error(error),
             Some(server_frame::Frame::InboxEntry(delivery)) => self.on_delivery(&delivery),
             Some(server_frame::Frame::Resync(resync)) => {

@@ -1,14 +1,16 @@
-//! Starts a device's unary calls, and handles their results.
+//! Starts a device's unary calls and read marks, and handles their results.
 
+use carillon_proto::v1::{self, client_frame};
 use rand::Rng as _;
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 
-use super::{CALLS_MAX, Device, RETRY_AFTER, StreamDecision};
-use crate::history::{Entry, Event, InboxSeq};
+use super::{CALLS_MAX, Device, OutgoingMark, RETRY_AFTER, StreamDecision};
+use crate::history::{Entry, Event, InboxSeq, Seq};
 use crate::load::Phase;
 use crate::load::calls::{self, CallResult};
-use crate::rpc::Chat;
+use crate::load::stream::OpenStream;
+use crate::rpc::{self, Chat};
 
 /// Of this many calls, one marks messages as read, one reads the newest page, and one deletes a
 /// message. The others read the next page.
@@ -31,8 +33,8 @@ impl Device {
         self.calls.spawn(calls::sync(chat, user, after, known));
     }
 
-    pub(super) fn start_calls(&mut self) -> StreamDecision {
-        if self.calls.len() >= CALLS_MAX || self.phase() != Phase::Sending {
+    pub(super) fn start_calls(&mut self, open: &OpenStream) -> StreamDecision {
+        if self.calls.len() + self.marks.len() >= CALLS_MAX || self.phase() != Phase::Sending {
             return StreamDecision::Continue;
         }
         let chat = self.any_node();
@@ -55,6 +57,14 @@ impl Device {
                         conversation: conversation.clone(),
                         requested,
                     });
+                    if self.has_mark_frame && self.parts.rng.random_bool(0.5) {
+                        let mark = OutgoingMark {
+                            started,
+                            conversation,
+                            requested,
+                        };
+                        return self.send_mark(mark, open);
+                    }
                     self.changing += 1;
                     self.calls.spawn(calls::mark_read(
                         chat,
@@ -84,6 +94,32 @@ impl Device {
             }
         }
         StreamDecision::Continue
+    }
+
+    fn send_mark(&mut self, mark: OutgoingMark, open: &OpenStream) -> StreamDecision {
+        let request = rpc::mark_read_request(mark.conversation.as_str(), mark.requested.0);
+        self.requests += 1;
+        self.marks.insert(self.requests, mark);
+        Self::push(open, self.requests, client_frame::Frame::MarkRead(request))
+    }
+
+    pub(super) fn on_mark_ack(&mut self, ack: &v1::MarkReadAck) {
+        match self.marks.remove(&ack.request_id) {
+            Some(mark) => self.record(Event::MarkedRead {
+                started: mark.started,
+                conversation: mark.conversation,
+                requested: mark.requested,
+                read_seq: Seq(ack.read_seq),
+                unread: ack.unread,
+            }),
+            None => self.anomaly(format!("an unexpected answer: {ack:?}")),
+        }
+    }
+
+    pub(super) fn on_mark_error(&mut self, error: v1::RequestError) {
+        self.marks.remove(&error.request_id);
+        let status = Status::new(Code::from_i32(error.code), error.message);
+        self.on_failed_call("a mark_read frame", &status);
     }
 
     pub(super) fn on_done(&mut self, done: CallResult) -> StreamDecision {

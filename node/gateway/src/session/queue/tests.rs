@@ -301,3 +301,18 @@ fn queues_of_a_user_share_one_budget() {
     second.next_frame();
     assert_eq!(fill(&mut second), 3);
 }
+
+#[test]
+fn read_marks_are_limited_and_answered_before_the_end() {
+    let mut queue = SessionQueue::new(1 << 20);
+    for _ in 0..READ_MARKS_IN_FLIGHT_MAX {
+        assert!(queue.begin_read_mark());
+    }
+    assert!(!queue.begin_read_mark());
+    assert!(queue.finish(End::orderly()));
+    for _ in 0..READ_MARKS_IN_FLIGHT_MAX {
+        assert!(!queue.is_closed());
+        queue.finish_read_mark(Frame::MarkReadAck(Default::default()));
+    }
+    assert!(queue.is_closed());
+}

@@ -1,0 +1,198 @@
+//! Read marks, from the call `MarkRead` and from the frame `mark_read`.
+//!
+//! A read mark has three steps:
+//! 1. The conversation's shard confirms from its state that the position exists. The user may have
+//!    seen a live message that is not in the inbox yet.
+//! 2. The user's shard stores the position, and says whether the user gives receipts.
+//! 3. The conversation's shard stores the receipt.
+//!
+//! Has no state. Invariant: a receipt that starts the expiry of a message is stored before the mark
+//! is answered. Any later mark of the user replaces another receipt that was lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::convert::conversation_state;
+use carillon_base::error::Failure;
+use carillon_core::command::{MarkRead, UpdateReceipt};
+use carillon_core::conversation_state::ReadMarker;
+use carillon_core::reply::ReadMarked;
+use carillon_core::{CommandError, ConversationId, Seq, UserId};
+use carillon_proto::internal;
+use carillon_proto::v1::{self, ephemeral_event};
+use carillon_routing::cluster::Cluster;
+use carillon_routing::operation::OperationError;
+use carillon_webhooks::transient::TransientEvents;
+use tokio::time::Instant;
+
+use crate::admission::work;
+use crate::live::Live;
+use crate::shards::Shards;
+
+/// Pause before the next attempt while the first delivery of a conversation is on its way.
+const DELIVERY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A valid request to move a read position.
+pub(crate) struct ReadMark {
+    user: UserId,
+    conversation: ConversationId,
+    seq: Seq,
+    is_private: bool,
+}
+
+impl ReadMark {
+    /// Checks the request of a user.
+    pub fn parse(user: &UserId, request: v1::MarkReadRequest) -> Result<Self, Failure> {
+        Ok(Self {
+            user: user.clone(),
+            conversation: ConversationId::parse(request.conversation_id)?,
+            seq: Seq(request.read_seq),
+            is_private: request.private,
+        })
+    }
+}
+
+/// A receipt that is not stored yet.
+pub(crate) struct PendingReceipt {
+    command: UpdateReceipt,
+    /// The watchers who get no event about it; `None` if none gets one.
+    except: Option<Vec<UserId>>,
+}
+
+/// Stores read positions and receipts.
+pub(crate) struct ReadMarks {
+    pub cluster: Arc<Cluster>,
+    pub shards: Shards,
+    pub live: Arc<Live>,
+    pub transient_events: Option<Arc<TransientEvents>>,
+}
+
+impl ReadMarks {
+    /// Stores the user's read position. The caller must pass a returned receipt to
+    /// [`Self::store_receipt`], and may answer the client before that.
+    pub async fn mark(
+        &self,
+        mark: &ReadMark,
+        deadline: Instant,
+    ) -> Result<(v1::MarkReadResponse, Option<PendingReceipt>), Failure> {
+        let (marked, may_start_expiry) = self.move_position(mark, deadline).await?;
+        let is_private = mark.is_private || marked.hides_receipts;
+        // Direct conversations have no events during a block. In groups, a user who blocks too many
+        // users to name them gives no live receipts.
+        let blocked = if mark.conversation.is_direct() {
+            Some(Vec::new())
+        } else {
+            marked.blocked.all().map(<[UserId]>::to_vec)
+        };
+        let receipt = PendingReceipt {
+            command: UpdateReceipt {
+                conversation: mark.conversation.clone(),
+                user: mark.user.clone(),
+                // The user's own position may be further, after a private read.
+                seq: mark.seq,
+                is_private,
+            },
+            except: blocked.filter(|_| !is_private),
+        };
+        let pending = if may_start_expiry {
+            self.store_receipt(receipt, deadline).await?;
+            None
+        } else {
+            // A private receipt does nothing but start expiries.
+            (!is_private).then_some(receipt)
+        };
+        let state = conversation_state(&mark.conversation, &marked.state);
+        let (read_seq, mut unread) = (state.read_seq, state.unread);
+        if marked.state.row.timeline_only_through != Seq(0) {
+            unread += self.unread_outside_inbox(mark, read_seq, deadline).await?;
+        }
+        if let Some(transient_events) = &self.transient_events {
+            let read = v1::ReadPosition {
+                user_id: mark.user.as_str().to_owned(),
+                conversation_id: mark.conversation.as_str().to_owned(),
+                read_seq,
+                unread,
+            };
+            transient_events.read(read, &self.cluster.meta().history_generation());
+        }
+        Ok((v1::MarkReadResponse { read_seq, unread }, pending))
+    }
+
+    /// Stores a receipt, and tells the watchers of its conversation.
+    pub async fn store_receipt(
+        &self,
+        receipt: PendingReceipt,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let PendingReceipt { command, except } = receipt;
+        // A rejection means that the user was just removed; then the members need no receipt.
+        let stored = self.shards.router.command(&command, deadline).await?;
+        if let Some(except) = except.filter(|_| stored.is_ok()) {
+            let kind = Some(ephemeral_event::Kind::ReadSeq(command.seq.0));
+            let events = &self.live.ephemeral_events;
+            events.send_except(&command.user, &command.conversation, kind, &except);
+        }
+        Ok(())
+    }
+
+    /// Moves the read position. Also returns whether its receipt may start the expiry of a message.
+    async fn move_position(
+        &self,
+        mark: &ReadMark,
+        deadline: Instant,
+    ) -> Result<(ReadMarked, bool), Failure> {
+        let (router, seq) = (&self.shards.router, mark.seq);
+        loop {
+            let query = internal::ReadCheckQuery {
+                user_id: mark.user.as_str().to_owned(),
+                conversation_id: mark.conversation.as_str().to_owned(),
+                read_seq: seq.0,
+            };
+            let slot = mark.conversation.slot();
+            let check = router
+                .counted_query(slot, query, deadline, work::add_query)
+                .await?;
+            let verified_end = check.as_ref().ok().map(|check| Seq(check.last_seq));
+            let found = check.as_ref().ok().filter(|check| seq.0 <= check.last_seq);
+            let may_start_expiry = found.is_none_or(|found| found.awaits_readers);
+            let is_undelivered = found.is_some_and(|found| found.delivered_through < seq.0);
+            let command = MarkRead {
+                user: mark.user.clone(),
+                conversation: mark.conversation.clone(),
+                marker: ReadMarker { seq, verified_end },
+            };
+            match router.command(&command, deadline).await? {
+                Ok(marked) => return Ok((marked, may_start_expiry)),
+                // The user's first delivery creates the row.
+                Err(CommandError::ConversationNotFound) if is_undelivered => {}
+                Err(CommandError::SeqBeyondEnd { .. }) => {
+                    let end = Seq(check?.last_seq);
+                    return Err(CommandError::SeqBeyondEnd { end }.into());
+                }
+                Err(rejection) => return Err(rejection.into()),
+            }
+            if Instant::now() + DELIVERY_POLL_INTERVAL >= deadline {
+                let shard = router.shard_of(slot).0;
+                return Err(OperationError::DeadlineExceeded { shard }.into());
+            }
+            tokio::time::sleep(DELIVERY_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Counts the unread messages that were sent while the group was large.
+    async fn unread_outside_inbox(
+        &self,
+        mark: &ReadMark,
+        read_seq: u64,
+        deadline: Instant,
+    ) -> Result<u32, Failure> {
+        let refs = [internal::MessageRef {
+            conversation_id: mark.conversation.as_str().to_owned(),
+            seq: read_seq,
+        }];
+        let summaries = self
+            .shards
+            .large_group_summaries(&mark.user, &refs, deadline);
+        Ok(summaries.await?.first().map_or(0, |summary| summary.unread))
+    }
+}
