@@ -71,6 +71,7 @@ use crate::admission::limits::Limits;
 pub use crate::admission::{Admission, guard, limits};
 pub use crate::backend::BackendService;
 use crate::connect::Streams;
+use crate::connect::cursors::Cursors;
 pub use crate::features::Features;
 pub use crate::intake::Intake;
 use crate::live::Live;
@@ -235,6 +236,7 @@ impl Gateway {
             sessions: sessions.clone(),
             live: live.clone(),
             accounts: accounts.clone(),
+            cursors: Cursors::default(),
             read_marks: read_marks.clone(),
             redirects,
         });
@@ -335,15 +337,16 @@ impl Gateway {
         self.cluster.meta().history_generation()
     }
 
-    /// Wakes streams to send pushed messages, and ends them when the history generation changes or
-    /// the cluster is demoted, until the node stops.
+    /// Wakes streams to send pushed messages, stores their cursors, and ends them when the history
+    /// generation changes or the cluster is demoted, until the node stops.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         let demotions = self.streams.disconnect_on_demotion();
-        futures_util::future::join3(
+        futures_util::future::join4(
             rounds,
             self.streams.disconnect_on_history_change(),
             demotions,
+            self.streams.store_cursors(),
         )
         .await;
     }

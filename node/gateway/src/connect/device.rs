@@ -1,16 +1,17 @@
 //! What the device of a stream reports to the user's shard and to the application backend: its
 //! connection, and the inbox position that it has acknowledged.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_core::command::{AckCursor, RoutedCommand, UpdateDevice};
+use carillon_core::Reply;
+use carillon_core::command::{RoutedCommand, UpdateDevice};
 use carillon_core::devices::DeviceEvent;
 use carillon_core::text::Text;
-use carillon_core::{InboxSeq, Reply};
 use carillon_proto::v1;
 use tokio::time::Instant;
 
-use crate::connect::{AcknowledgedCursor, Identity, Reader};
+use crate::connect::{Identity, Reader, Streams};
 use carillon_base::clock::now;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 
@@ -59,45 +60,35 @@ impl Reader {
             device: identity.device.clone(),
             device_event,
         };
-        self.submit(&command, Instant::now());
+        self.streams.submit(&command, self.discard.clone());
     }
 
+    /// Stores the waiting cursor of a stream that ends, ahead of its turn.
+    pub(super) fn store_last_cursor(&self, identity: &Identity) {
+        let streams = &self.streams;
+        // In another generation the cursor would skip entries that the device has not seen.
+        if let Some(cursor) = streams.cursors.take(self.number, &identity.user)
+            && *identity.history_generation == *streams.history_generation()
+        {
+            streams.submit(&cursor, self.discard.clone());
+        }
+    }
+}
+
+impl Streams {
     /// Submits a command to its shard. Its loss is harmless.
-    fn submit(&self, command: &impl RoutedCommand, now: Instant) {
-        let deadline = if self.streams.sessions.is_stopping() {
+    pub(super) fn submit(&self, command: &impl RoutedCommand, sink: Arc<DiscardReplies>) {
+        let now = Instant::now();
+        let deadline = if self.sessions.is_stopping() {
             now + STOPPING_TIMEOUT
         } else {
-            now + self.streams.limits.op_timeout
+            now + self.limits.op_timeout
         };
         let context = RequestContext {
             request: 0,
             at: now,
         };
-        let (slot, command, sink) = (command.slot(), command.encoded(), self.discard.clone());
-        self.streams
-            .shards
-            .router
-            .submit(slot, command, deadline, sink, context);
-    }
-
-    /// Stores the acknowledged position of the device, if it has changed.
-    pub(super) fn store_cursor(
-        &self,
-        identity: &Identity,
-        acknowledged: &mut AcknowledgedCursor,
-        now: Instant,
-    ) {
-        let pending = std::mem::take(&mut acknowledged.pending);
-        if pending == 0 {
-            return;
-        }
-        acknowledged.stored_at = Some(now);
-        let command = AckCursor {
-            user: identity.user.clone(),
-            device: identity.device.clone(),
-            inbox_seq: InboxSeq(pending),
-        };
-        // If this command is lost, the device only re-reads some entries at its next start.
-        self.submit(&command, now);
+        let router = &self.shards.router;
+        router.submit(command.slot(), command.encoded(), deadline, sink, context);
     }
 }

@@ -3,6 +3,7 @@
 //! Owner of the state: the [`Reader`], which is the stream's only task. The state that other tasks
 //! use is in the [`Session`].
 
+pub(crate) mod cursors;
 mod device;
 mod disconnect;
 mod handover;
@@ -33,6 +34,7 @@ use crate::admission::budget::{Class, Holder};
 use crate::admission::guard::Admitted;
 use crate::admission::limits::Limits;
 use crate::admission::rate_limiter::Bucket;
+use crate::connect::cursors::Cursors;
 use crate::connect::device::DiscardReplies;
 use crate::connect::identity::Identity;
 use crate::features::Features;
@@ -53,9 +55,7 @@ use crate::shards::Shards;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits;
-use carillon_base::limits::{
-    CURSOR_INTERVAL, DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX,
-};
+use carillon_base::limits::{DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX};
 use carillon_routing::cluster::Cluster;
 use carillon_webhooks::transient::TransientEvents;
 
@@ -73,6 +73,7 @@ pub(super) struct Streams {
     pub sessions: Arc<SessionTable>,
     pub live: Arc<Live>,
     pub accounts: Arc<Accounts>,
+    pub cursors: Cursors,
     pub read_marks: Arc<ReadMarks>,
     pub redirects: Arc<Redirects>,
 }
@@ -140,13 +141,6 @@ pub(super) fn connect(
     response
 }
 
-/// The inbox position that the device has acknowledged.
-struct AcknowledgedCursor {
-    /// The cursor that still has to be stored; 0 if there is none.
-    pending: u64,
-    stored_at: Option<Instant>,
-}
-
 /// The events that wake the reader.
 enum Wake {
     Frame(Option<Result<ClientFrame, Status>>),
@@ -160,8 +154,8 @@ struct Reader {
     session: Arc<Session>,
     number: u64,
     frames: Streaming<ClientFrame>,
-    /// The hello timeout; later the next check for an idle stream or an unstored cursor. It is
-    /// moved when it fires, not with every frame.
+    /// The hello timeout; later the next check for an idle stream. It is moved when it fires, not
+    /// with every frame.
     timer: Pin<Box<Sleep>>,
     heard_at: Instant,
     ephemeral_events: Bucket,
@@ -224,6 +218,8 @@ impl Reader {
             Ok(())
         });
         if let Err(why) = activity.run(served).await {
+            // The user may be erased next, and a later cursor would remain.
+            self.streams.cursors.take(self.number, &identity.user);
             if was_live {
                 self.session.remove(&why.message)
             } else {
@@ -378,10 +374,6 @@ impl Reader {
 
     /// Reads frames until the stream ends.
     async fn live(&mut self, identity: &Identity) {
-        let mut acknowledged = AcknowledgedCursor {
-            pending: 0,
-            stored_at: None,
-        };
         loop {
             match std::future::poll_fn(|cx| self.poll_wake(cx)).await {
                 Wake::Frame(Some(Ok(mut frame))) => {
@@ -397,24 +389,19 @@ impl Reader {
                     }
                     if let Some(Frame::Send(send)) = frame.frame {
                         self.send(identity, request_id, send).await;
-                    } else if let Err(failure) =
-                        self.handle_frame(identity, &mut acknowledged, frame)
-                    {
+                    } else if let Err(failure) = self.handle_frame(identity, frame) {
                         self.session.protocol_error(failure);
                     }
                 }
                 Wake::Frame(Some(Err(status))) => self.end_unreadable(&status),
                 Wake::Frame(None) => self.session.finish(),
-                Wake::Timer => self.on_timer(identity, &mut acknowledged),
+                Wake::Timer => self.on_timer(identity),
                 Wake::Ended => break,
             }
             // Yields, so that a client that sends without pause does not starve other tasks.
             tokio::task::coop::consume_budget().await;
         }
-        // In another generation the cursor would skip entries that the device has not seen.
-        if *identity.history_generation == *self.streams.history_generation() {
-            self.store_cursor(identity, &mut acknowledged, Instant::now());
-        }
+        self.store_last_cursor(identity);
     }
 
     fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake> {
@@ -433,25 +420,11 @@ impl Reader {
     }
 
     /// Handles one frame. An error is a protocol violation.
-    fn handle_frame(
-        &mut self,
-        identity: &Identity,
-        acknowledged: &mut AcknowledgedCursor,
-        frame: ClientFrame,
-    ) -> Result<(), Failure> {
+    fn handle_frame(&mut self, identity: &Identity, frame: ClientFrame) -> Result<(), Failure> {
         match frame.frame {
             Some(Frame::CursorAck(ack)) => {
-                // The client cannot have read beyond the entries that it got, so this can only be a
-                // mistake. The shard would limit the cursor to the inbox's end.
-                acknowledged.pending = acknowledged.pending.max(ack.inbox_seq);
-                let due = acknowledged
-                    .stored_at
-                    .map_or(self.heard_at, |at| at + CURSOR_INTERVAL);
-                if due <= self.heard_at {
-                    self.store_cursor(identity, acknowledged, self.heard_at);
-                } else if due < self.timer.deadline() {
-                    self.timer.as_mut().reset(due);
-                }
+                let (cursors, device) = (&self.streams.cursors, &identity.device);
+                cursors.acknowledge(self.number, &identity.user, device, ack.inbox_seq);
             }
             Some(Frame::Heartbeat(heartbeat)) => {
                 let ack = v1::HeartbeatAck {
@@ -511,7 +484,7 @@ impl Reader {
         }
     }
 
-    fn on_timer(&mut self, identity: &Identity, acknowledged: &mut AcknowledgedCursor) {
+    fn on_timer(&mut self, identity: &Identity) {
         let now = Instant::now();
         if self.reported_at + DEVICE_REPORT_INTERVAL <= now {
             self.reported_at = now;
@@ -524,17 +497,7 @@ impl Reader {
             self.session.time_out();
             return;
         }
-        if acknowledged
-            .stored_at
-            .is_none_or(|at| at + CURSOR_INTERVAL <= now)
-        {
-            self.store_cursor(identity, acknowledged, now);
-        }
-        let next = match acknowledged.stored_at {
-            Some(at) if acknowledged.pending > 0 => idle_deadline.min(at + CURSOR_INTERVAL),
-            _ => idle_deadline,
-        };
-        self.timer.as_mut().reset(next);
+        self.timer.as_mut().reset(idle_deadline);
     }
 }
 
