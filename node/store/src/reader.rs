@@ -48,8 +48,8 @@ impl ReadView for ShardReader {
         let engine = &self.shared.engine;
         match &self.snapshot {
             None => {
-                self.shared.write_pending_or_abort();
-                engine.get(key)
+                let known = self.shared.get_from_memory(key);
+                known.unwrap_or_else(|| engine.get(key))
             }
             Some(snapshot) => {
                 let mut options = ReadOptions::default();

@@ -150,6 +150,8 @@ impl Drop for ShardStore {
             tracing::error!(shard = self.shared.id.0, %error, "cannot write pending state; it will \
                 be replayed from the Raft log");
         }
+        // Readers may outlive the writer, and a later writer does not update these caches.
+        self.shared.lock().clear_caches();
         let mut claims = self.claims.lock();
         claims.remove(&self.shared.id);
         self.shared.cache_budget.divide(claims.len());

@@ -3,8 +3,8 @@
 //! Committed writes are pending at first: the shard collects the changes of several batches in
 //! memory and writes them to the engine together. So a record that changes with every message (a
 //! row, a head, a marker) is written once for many messages. This does not reduce durability: state
-//! is durable only after a flush, and the Raft log has everything that a crash loses. A read of the
-//! engine, a flush and a snapshot write the pending changes first.
+//! is durable only after a flush, and the Raft log has everything that a crash loses. A scan, a flush
+//! and a snapshot write the pending changes first. A point read looks into them instead.
 //!
 //! Invariants: engine ≤ committed, and each is a whole number of batches. For every key in the
 //! record cache, cache = engine, unless the key has a pending write.
@@ -13,11 +13,12 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use carillon_core::ids::{ShardId, Slot, SlotRange};
 use carillon_core::keys;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{WriteBatch, WriteOptions};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cache::RecordCache;
 use crate::cache_budget::CacheBudget;
@@ -141,6 +142,27 @@ impl Shared {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, PendingWrites> {
         self.pending.lock()
+    }
+
+    /// The committed value of a key, if the pending writes or the record cache know it. Otherwise
+    /// the engine has that value when this returns.
+    pub(crate) fn get_from_memory(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        // A batch that is open or was dropped has uncommitted changes among the pending writes.
+        let pending = self.pending.try_lock();
+        let Some(mut pending) = pending.filter(|_| self.engine.check().is_ok()) else {
+            self.write_pending_or_abort();
+            return None;
+        };
+        let hash = xxh3_64_with_seed(key, self.hash_seed);
+        if let Some(changed) = pending.overlay.get(hash, key) {
+            return (!self.is_merged()).then(|| changed.map(Bytes::copy_from_slice));
+        }
+        // Another shard changes the keys that this one does not own.
+        if !keys::is_cached(key) || !self.owns(key) || self.is_merged() {
+            return None;
+        }
+        let cached = pending.cache.get_mut().get(hash, key)?;
+        Some(cached.map(Bytes::copy_from_slice))
     }
 
     /// Reduces the caches to their limits. Does not wait for an open batch: its commit does that.
