@@ -1,6 +1,7 @@
 //! Finds the watchers of a conversation who get its ephemeral events, such as typing.
 
 use carillon_base::clock::now;
+use carillon_core::keys::ConversationKeys;
 use carillon_core::permissions::{Action, allows};
 use carillon_core::read::{self, Membership};
 use carillon_core::records::Side;
@@ -29,13 +30,17 @@ impl Replica {
                 Membership::Member(_)
             )
         };
-        let is_unwanted = read::relation(reader, conversation)
-            .zip(Side::of(conversation, sender))
-            .is_some_and(|(relation, side)| !relation.passes_events_of(side));
+        let is_unwanted = Side::of(conversation, sender).is_some_and(|side| {
+            let relation = read::relation(reader, conversation);
+            relation.is_some_and(|relation| !relation.passes_events_of(side))
+        });
         let is_allowed = match (read::membership(reader, conversation, sender), is_writing) {
             (Membership::Member(_), false) => true,
             (Membership::Member(member), true) => {
-                let rules = read::conversation(reader, conversation).map(|summary| summary.rules);
+                let rules = ConversationKeys::new(conversation)
+                    .head()
+                    .get(reader)
+                    .map(|head| head.rules);
                 member.muted_at(now()).is_none()
                     && rules.is_some_and(|rules| allows(member.role, Action::Send, rules))
             }
