@@ -12,7 +12,7 @@ use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at
 use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_proto::internal::{
-    OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery, RewriteSegmentsAnswer,
+    OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery, RewriteSegmentsAnswer, TopicKind,
 };
 use carillon_store::ShardReader;
 use tokio::time::Instant;
@@ -31,6 +31,22 @@ fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot execute the query: {error}"))
 }
 
+/// Whether a query reads no more records than a command does. The way to a blocking thread and back
+/// would cost more than these reads.
+fn is_small(query: &Query) -> bool {
+    match query {
+        Query::ReadCheck(_) | Query::Cursor(_) => true,
+        Query::Conversation(query) => !query.with_invitations,
+        Query::Users(query) => query.user_ids.len() == 1,
+        Query::Subscribe(query) => match query.topics.as_slice() {
+            [] => true,
+            [topic] => topic.user_ids.len() <= 1 && query.kind() != TopicKind::LargeGroups,
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
 /// Answers a query from a state, and reads missing ranges from the cold tier.
 ///
 /// # Errors
@@ -47,6 +63,7 @@ async fn tiered_answer(
         Query::MessagesByRef(_) | Query::MessagesBySender(_)
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
+    let is_small = is_small(query);
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
@@ -56,7 +73,11 @@ async fn tiered_answer(
             let missing = view.missing();
             (answer, missing, rehydrated)
         };
-        let (mut answer, missing, had) = tokio::task::spawn_blocking(read).await.map_err(failed)?;
+        let (mut answer, missing, had) = if is_small {
+            read()
+        } else {
+            tokio::task::spawn_blocking(read).await.map_err(failed)?
+        };
         let Some(first) = missing.first() else {
             if let Ok(AnswerKind::MessagesBySender(page)) = &mut answer.result {
                 page.ranges_lost = ranges_lost;
