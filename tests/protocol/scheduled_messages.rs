@@ -29,7 +29,7 @@ impl Cast {
         Ok(sent.into_inner().seq)
     }
 
-    async fn message(&self, user: &str, of: &str, seq: u64) -> Result<v1::Message> {
+    pub async fn message(&self, user: &str, of: &str, seq: u64) -> Result<v1::Message> {
         let mut messages = self.history(user, of).await?.into_iter();
         messages
             .find(|message| message.seq == seq)

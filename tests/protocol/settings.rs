@@ -58,7 +58,7 @@ impl Cast {
     }
 
     /// Returns `read_seq` and `delivered_seq` of the only other member.
-    async fn receipt(&self, user: &str, of: &str) -> Result<(u64, u64)> {
+    pub async fn receipt(&self, user: &str, of: &str) -> Result<(u64, u64)> {
         let request = v1::ListReceiptsRequest {
             conversation_id: of.to_owned(),
             ..Default::default()
