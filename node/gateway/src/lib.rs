@@ -10,6 +10,7 @@
 //! - [`service`]: the tower service of `Chat`. It passes `Connect` to [`connect`], which reads a
 //!   stream's frames, and all other calls to [`unary`].
 //! - [`intake`]: checks and reviews content before it becomes a command.
+//! - [`read_marks`]: stores read positions and receipts, for the call and the frame.
 //! - [`live`]: passes what happens in the cluster to the streams.
 //! - [`accounts`]: profiles, and whether an account is banned or deleted.
 //! - [`redirects`]: sends streams to other nodes for balance, proximity or a canary.
@@ -36,6 +37,7 @@ mod history;
 mod intake;
 mod live;
 mod metrics;
+mod read_marks;
 mod redirects;
 mod service;
 mod session;
@@ -69,10 +71,12 @@ use crate::admission::limits::Limits;
 pub use crate::admission::{Admission, guard, limits};
 pub use crate::backend::BackendService;
 use crate::connect::Streams;
+use crate::connect::cursors::Cursors;
 pub use crate::features::Features;
 pub use crate::intake::Intake;
 use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
+use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
 pub use crate::service::{
     AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
@@ -128,6 +132,7 @@ pub struct Gateway {
     sessions: Arc<SessionTable>,
     live: Arc<Live>,
     accounts: Arc<Accounts>,
+    read_marks: Arc<ReadMarks>,
     streams: Arc<Streams>,
 }
 
@@ -147,6 +152,7 @@ carillon_base::shareable! {
         sessions,
         live,
         accounts,
+        read_marks,
         streams,
     }
 }
@@ -211,6 +217,12 @@ impl Gateway {
             metrics.clone(),
             tracer.clone(),
         ));
+        let read_marks = Arc::new(ReadMarks {
+            cluster: cluster.clone(),
+            shards: shards.clone(),
+            live: live.clone(),
+            transient_events: transient_events.clone(),
+        });
         let streams = Arc::new(Streams {
             node: node_id,
             limits: limits.clone(),
@@ -224,6 +236,8 @@ impl Gateway {
             sessions: sessions.clone(),
             live: live.clone(),
             accounts: accounts.clone(),
+            cursors: Cursors::default(),
+            read_marks: read_marks.clone(),
             redirects,
         });
         Arc::new(Self {
@@ -241,6 +255,7 @@ impl Gateway {
             sessions,
             live,
             accounts,
+            read_marks,
             streams,
         })
     }
@@ -322,15 +337,16 @@ impl Gateway {
         self.cluster.meta().history_generation()
     }
 
-    /// Wakes streams to send pushed messages, and ends them when the history generation changes or
-    /// the cluster is demoted, until the node stops.
+    /// Wakes streams to send pushed messages, stores their cursors, and ends them when the history
+    /// generation changes or the cluster is demoted, until the node stops.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         let demotions = self.streams.disconnect_on_demotion();
-        futures_util::future::join3(
+        futures_util::future::join4(
             rounds,
             self.streams.disconnect_on_history_change(),
             demotions,
+            self.streams.store_cursors(),
         )
         .await;
     }

@@ -1,7 +1,10 @@
 //! Receipts: private reads, and the position through which devices have a conversation.
 
-use carillon_core::command::{AckCursor, MarkRead, UpdateReceipt};
+use carillon_core::command::{
+    AckCursor, Command, MarkRead, UpdateDevice, UpdateReceipt, is_deferrable,
+};
 use carillon_core::conversation_state::ReadMarker;
+use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::records::Expires;
 use carillon_core::timers::Expiry;
 use carillon_core::user_settings::UserSettingsChange;
@@ -127,4 +130,47 @@ fn delivered_position_follows_the_most_advanced_device() {
     }
     assert_eq!(chat.acknowledge("laptop", 2), MESSAGES - 1);
     assert_eq!(chat.acknowledge("laptop", 2 * MESSAGES), MESSAGES);
+}
+
+#[test]
+fn receipts_and_device_reports_are_deferrable_except_a_connect() {
+    let report = |device_event| {
+        let command = Command::from(UpdateDevice {
+            user: user("bo"),
+            device: DeviceId::copied("phone").expect("a valid id"),
+            device_event,
+        });
+        is_deferrable(&command.encoded())
+    };
+    let node = NodeId(1);
+    assert!(report(DeviceEvent::StillConnected { node }));
+    assert!(!report(DeviceEvent::Connected {
+        platform: Default::default(),
+        node,
+        concurrent_devices: ConcurrentDevices::One,
+        client: Default::default(),
+    }));
+    assert!(is_deferrable(&Command::from(receipt(1, false)).encoded()));
+    assert!(!is_deferrable(&[]));
+}
+
+#[test]
+fn read_check_tells_members_whether_an_expiry_waits_for_them() {
+    let mut chat = Chat::new();
+    let check = |chat: &Chat, reader: &str| {
+        let check = read::read_check(&chat.view, &conversation(DIRECT), &user(reader));
+        check.map(|check| (check.last_seq.0, check.awaits_readers))
+    };
+    assert_eq!(check(&chat, "bo"), Err(CommandError::ConversationNotFound));
+    chat.sent(DIRECT, "al", "m1");
+    assert_eq!(check(&chat, "bo"), Ok((1, false)));
+    assert_eq!(check(&chat, "cy"), Err(CommandError::NotAMember));
+    let expiry = Expiry {
+        after_s: 5,
+        starts_on_read: true,
+    };
+    chat.send_for(DIRECT, "m2", expiry);
+    assert_eq!(check(&chat, "bo"), Ok((2, true)));
+    chat.apply(receipt(2, true));
+    assert_eq!(check(&chat, "bo"), Ok((2, false)));
 }
