@@ -1,5 +1,5 @@
 //! Paces the fragments of WebSocket messages. The library returns only whole messages, and a message
-//! may have any number of empty fragments.
+//! may have any number of empty fragments. Nor does it tell whether it holds a part of a message.
 
 use std::io;
 use std::pin::Pin;
@@ -12,6 +12,8 @@ use crate::admission::socket::ReadLimit;
 
 /// The longest header of a frame: two bytes, a length of eight, and a mask of four.
 const HEADER_BYTES_MAX: usize = 14;
+/// The bit in the first byte of a ping, a pong or a close frame.
+const CONTROL_BIT: u8 = 0x08;
 
 /// Finds the frames in the bytes of a WebSocket.
 #[derive(Default)]
@@ -21,6 +23,8 @@ struct FragmentCounter {
     header_bytes: usize,
     /// The bytes of the current payload that have not arrived.
     missing_bytes: u64,
+    /// A message has begun, and its last fragment has not.
+    expects_fragment: bool,
 }
 
 impl FragmentCounter {
@@ -38,6 +42,9 @@ impl FragmentCounter {
             self.header_bytes += 1;
             if let Some((is_final, length)) = parse_header(&self.header[..self.header_bytes]) {
                 fragments += usize::from(!is_final);
+                if self.header[0] & CONTROL_BIT == 0 {
+                    self.expects_fragment = !is_final;
+                }
                 (self.header_bytes, self.missing_bytes) = (0, length);
             }
         }
@@ -73,6 +80,12 @@ impl FragmentLimit {
             pause: None,
         }
     }
+
+    /// Whether the bytes that were read end with a complete message.
+    pub fn is_between_messages(&self) -> bool {
+        let counter = &self.counter;
+        counter.header_bytes == 0 && counter.missing_bytes == 0 && !counter.expects_fragment
+    }
 }
 
 impl ReadLimit for FragmentLimit {
@@ -85,8 +98,9 @@ impl ReadLimit for FragmentLimit {
     }
 
     fn on_read(&mut self, bytes: &[u8]) {
+        let fragments = self.counter.count(bytes);
         if let Some(pacer) = &mut self.pacer {
-            let until = pacer.charge(self.counter.count(bytes), 0);
+            let until = pacer.charge(fragments, 0);
             self.pause = until.map(|until| Box::pin(sleep_until(until)));
         }
     }

@@ -4,23 +4,31 @@
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 
+/// Appends a message with its prefix.
+pub(super) fn put(out: &mut BytesMut, message: &[u8]) {
+    out.reserve(GRPC_PREFIX_BYTES + message.len());
+    out.put_u8(0);
+    // The size limits of messages are far below 4 GiB.
+    out.put_u32(message.len() as u32);
+    out.put_slice(message);
+}
+
 /// Frames a message.
 pub(super) fn frame(message: &[u8]) -> Bytes {
-    let mut frame = BytesMut::with_capacity(GRPC_PREFIX_BYTES + message.len());
-    frame.put_u8(0);
-    // The size limits of messages are far below 4 GiB.
-    frame.put_u32(message.len() as u32);
-    frame.put_slice(message);
+    let mut frame = BytesMut::new();
+    put(&mut frame, message);
     frame.freeze()
+}
+
+/// The first message of the received bytes. `None` if it is incomplete.
+pub(super) fn first(received: &[u8]) -> Option<&[u8]> {
+    let (&[_, length @ ..], rest) = received.split_first_chunk::<GRPC_PREFIX_BYTES>()?;
+    rest.get(..u32::from_be_bytes(length) as usize)
 }
 
 /// Removes the first complete message from the received bytes. Returns `None` if it is incomplete.
 pub(super) fn next(received: &mut BytesMut) -> Option<Bytes> {
-    let length = received.get(1..GRPC_PREFIX_BYTES)?.try_into().ok()?;
-    let length = u32::from_be_bytes(length) as usize;
-    if received.len() < GRPC_PREFIX_BYTES + length {
-        return None;
-    }
+    let length = first(received)?.len();
     received.advance(GRPC_PREFIX_BYTES);
     Some(received.split_to(length).freeze())
 }

@@ -10,7 +10,10 @@ mod errors;
 mod fragments;
 mod frames;
 mod health;
+mod incoming;
 mod origins;
+mod relay;
+mod socket;
 mod stream;
 
 use std::sync::Arc;
