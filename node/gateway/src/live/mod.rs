@@ -7,7 +7,7 @@
 //! - [`watchers`]: the streams that watch conversations, and the changes that they get.
 //! - [`presence`]: which users are online, and the streams that watch them.
 //! - [`ephemeral`]: ephemeral events, such as typing.
-//! - [`push_rounds`]: decides when streams send what was pushed to them.
+//! - [`push_rounds`]: wakes the streams of a burst of pushes together.
 //!
 //! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 

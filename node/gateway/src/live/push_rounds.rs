@@ -1,26 +1,19 @@
-//! Decides when pushed messages are sent: after a pause at once, and under load for all streams
-//! together, once an interval.
+//! Wakes the streams of a burst of pushes together, without a pause.
 //!
-//! Each shard commits deliveries at its own times. Waking streams after each commit would cause a
-//! write to the connection for every few frames, and a read at the client. Together, one write
-//! carries the frames of all streams of a connection.
+//! A log entry or a packet of another node often has several frames for one stream. Another thread
+//! would write the first of them at once, and each further one with its own system call. The task of
+//! the rounds runs next on the pushing thread, when the pushing task has queued them all.
 //!
 //! Owner of the state: the list of wakers, under its mutex. Invariant: a stream's body is listed at
 //! most once, since its waker is taken from it.
 
 use std::sync::Arc;
 use std::task::Waker;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 
-/// Interval between two rounds under load.
-const PUSH_INTERVAL: Duration = Duration::from_millis(5);
-
-/// Decides when streams send pushed messages: at once after a pause, together once an interval
-/// under load.
+/// Wakes the streams that got pushes, once the pushing task yields.
 #[derive(Debug, Default)]
 pub(crate) struct PushRounds {
     waiting: Mutex<Vec<Waker>>,
@@ -46,11 +39,8 @@ impl PushRounds {
 
     /// Runs the rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
-        let mut next = Instant::now();
         loop {
             self.wake.notified().await;
-            tokio::time::sleep_until(next).await;
-            next = Instant::now() + PUSH_INTERVAL;
             let round = std::mem::take(&mut *self.waiting.lock());
             round.into_iter().for_each(Waker::wake);
         }
@@ -73,18 +63,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn first_push_is_sent_at_once_and_later_ones_together() {
+    async fn each_burst_is_woken_together_and_without_pause() {
         let (rounds, count) = (Arc::new(PushRounds::default()), Arc::new(Count::default()));
         let woken = || count.0.load(Ordering::Relaxed);
         tokio::spawn(rounds.clone().run());
-        rounds.add(vec![waker(count.clone())]);
-        tokio::time::sleep(Duration::from_millis(1)).await;
-        assert_eq!(woken(), 1);
-        rounds.add(vec![waker(count.clone())]);
-        rounds.add(vec![waker(count.clone()), waker(count.clone())]);
-        tokio::time::sleep(Duration::from_millis(1)).await;
-        assert_eq!(woken(), 1);
-        tokio::time::sleep(PUSH_INTERVAL).await;
-        assert_eq!(woken(), 4);
+        for before in [0, 3, 6] {
+            rounds.add(vec![waker(count.clone())]);
+            rounds.add(vec![waker(count.clone()), waker(count.clone())]);
+            assert_eq!(woken(), before);
+            tokio::task::yield_now().await;
+            assert_eq!(woken(), before + 3);
+        }
     }
 }
