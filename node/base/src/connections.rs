@@ -357,6 +357,11 @@ impl Connection {
         is_idle.then(|| self.opened_at + ended)
     }
 
+    /// Whether an authenticated call is the only call in flight.
+    pub(crate) fn has_one_call(&self) -> bool {
+        self.calls.load(Ordering::Relaxed) == 1 && self.anonymous_calls.load(Ordering::Relaxed) == 0
+    }
+
     fn is_in_use(&self) -> bool {
         self.calls.load(Ordering::Acquire) > 0
     }

@@ -2,7 +2,8 @@
 //!
 //! HTTP/2 multiplexes many streams over one connection. Each stream's task wakes the connection's
 //! task when it has a frame, which would cost one system call for each frame. So a flush first
-//! yields once to the tasks that are ready, and sends what they add in the same write.
+//! yields once to the tasks that are ready, and sends what they add in the same write. A client
+//! with a single call, such as the stream of a device, has no such tasks: its flush writes at once.
 //!
 //! Owner of the state: the connection's task. Invariants: bytes leave in the order in which they
 //! were written; the buffer holds at most `CORK_BYTES_MAX`, and further writes wait for the socket;
@@ -10,11 +11,15 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
+
+use crate::connections::Connection;
+use crate::listen::GuardedStream;
 
 /// Maximum size of the buffer.
 const CORK_BYTES_MAX: usize = 64 << 10;
@@ -27,6 +32,18 @@ pub struct CorkedStream<S> {
     expected_bytes: usize,
     /// Whether other tasks have run since the buffer began to fill.
     yielded: bool,
+    /// Counts the calls, if this is the connection of a client.
+    client: Option<Arc<Connection>>,
+}
+
+impl CorkedStream<GuardedStream> {
+    /// Wraps the connection of a client.
+    pub fn of_client(inner: GuardedStream) -> Self {
+        Self {
+            client: Some(inner.connect_info().connection().clone()),
+            ..Self::new(inner)
+        }
+    }
 }
 
 impl<S> CorkedStream<S> {
@@ -37,6 +54,7 @@ impl<S> CorkedStream<S> {
             buffer: BytesMut::new(),
             expected_bytes: 0,
             yielded: false,
+            client: None,
         }
     }
 
@@ -109,7 +127,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CorkedStream<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.buffer.is_empty() {
-            if !self.yielded {
+            if !self.yielded && !self.client.as_deref().is_some_and(Connection::has_one_call) {
                 self.yielded = true;
                 // A task that wakes itself goes to the end of the runtime's queue.
                 cx.waker().wake_by_ref();
@@ -147,6 +165,7 @@ impl<S: Connected> Connected for CorkedStream<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connections::{Client, ConnectionLimits, Connections};
     use futures_util::task::noop_waker;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -205,6 +224,25 @@ mod tests {
             0,
             "an idle connection has no buffer"
         );
+    }
+
+    #[tokio::test]
+    async fn flush_yields_unless_client_has_one_call() {
+        let connections = Connections::new(ConnectionLimits {
+            name: "connections_max",
+            connections_max: 1,
+            anonymous_max: 1,
+        });
+        let connection = connections.open(([127, 0, 0, 1], 1).into()).expect("open");
+        let mut corked = CorkedStream::new(tokio::io::sink());
+        corked.client = Some(Arc::clone(&connection));
+        let (mut cx, mut calls) = (Context::from_waker(std::task::Waker::noop()), Vec::new());
+        for writes_at_once in [true, false] {
+            calls.push(connection.begin_call(Client::User("ann")));
+            assert!(Pin::new(&mut corked).poll_write(&mut cx, b"one").is_ready());
+            let flushed = Pin::new(&mut corked).poll_flush(&mut cx);
+            assert_eq!(flushed.is_ready(), writes_at_once, "{} calls", calls.len());
+        }
     }
 
     #[test]

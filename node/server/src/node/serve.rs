@@ -137,7 +137,7 @@ pub(super) async fn serve_clients(
     .encrypted(node.security.tls(), ClientCertPolicy::Clients)
     .under(overload)
     .incoming()
-    .map(|stream| stream.map(CorkedStream::new));
+    .map(|stream| stream.map(CorkedStream::of_client));
     let mut services = vec![CHAT, BACKEND];
     let mut routes = routes();
     routes.add_service(node.gateway.service());
