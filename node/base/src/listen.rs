@@ -5,6 +5,7 @@
 //! [`crate::connections`] limits their number. A connection without read credit is not read.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -35,6 +36,8 @@ const HTTP2_BEGIN_BYTES: u8 = (PREFACE_BYTES + FRAME_HEADER_BYTES) as u8;
 const ANONYMOUS_IDLE_MAX: Duration = Duration::from_secs(120);
 /// Maximum time for which an HTTP/1.1 client reads nothing of the bytes that wait for it.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(60);
+/// Maximum size of one read of an HTTP/2 client that needs credit, in bytes.
+const READ_BYTES_MAX: usize = 16 << 10;
 
 /// The protocol of a port, with its time limits.
 #[derive(Debug, Clone, Copy)]
@@ -424,12 +427,14 @@ impl GuardedStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let bytes_max = ready!(self.poll_credit(cx, FrameCounter::read_bytes_max));
-        let bytes_max = bytes_max.min(buffer.remaining());
-        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(bytes_max));
+        let bytes_max = bytes_max.min(buffer.remaining()).min(READ_BYTES_MAX);
+        // A part of `buffer` would have to be zeroed in each poll, which also makes its pages resident.
+        let mut part = [MaybeUninit::uninit(); READ_BYTES_MAX];
+        let mut part = ReadBuf::uninit(&mut part[..bytes_max]);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
-        let (cost, bytes) = (self.frames.cost(part.filled()), part.filled().len());
+        let cost = self.frames.cost(part.filled());
         self.connection.spend_credit(cost);
-        buffer.advance(bytes);
+        buffer.put_slice(part.filled());
         Poll::Ready(Ok(()))
     }
 
