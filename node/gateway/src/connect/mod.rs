@@ -20,9 +20,7 @@ use carillon_core::{ConversationId, NodeId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
-use futures_util::Stream;
 use tokio::time::{Instant, Sleep};
-use tonic::codec::Streaming;
 use tonic::{Code, Status};
 
 use crate::accounts::Accounts;
@@ -99,9 +97,7 @@ pub(super) fn connect(
             .insert("grpc-accept-encoding", identity);
         return response;
     }
-    let decoder = FrameDecoder {
-        pacer: streams.admission.pacer(&caller),
-    };
+    let frames = FrameDecoder::new(body, streams.admission.pacer(&caller));
     let (number, session) = match streams.sessions.open_session(caller) {
         Ok(opened) => opened,
         Err(failure) => return failure.into_status().into_http(),
@@ -111,7 +107,6 @@ pub(super) fn connect(
     {
         session.charge_to(admitted.permit.clone());
     }
-    let frames = Streaming::new_request(decoder, body, None, Some(FRAME_BYTES_MAX));
     let now = Instant::now();
     let reader = Reader {
         streams: streams.clone(),
@@ -156,7 +151,7 @@ struct Reader {
     streams: Arc<Streams>,
     session: Arc<Session>,
     number: u64,
-    frames: Streaming<ClientFrame>,
+    frames: FrameDecoder,
     /// The hello timeout; later the next check for an idle stream or an unstored cursor. It is
     /// moved when it fires, not with every frame.
     timer: Pin<Box<Sleep>>,
@@ -393,7 +388,7 @@ impl Reader {
                         continue;
                     }
                     if let Some(Frame::Send(send)) = frame.frame {
-                        self.send(identity, request_id, send).await;
+                        Box::pin(self.send(identity, request_id, send)).await;
                     } else if let Err(failure) =
                         self.handle_frame(identity, &mut acknowledged, frame)
                     {
@@ -425,7 +420,7 @@ impl Reader {
         if gate == ReadGate::Full {
             return Poll::Pending;
         }
-        let frame = ready!(Pin::new(&mut self.frames).poll_next(cx));
+        let frame = ready!(self.frames.poll_next(cx));
         Poll::Ready(Wake::Frame(frame))
     }
 

@@ -1,28 +1,98 @@
 //! Decodes the client frames of a stream, and charges that work to its user.
+//!
+//! tonic's decoder keeps a buffer as large as the stream's largest frame. This one has none between
+//! two frames.
 
-use bytes::Buf;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes, BytesMut};
+use carillon_base::limits::FRAME_BYTES_MAX;
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
+use http_body::Body as _;
+use parking_lot::Mutex;
 use prost::Message as _;
-use tonic::Status;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder};
+use tonic::body::Body;
+use tonic::{Code, Status};
 
 use crate::admission::pacer::Pacer;
 use crate::session::frames::{ClientFrame, Frame};
 
-/// Initial size of a stream's receive buffer, in bytes. It grows when needed.
-const RECEIVE_BUFFER_BYTES: usize = 64;
-/// Only the encoder of tonic's codec uses this value.
-const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 /// Number of bytes outside of a content that count as one more frame for the [`Pacer`]. They may
 /// be 64 fields, each of which is decoded before any limit is checked.
 const FIELD_BYTES_PER_FRAME: usize = 128;
 
-/// Decodes [`ClientFrame`]s.
+/// Reads [`ClientFrame`]s from the body of a request.
 pub(crate) struct FrameDecoder {
+    /// The mutex is never locked. It makes the decoder `Sync`.
+    body: Mutex<Body>,
+    received: BytesMut,
     /// Charges the decoding to the stream's user.
-    pub pacer: Option<Pacer>,
+    pacer: Option<Pacer>,
 }
 
 impl FrameDecoder {
+    pub fn new(body: Body, pacer: Option<Pacer>) -> Self {
+        Self {
+            body: Mutex::new(body),
+            received: BytesMut::new(),
+            pacer,
+        }
+    }
+
+    /// Returns the next frame, or `None` when the client has ended or cancelled the stream.
+    ///
+    /// # Errors
+    /// OUT_OF_RANGE for a frame that is too large, INVALID_ARGUMENT for an invalid one, or the error
+    /// of the body.
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<ClientFrame, Status>>> {
+        loop {
+            if let Some(encoded) = self.take_frame().transpose() {
+                return Poll::Ready(Some(encoded.and_then(|frame| self.decode_frame(frame))));
+            }
+            let error = match ready!(Pin::new(self.body.get_mut()).poll_frame(cx)) {
+                Some(Ok(part)) => match part.data_ref() {
+                    // A copy: the ids of a hello would hold the read buffer of the connection.
+                    Some(data) => {
+                        self.received.extend_from_slice(data);
+                        continue;
+                    }
+                    None => None,
+                },
+                Some(Err(status)) => (status.code() != Code::Cancelled).then_some(status),
+                None if self.received.is_empty() => None,
+                None => Some(Status::invalid_argument("the stream ends within a frame")),
+            };
+            return Poll::Ready(error.map(Err));
+        }
+    }
+
+    /// Removes the first frame from the received bytes, if it is complete.
+    fn take_frame(&mut self) -> Result<Option<Bytes>, Status> {
+        let Some(&[flag, length @ ..]) = self.received.first_chunk::<GRPC_PREFIX_BYTES>() else {
+            return Ok(None);
+        };
+        if flag != 0 {
+            let message =
+                format!("the frame has the compression flag {flag}; send it uncompressed");
+            return Err(Status::invalid_argument(message));
+        }
+        let length = u32::from_be_bytes(length) as usize;
+        if length > FRAME_BYTES_MAX {
+            return Err(Status::out_of_range("the frame is too large"));
+        }
+        if self.received.len() < GRPC_PREFIX_BYTES + length {
+            return Ok(None);
+        }
+        self.received.advance(GRPC_PREFIX_BYTES);
+        let frame = if self.received.len() == length {
+            std::mem::take(&mut self.received)
+        } else {
+            self.received.split_to(length)
+        };
+        Ok(Some(frame.freeze()))
+    }
+
     fn decode_frame(&mut self, encoded: impl Buf) -> Result<ClientFrame, Status> {
         let bytes = encoded.remaining();
         let frame = ClientFrame::decode(encoded);
@@ -40,30 +110,55 @@ impl FrameDecoder {
     }
 }
 
-impl Decoder for FrameDecoder {
-    type Item = ClientFrame;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<ClientFrame>, Status> {
-        self.decode_frame(buffer).map(Some)
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(RECEIVE_BUFFER_BYTES, YIELD_THRESHOLD_BYTES)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use carillon_proto::v1;
 
     use super::*;
 
+    /// The request ids of the frames in these bytes, and the code of the error after them.
+    async fn read(bytes: &[u8], part_bytes: usize) -> (Vec<u64>, Option<Code>) {
+        let part = |part| Ok::<_, Status>(http_body::Frame::data(Bytes::copy_from_slice(part)));
+        let parts: Vec<_> = bytes.chunks(part_bytes).map(part).collect();
+        let body = http_body_util::StreamBody::new(futures_util::stream::iter(parts));
+        let (mut decoder, mut ids) = (FrameDecoder::new(Body::new(body), None), Vec::new());
+        while let Some(frame) = std::future::poll_fn(|cx| decoder.poll_next(cx)).await {
+            match frame {
+                Ok(frame) => ids.push(frame.request_id),
+                Err(status) => return (ids, Some(status.code())),
+            }
+        }
+        assert_eq!(
+            decoder.received.capacity(),
+            0,
+            "an idle stream has no buffer"
+        );
+        (ids, None)
+    }
+
+    #[tokio::test]
+    async fn frames_are_read_in_parts_of_any_size() {
+        let valid: &[u8] = &[0, 0, 0, 0, 2, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 8, 9];
+        let ends: [(&[u8], _); 4] = [
+            (&[], None),
+            (&[0, 0, 0, 0, 2, 8], Some(Code::InvalidArgument)),
+            (&[1, 0, 0, 0, 0], Some(Code::InvalidArgument)),
+            (&[0, 1, 0, 0, 0], Some(Code::OutOfRange)),
+        ];
+        for (end, code) in ends {
+            let bytes = [valid, end].concat();
+            for size in 1..=bytes.len() {
+                let expected = (vec![7, 0, 9], code);
+                assert_eq!(read(&bytes, size).await, expected, "{end:?}, {size}");
+            }
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn many_fields_slow_a_stream_but_a_large_content_does_not() {
         let is_slowed_by = |frame| {
             let pacer = Some(Pacer::with_burst(500));
-            let mut decoder = FrameDecoder { pacer };
+            let mut decoder = FrameDecoder::new(Body::empty(), pacer);
             let frame = v1::ClientFrame {
                 request_id: 1,
                 frame: Some(frame),
