@@ -1,6 +1,8 @@
 //! The port for browsers and other clients without gRPC. Unary calls are HTTP requests with JSON; a
 //! device's stream is a WebSocket. Each becomes a gRPC call to the same services.
 //!
+//! [`stream`] opens a WebSocket, [`socket`] reads and writes its messages, and [`relay`] forwards them.
+//!
 //! Owner of no state. Invariant: a page of an origin that is not allowed gets no stream, and no
 //! response that it can read.
 
