@@ -8,7 +8,7 @@
 //! - [`presence`]: which users are online, and the streams that watch them.
 //! - [`own_rows`]: commands that wait for a delivery to their user's inbox.
 //! - [`ephemeral`]: ephemeral events, such as typing.
-//! - [`push_rounds`]: decides when streams send what was pushed to them.
+//! - [`push_rounds`]: wakes the streams of a burst of pushes together.
 //!
 //! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 
