@@ -17,7 +17,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::api::Api;
 use crate::backoff::Backoff;
 use crate::caller::Caller;
-use crate::connection::{Connection, Identity, SENDS_IN_FLIGHT_MAX, now_ms, open};
+use crate::connection::{
+    Connection, Identity, SENDS_IN_FLIGHT_MAX, is_other_generation, now_ms, open,
+};
 use crate::credentials::Credentials;
 use crate::cursor::{Cursor, CursorStore, MemoryCursor};
 use crate::endpoints::Endpoints;
@@ -44,6 +46,7 @@ pub struct ClientBuilder {
     zone: String,
     cursor: Box<dyn CursorStore>,
     prefer_first: bool,
+    wants_live_messages: bool,
     connect_timeout: Duration,
     call_timeout: Duration,
     attempt_timeout: Duration,
@@ -111,6 +114,14 @@ impl ClientBuilder {
     #[must_use]
     pub fn prefer_first(mut self) -> Self {
         self.prefer_first = true;
+        self
+    }
+
+    /// Asks for [`crate::Event::LiveMessage`] in watched conversations, if the cluster has the
+    /// feature `live_messages`.
+    #[must_use]
+    pub fn live_messages(mut self) -> Self {
+        self.wants_live_messages = true;
         self
     }
 
@@ -242,6 +253,7 @@ impl ClientBuilder {
             ended: ended.clone(),
             open_timeout: self.attempt_timeout,
             send_timeout: self.send_timeout,
+            wants_live_messages: self.wants_live_messages,
         };
         tokio::spawn(Session::new(parts, connection, position).run());
         Client(Arc::new(Shared {
@@ -250,6 +262,7 @@ impl ClientBuilder {
             commands,
             permits: Arc::new(Semaphore::new(self.in_flight_max)),
             send_timeout: self.send_timeout,
+            attempt_timeout: self.attempt_timeout,
             ended,
             cursor: cursor.clone(),
             events: Mutex::new(Some(Events::new(event_queue, cursor))),
@@ -359,6 +372,7 @@ struct Shared {
     commands: mpsc::Sender<Command>,
     permits: Arc<Semaphore>,
     send_timeout: Duration,
+    attempt_timeout: Duration,
     ended: Arc<OnceLock<ClientError>>,
     cursor: Arc<Cursor>,
     events: Mutex<Option<Events>>,
@@ -400,6 +414,7 @@ impl Client {
             zone: String::new(),
             cursor: Box::new(MemoryCursor::default()),
             prefer_first: false,
+            wants_live_messages: false,
             connect_timeout: Duration::from_secs(10),
             call_timeout: Duration::from_secs(10),
             attempt_timeout: Duration::from_secs(3),
@@ -530,6 +545,31 @@ impl Client {
             answer,
             ended: self.0.ended.clone(),
         })
+    }
+
+    /// Moves the user's read position, with a frame on the stream. Makes the call `MarkRead` if
+    /// there is no stream, the cluster lacks the feature `mark_read_frame`, or the frame fails.
+    ///
+    /// # Errors
+    /// Those of the call, and [`ClientError::HistoryChanged`] if the application has processed
+    /// [`crate::Event::HistoryChanged`] meanwhile.
+    pub async fn mark_read(
+        &self,
+        request: v1::MarkReadRequest,
+    ) -> Result<v1::MarkReadResponse, ClientError> {
+        let generation = self.0.cursor.seen_generation();
+        let (reply, answer) = oneshot::channel();
+        let command = Command::MarkRead(request.clone(), generation.clone(), reply);
+        if self.0.commands.send(command).await.is_ok()
+            && let Ok(Ok(response)) = tokio::time::timeout(self.0.attempt_timeout, answer).await
+        {
+            return Ok(response);
+        }
+        // The call would name the new generation with the old position.
+        if is_other_generation(&generation, &self.0.cursor.seen_generation()) {
+            return Err(ClientError::HistoryChanged);
+        }
+        self.0.api.call(request).await
     }
 
     /// Sends an ephemeral event to the other users who watch a conversation, for example that the

@@ -24,8 +24,11 @@ use crate::transport::{Progress, Uplink};
 
 /// The maximum number of sends in flight on one stream in the protocol.
 pub const SENDS_IN_FLIGHT_MAX: usize = limits::SENDS_IN_FLIGHT_MAX as usize;
-/// Maximum number of frames in the stream's queue: all sends, and some heartbeats and cursors.
-const OUTBOUND_FRAMES_MAX: usize = SENDS_IN_FLIGHT_MAX + 16;
+/// Maximum number of unanswered `mark_read` frames. Further read marks are calls.
+pub(crate) const READ_MARKS_IN_FLIGHT_MAX: usize = 16;
+/// Maximum number of frames in the stream's queue: all sends and read marks, and some heartbeats
+/// and cursors.
+const OUTBOUND_FRAMES_MAX: usize = SENDS_IN_FLIGHT_MAX + READ_MARKS_IN_FLIGHT_MAX + 16;
 /// Time without an expected answer after which the client sends a heartbeat to probe the node.
 const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// Time without an expected answer after which the connection counts as lost.
@@ -197,7 +200,10 @@ impl Connection {
     pub(crate) fn request(&mut self, request_id: u64, frame: ClientFrame) -> bool {
         let answered = matches!(
             frame,
-            ClientFrame::Send(_) | ClientFrame::Watch(_) | ClientFrame::Heartbeat(_)
+            ClientFrame::Send(_)
+                | ClientFrame::MarkRead(_)
+                | ClientFrame::Watch(_)
+                | ClientFrame::Heartbeat(_)
         );
         let frame = client_frame(request_id, frame);
         self.uplink.add(&frame);
@@ -253,6 +259,11 @@ impl Connection {
 
     fn lost_at(&self, awaiting_since: Instant) -> Instant {
         awaiting_since + LOST_AFTER + self.uplink.delay(awaiting_since)
+    }
+
+    /// Whether the node has announced a feature.
+    pub(crate) fn has_feature(&self, name: &str) -> bool {
+        self.welcome.features.iter().any(|feature| feature == name)
     }
 
     /// Returns the server's limit for sends in flight.

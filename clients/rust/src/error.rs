@@ -68,7 +68,7 @@ pub enum ClientError {
     #[error("the inbox cursor is beyond the end of the inbox: {0}")]
     CursorBeyondHead(Box<ApiError>),
     /// The cluster may have lost data, for example in a restore from a backup. The cursor of
-    /// [`crate::Api::follow`] is no longer valid.
+    /// [`crate::Api::follow`], or the position of [`crate::Client::mark_read`], is no longer valid.
     #[error("the history of the cluster has changed; read the inbox again from the cursor 0")]
     HistoryChanged,
     /// A position is beyond the end of the existing data.

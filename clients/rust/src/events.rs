@@ -39,6 +39,11 @@ pub enum Event {
     /// edits and deletions reliably. An entry that concerns the user also arrives as
     /// [`Event::Message`]. Any entry of a room can be missing.
     TimelineMessage(Message),
+    /// An early copy of a new message in a watched conversation, if the session has
+    /// [`crate::ClientBuilder::live_messages`]. The message also arrives as [`Event::Message`],
+    /// before or after this event, so merge both by `seq`, and act only on that one. Any live
+    /// message can be missing.
+    LiveMessage(Message),
     /// Edits, deletions, reactions and pins in a watched conversation ([`crate::Client::watch`]).
     /// If `after_revision` is beyond the revision that the application has, list the changes with
     /// [`crate::Range::changed_after`].

@@ -7,6 +7,7 @@
 //! reconnect does not help.
 
 mod link;
+mod read_marks;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -21,6 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use self::link::Link;
+use self::read_marks::ReadMarks;
 use crate::api::Api;
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Identity, is_other_generation};
@@ -46,6 +48,13 @@ const SESSION_EVENTS_MAX: usize = 8;
 pub(crate) enum Command {
     /// A message, and the history generation of its `reply_to_seq`.
     Send(OutgoingMessage, String),
+    /// A read mark, and the history generation of its position. The session drops the reply if the
+    /// stream cannot store the mark.
+    MarkRead(
+        v1::MarkReadRequest,
+        String,
+        oneshot::Sender<v1::MarkReadResponse>,
+    ),
     EphemeralEvent(v1::EphemeralEvent),
     Watch(Change, Option<WatchReply>),
     Close(oneshot::Sender<()>),
@@ -62,6 +71,7 @@ pub(crate) struct Parts {
     pub(crate) ended: Arc<OnceLock<ClientError>>,
     pub(crate) open_timeout: Duration,
     pub(crate) send_timeout: Duration,
+    pub(crate) wants_live_messages: bool,
 }
 
 /// The result of reading timeline entries of a large group.
@@ -81,6 +91,7 @@ pub(crate) struct Session {
     failed_in_round: usize,
     backoff: Backoff,
     pending: PendingSends,
+    read_marks: ReadMarks,
     /// The history generation of all positions here; empty if it is not known. The application's
     /// cursor follows when it has processed [`Event::HistoryChanged`].
     generation: String,
@@ -119,6 +130,7 @@ impl Session {
             failed_in_round: 0,
             backoff: Backoff::default(),
             pending: PendingSends::new(parts.send_timeout),
+            read_marks: ReadMarks::default(),
             generation: parts.cursor.generation(),
             inbox: Inbox::new(position),
             session_events: VecDeque::new(),
@@ -162,6 +174,10 @@ impl Session {
                         self.pending.add(message);
                         Ok(())
                     }
+                    Some(Command::MarkRead(request, generation, reply)) => {
+                        self.mark_read(request, &generation, reply);
+                        Ok(())
+                    }
                     Some(Command::EphemeralEvent(event)) => {
                         // Dropped without a stream, because the event would be outdated later.
                         self.send_frame(ClientFrame::EphemeralEvent(event));
@@ -201,6 +217,24 @@ impl Session {
         }
     }
 
+    /// Sends a read mark if the stream can take it. A frame names no history generation, so only
+    /// the call can reject a position of an earlier one.
+    fn mark_read(
+        &mut self,
+        request: v1::MarkReadRequest,
+        generation: &str,
+        reply: read_marks::Reply,
+    ) {
+        if let Link::Up(connection) = &mut self.link
+            && connection.has_feature("mark_read_frame")
+            && !is_other_generation(generation, &self.generation)
+            && let Some(request_id) = self.read_marks.add(reply)
+            && !connection.request(request_id, ClientFrame::MarkRead(request))
+        {
+            self.read_marks.failed(request_id);
+        }
+    }
+
     /// Does everything that needs no waiting: sends frames, delivers events, and starts a `Sync` if
     /// entries are missing.
     fn advance(&mut self) -> Result<(), ClientError> {
@@ -217,7 +251,8 @@ impl Session {
                     return self.lost(error, None);
                 }
             }
-            if let Some((request_id, watch)) = self.watch.next_frame(now)
+            let is_live = self.parts.wants_live_messages && connection.has_feature("live_messages");
+            if let Some((request_id, watch)) = self.watch.next_frame(now, is_live)
                 && !connection.request(request_id, ClientFrame::Watch(watch))
             {
                 let error = connection.lost_error("the stream's send queue is full");
@@ -366,6 +401,13 @@ impl Session {
             ServerFrame::Error(error) if Watch::is_request(error.request_id) => {
                 self.watch.rejected(error, Instant::now());
             }
+            ServerFrame::MarkReadAck(ack) => {
+                self.read_marks
+                    .acknowledged(ack.request_id, ack.read_seq, ack.unread);
+            }
+            ServerFrame::Error(error) if ReadMarks::is_request(error.request_id) => {
+                self.read_marks.failed(error.request_id);
+            }
             ServerFrame::Error(error) => self.pending.rejected(error, Instant::now()),
             ServerFrame::InboxEntry(entry) => self.inbox.delivered(entry),
             // Ephemeral events never displace other events.
@@ -375,6 +417,7 @@ impl Session {
             ServerFrame::EphemeralEvent(_) => {}
             ServerFrame::WatchAck(ack) => self.watch.acknowledged(ack),
             ServerFrame::MessagesUpdated(update) => self.watch.events.update_messages(update),
+            ServerFrame::LiveMessage(message) => self.watch.events.add_live_message(message),
             ServerFrame::RoomMessagesSkipped(skipped) => {
                 let id = skipped.conversation_id.clone();
                 self.watch
@@ -497,6 +540,7 @@ impl Session {
         // Stores the reason before failing the sends, so that their callers can read it.
         let _ = self.parts.ended.set(error.clone());
         self.pending.fail_all(&error);
+        self.read_marks.connection_lost();
         self.watch.fail_all(&error);
         if closing {
             self.ack_cursor(Instant::now());
@@ -512,7 +556,7 @@ impl Session {
                     let _ = message.reply.send(Err(error.clone()));
                 }
                 Command::Watch(_, Some(reply)) => drop(reply.send(Err(error.clone()))),
-                Command::EphemeralEvent(_) | Command::Watch(_, None) => {}
+                Command::MarkRead(..) | Command::EphemeralEvent(_) | Command::Watch(_, None) => {}
                 Command::Close(done) => drop(done),
             }
         }

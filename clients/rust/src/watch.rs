@@ -99,7 +99,11 @@ impl Watch {
     }
 
     /// Returns the frame to send now, with its request id.
-    pub(crate) fn next_frame(&mut self, now: Instant) -> Option<(u64, v1::Watch)> {
+    pub(crate) fn next_frame(
+        &mut self,
+        now: Instant,
+        live_messages: bool,
+    ) -> Option<(u64, v1::Watch)> {
         if self.sent.is_some() || self.not_before.is_some_and(|at| at > now) {
             return None;
         }
@@ -116,6 +120,7 @@ impl Watch {
         let frame = v1::Watch {
             conversation_ids: lists.conversations.into_iter().collect(),
             user_ids: lists.users,
+            live_messages,
         };
         Some((request_id, frame))
     }

@@ -116,6 +116,7 @@ impl Session {
         self.sent_away_at = Some(now);
         self.backoff.reset();
         self.pending.connection_lost();
+        self.read_marks.connection_lost();
     }
 
     pub(super) fn opened(&mut self, connection: Box<Connection>) {
@@ -234,6 +235,7 @@ impl Session {
         }
         tracing::debug!(%error, "connection to node lost; reconnecting");
         self.pending.connection_lost();
+        self.read_marks.connection_lost();
         self.push_event(Event::Disconnected {
             error,
             reconnecting: true,

@@ -16,6 +16,8 @@ use crate::events::Event;
 const READY_MAX: usize = 256;
 /// Maximum number of waiting `MessagesUpdated` frames. Above it, only their revision is kept.
 const UPDATES_MAX: usize = 64;
+/// Maximum number of waiting live messages. Later ones are dropped: the inbox has them, too.
+const LIVE_MESSAGES_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 struct Room {
@@ -30,6 +32,7 @@ pub(crate) struct WatchEvents {
     rooms: BTreeMap<String, Room>,
     /// The events of rooms, each with the id of its room.
     ready: VecDeque<(String, Event)>,
+    live: VecDeque<v1::Message>,
     updates: VecDeque<v1::MessagesUpdated>,
     /// The presences, and the ends of rooms.
     others: VecDeque<Event>,
@@ -45,6 +48,8 @@ impl WatchEvents {
         };
         self.rooms.retain(|id, _| is_watched(id));
         self.ready.retain(|(id, _)| is_watched(id));
+        self.live
+            .retain(|message| is_watched(&message.conversation_id));
         self.updates
             .retain(|update| is_watched(&update.conversation_id));
         for conversation in conversations {
@@ -84,6 +89,7 @@ impl WatchEvents {
     /// Drops the waiting messages and their changes, which belong to an earlier history generation.
     pub(crate) fn drop_messages(&mut self) {
         self.ready.clear();
+        self.live.clear();
         self.updates.clear();
     }
 
@@ -109,6 +115,12 @@ impl WatchEvents {
         self.ready.push_back((id, event));
     }
 
+    pub(crate) fn add_live_message(&mut self, message: v1::Message) {
+        if self.live.len() < LIVE_MESSAGES_MAX {
+            self.live.push_back(message);
+        }
+    }
+
     /// Adds changes of messages. If too many wait, replaces those of the conversation with a frame
     /// without messages, as a node does after missed changes.
     pub(crate) fn update_messages(&mut self, mut update: v1::MessagesUpdated) {
@@ -130,12 +142,16 @@ impl WatchEvents {
     }
 
     pub(crate) fn has_next(&self) -> bool {
-        !(self.others.is_empty() && self.ready.is_empty() && self.updates.is_empty())
+        !(self.others.is_empty()
+            && self.ready.is_empty()
+            && self.live.is_empty()
+            && self.updates.is_empty())
     }
 
     /// Returns the next event. Changes come after the messages that they may refer to.
     pub(crate) fn next(&mut self) -> Option<Event> {
         let event = self.others.pop_front().or_else(|| self.next_of_room());
+        let event = event.or_else(|| self.live.pop_front().map(Event::LiveMessage));
         event.or_else(|| self.updates.pop_front().map(Event::MessagesUpdated))
     }
 

@@ -44,6 +44,10 @@ pub struct Faults {
     pub unresponsive_nodes: HashSet<usize>,
     /// Nodes that reject unary calls with STANDBY.
     pub demoted_nodes: HashSet<usize>,
+    /// The features that new streams announce besides `search`.
+    pub added_features: Vec<&'static str>,
+    /// `mark_read` frames that are rejected with UNAVAILABLE.
+    pub read_marks_deferred: usize,
 }
 
 /// The requests that the nodes have received.
@@ -55,6 +59,8 @@ pub struct RecordedCalls {
     pub hellos: Vec<(usize, Option<u64>)>,
     /// The accepted `Watch` frames.
     pub watches: Vec<v1::Watch>,
+    /// The positions of the `mark_read` frames.
+    pub read_marks: Vec<u64>,
     /// The acknowledged cursors.
     pub cursors: Vec<u64>,
     /// The number of `Sync` calls.
@@ -307,6 +313,23 @@ impl State {
     }
 
     /// Returns the response to a `Watch` frame. Groups whose id starts with `room` are rooms.
+    fn mark_read(&mut self, request_id: u64, read_seq: u64) -> ToClient {
+        self.recorded.read_marks.push(read_seq);
+        if take(&mut self.faults.read_marks_deferred) {
+            return ToClient::Error(v1::RequestError {
+                request_id,
+                code: Code::Unavailable.into(),
+                retry_delay_ms: Some(0),
+                ..Default::default()
+            });
+        }
+        ToClient::MarkReadAck(v1::MarkReadAck {
+            request_id,
+            read_seq,
+            unread: 0,
+        })
+    }
+
     fn watch(&mut self, user: &str, request_id: u64, watch: v1::Watch) -> ToClient {
         let is_deferred = take(&mut self.faults.watches_deferred);
         if is_deferred || watch.conversation_ids.len() > 10 {

@@ -594,3 +594,25 @@ async fn messages_arrive_once_in_order_despite_random_faults() {
     assert_eq!(received, names(0..MESSAGES));
     assert_eq!(own, names(0..MESSAGES));
 }
+
+#[tokio::test]
+async fn read_mark_is_a_call_when_frame_is_unknown_or_fails() {
+    let cluster = FakeCluster::start(1).await;
+    let mark = |read_seq| v1::MarkReadRequest {
+        conversation_id: CONVERSATION.to_owned(),
+        read_seq,
+        private: false,
+    };
+    // The cluster rejects each call, and accepts frames.
+    let (alice, _events) = connect(&cluster, "alice").await;
+    let error = alice.mark_read(mark(1)).await.expect_err("a call");
+    assert_eq!(error.reason(), Some("SEQ_BEYOND_END"));
+
+    cluster.faults(|f| f.added_features.push("mark_read_frame"));
+    let (bob, _events) = connect(&cluster, "bob").await;
+    assert_eq!(bob.mark_read(mark(2)).await.expect("a frame").read_seq, 2);
+    cluster.faults(|f| f.read_marks_deferred = 1);
+    let error = bob.mark_read(mark(3)).await.expect_err("a call");
+    assert_eq!(error.reason(), Some("SEQ_BEYOND_END"));
+    assert_eq!(cluster.recorded(|all| all.read_marks.clone()), [2, 3]);
+}

@@ -1,7 +1,7 @@
 //! Watched conversations and users with a misbehaving cluster: retries, rejections and reconnects.
 
 use carillon_client::proto as v1;
-use carillon_client::{ClientError, Event, Events};
+use carillon_client::{Client, ClientError, Event, Events};
 use v1::server_frame::Frame;
 
 use crate::fake::FakeCluster;
@@ -104,4 +104,30 @@ async fn rooms_are_entered_again_after_reconnect_until_not_found() {
     assert!(matches!(event, Event::TimelineMessage(message) if message.seq == 9));
     cluster.break_streams(None);
     assert_watched(&cluster, 7, &["room-a"], &[]).await;
+}
+
+#[tokio::test]
+async fn live_messages_are_requested_when_client_wants_and_node_has_them() {
+    let cluster = FakeCluster::start(1).await;
+    let builder = Client::builder(cluster.endpoints()).user("bob");
+    let bob = builder.live_messages().connect().await.expect("connected");
+    let mut events = bob.events().expect("taken once");
+    bob.watch(&["@alice"]).await.expect("watched");
+    cluster.faults(|f| f.added_features.push("live_messages"));
+    cluster.break_streams(None);
+    assert_watched(&cluster, 2, &["direct:alice,bob"], &[]).await;
+    let (alice, _events) = connect(&cluster, "alice").await;
+    alice.watch(&["@bob"]).await.expect("watched");
+    let watches = cluster.recorded(|all| all.watches.clone());
+    let requested: Vec<_> = watches.iter().map(|watch| watch.live_messages).collect();
+    assert_eq!(requested, [false, true, false]);
+
+    let message = v1::Message {
+        conversation_id: "direct:alice,bob".to_owned(),
+        seq: 9,
+        ..Default::default()
+    };
+    cluster.push("bob", Frame::LiveMessage(message));
+    let event = next_watched(&mut events).await;
+    assert!(matches!(event, Event::LiveMessage(message) if message.seq == 9));
 }

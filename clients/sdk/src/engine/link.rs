@@ -208,6 +208,7 @@ impl Engine {
                     self.apply_entry(message, true)?;
                 }
             }
+            Event::LiveMessage(message) => self.apply_live_message(message)?,
             Event::InboxExpired { through, .. } => self.skip_inbox(through),
             Event::TimelineHead(head) => {
                 self.apply_head_to_broadcasts(&head.conversation_id, head.last_seq);

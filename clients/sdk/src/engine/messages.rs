@@ -39,7 +39,10 @@ impl Engine {
         let (id, seq) = (entry.conversation_id.clone(), entry.seq);
         self.entry_exists(&id, seq);
         if let Some(open) = self.conversations.get_mut(&id) {
-            open.typing.remove(&entry.sender_id);
+            // The sender may have begun to type again since the live message.
+            if seq > open.live_seq {
+                open.typing.remove(&entry.sender_id);
+            }
             // A page in flight may replace the changed message with an older copy.
             if let Some(changed) = entry.changed_message().filter(|_| !open.is_checked) {
                 open.revision_head = open.revision_head.max(changed.revision());
@@ -58,6 +61,24 @@ impl Engine {
         if (is_wanted || is_in_outbox) && seq >= self.store.timeline(&id)?.first_seq {
             self.put(&id, entry, Source::Entry)?;
             self.store.add_span(&id, Span::new(seq, seq))?;
+        }
+        Ok(())
+    }
+
+    /// Stores a live message if it continues an open conversation. Any other one waits for its
+    /// inbox entry: it would show a gap, which causes a fetch, or be older than a page. The row and
+    /// the cursor follow only the inbox.
+    pub(super) fn apply_live_message(&mut self, message: v1::Message) -> Result<()> {
+        let (id, seq) = (message.conversation_id.clone(), message.seq);
+        let is_new = self
+            .conversations
+            .get(&id)
+            .is_some_and(|open| seq > open.last_seq);
+        if is_new && self.store.span_at(&id, seq - 1)?.is_some() {
+            self.apply_entry(message, true)?;
+            self.conversations
+                .entry(id)
+                .and_modify(|open| open.live_seq = seq);
         }
         Ok(())
     }

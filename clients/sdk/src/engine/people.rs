@@ -253,6 +253,8 @@ impl Engine {
         let watch = v1::Watch {
             conversation_ids: newest.map(|(id, _)| id.clone()).collect(),
             user_ids: self.people.users().into_iter().collect(),
+            // The session asks for live messages if its node has them.
+            ..Default::default()
         };
         if self.people.watch.as_ref() != Some(&watch)
             && !self.is_waiting_for(|purpose| matches!(purpose, Purpose::Watch))

@@ -275,12 +275,14 @@ impl Engine {
         let is_exact = match (&entry.message, &entry.state) {
             (Some(message), _) if is_plain(&row) && has_known_effect(message) => {
                 let is_new = message.seq > row.state.last_seq;
+                // The user can read a live message before its entry arrives.
+                let is_read = message.seq <= row.state.read_seq;
                 // An entry from `Sync` has 0 instead of the counts.
-                if is_new && entry.unread > 0 {
+                if is_new && !is_read && entry.unread > 0 {
                     (row.state.unread, row.state.mentions) = (entry.unread, entry.mentions);
                 }
                 self.add_to_row(&mut row, message)?;
-                entry.unread > 0 || !self.counts_as_unread(message)
+                is_read || entry.unread > 0 || !self.counts_as_unread(message)
             }
             (None, Some(state)) => {
                 self.state_replaced(id);

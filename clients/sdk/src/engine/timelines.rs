@@ -31,6 +31,8 @@ pub(super) struct OpenConversation {
     /// The last entry and the last revision that are known to exist.
     pub(super) last_seq: u64,
     pub(super) revision_head: u64,
+    /// The last live message that was stored.
+    pub(super) live_seq: u64,
     /// Whether the stored messages were compared with the cluster's on this connection.
     pub(super) is_checked: bool,
     /// Whether the windows had all their messages once.

@@ -67,6 +67,7 @@ impl Cluster {
             .app(&options.app)
             .zone(&options.zone)
             .send_timeout(SEND_TIMEOUT)
+            .live_messages()
             .credentials(options.credentials.clone().unwrap_or(credentials))
     }
 

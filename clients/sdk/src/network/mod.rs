@@ -227,12 +227,15 @@ impl Context {
                 }));
             }
             Action::MarkRead { seq } => {
+                let request = v1::MarkReadRequest {
+                    conversation_id,
+                    read_seq: seq,
+                    private: cluster.options.private_reads,
+                };
+                let client = self.client()?;
+                // If the frame fails, the client makes the call, which may need a new token.
                 cluster
-                    .call(v1::MarkReadRequest {
-                        conversation_id,
-                        read_seq: seq,
-                        private: cluster.options.private_reads,
-                    })
+                    .with_api(|_| client.mark_read(request.clone()))
                     .await?;
                 return Ok(Response::Stored);
             }

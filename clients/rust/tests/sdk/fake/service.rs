@@ -114,6 +114,7 @@ impl FakeNode {
             let history_generation = state.generation.to_string();
             let is_valid =
                 ["", history_generation.as_str()].contains(&hello.history_generation.as_str());
+            let features = ["search"].iter().chain(&state.faults.added_features);
             let welcome = v1::Welcome {
                 session_id: format!("{node}/{user}"),
                 server_time_ms: 0,
@@ -121,7 +122,7 @@ impl FakeNode {
                 limits: None,
                 inbox_cursor: hello.inbox_cursor.filter(|_| is_valid).unwrap_or(0),
                 inbox_head: state.head(&user),
-                features: vec!["search".to_owned()],
+                features: features.map(|name| (*name).to_owned()).collect(),
                 history_generation,
                 nodes: Vec::new(),
             };
@@ -158,6 +159,9 @@ impl FakeNode {
                     Some(FromClient::CursorAck(ack)) => {
                         state.recorded.cursors.push(ack.inbox_seq);
                         None
+                    }
+                    Some(FromClient::MarkRead(mark)) => {
+                        Some(state.mark_read(frame.request_id, mark.read_seq))
                     }
                     Some(FromClient::Watch(watch)) => {
                         Some(state.watch(&user, frame.request_id, watch))

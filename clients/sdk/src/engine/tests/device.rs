@@ -9,7 +9,9 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::cluster::{self, Cluster, TEAM};
-use crate::engine::{CallId, Effect, Engine, Input, Now, Request, Response, ViewId};
+use crate::engine::{
+    CallId, Effect, Engine, Input, Now, REFRESH_INTERVAL_MS, Request, Response, ViewId,
+};
 use crate::error::{Error, Result};
 use crate::model::{ConversationRow, ListState, TimelineItem, TimelineState};
 use crate::options::Options;
@@ -125,6 +127,17 @@ impl Device {
 
     fn input(&mut self, input: Input) {
         self.turn(|engine| engine.handle(input)).expect("handled");
+    }
+
+    /// Delivers a live message, and waits until the views have it.
+    pub(super) fn receive_live(&mut self, message: v1::Message) {
+        let session = self.session.as_ref().expect("a session").id;
+        self.input(Input::Event(session, Box::new(Event::LiveMessage(message))));
+        self.wait(REFRESH_INTERVAL_MS);
+    }
+
+    pub(super) fn has_calls(&self) -> bool {
+        !self.calls.is_empty()
     }
 
     /// Moves a random call one step. Returns false if there is none.

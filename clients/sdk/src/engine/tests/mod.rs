@@ -3,6 +3,7 @@
 
 mod cluster;
 mod device;
+mod live;
 
 use std::collections::HashMap;
 
