@@ -5,5 +5,4 @@ export type * as contract from "./contract.ts";
 export { CarillonError } from "./errors.ts";
 export { direct } from "./ids.ts";
 export { indexedDbStore } from "./store/indexeddb.ts";
-export { memoryStore } from "./store/memory.ts";
 export type { KeyRange, Store, Transaction, TransactionMode } from "./store/store.ts";

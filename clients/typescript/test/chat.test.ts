@@ -3,13 +3,13 @@ import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vite
 import { randomId } from "../src/ids.ts";
 import {
   direct,
-  memoryStore,
   openChat,
   type Chat,
   type ChatOptions,
   type Store,
   type TimelineSnapshot,
 } from "../src/index.ts";
+import { memoryStore } from "../src/memory.ts";
 import { Records } from "../src/store/records.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
 import { until } from "./support/until.ts";

@@ -1,7 +1,8 @@
 // A chat whose cluster is rewound. The stream and the calls are simulated.
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import type { ClientFrame, Message, ServerFrame } from "../src/contract.ts";
-import { memoryStore, openChat, type TimelineSnapshot } from "../src/index.ts";
+import { openChat, type TimelineSnapshot } from "../src/index.ts";
+import { memoryStore } from "../src/memory.ts";
 import { SimulatedConversation } from "./support/conversation.ts";
 import { until } from "./support/until.ts";
 

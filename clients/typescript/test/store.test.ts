@@ -1,7 +1,7 @@
 import { DatabaseSync } from "node:sqlite";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { memoryStore } from "../src/index.ts";
+import { memoryStore } from "../src/memory.ts";
 import { sqliteStore } from "../src/node.ts";
 import * as reactNative from "../src/react-native.ts";
 import { EXERCISED, exerciseStore } from "./support/store-promises.ts";

@@ -1,4 +1,4 @@
-import { memoryStore } from "../../src/index.ts";
+import { memoryStore } from "../../src/memory.ts";
 import { Records } from "../../src/store/records.ts";
 
 const COUNTS = { unreadTotal: 0, epoch: 0, outboxCount: 0, outboxPlace: 0, storedSincePrune: 0 };
