@@ -531,6 +531,60 @@ test("entries of a large group arrive in order, without those that the user may 
   chat.close();
 });
 
+const welcomeWith = (stream: Stream, features: string[]) =>
+  stream.receive({
+    welcome: {
+      heartbeat_interval_ms: 60_000,
+      limits: { sends_in_flight_max: 1 },
+      history_generation: "new",
+      features,
+    },
+  });
+
+test("live messages are requested only from a node that has them, and move no cursor", async () => {
+  const [chat, old] = await begin();
+  chat.watch({ conversation_ids: ["team"], live_messages: true });
+  welcomeWith(old, []);
+  assert.deepEqual(old.said.at(-1)!.watch, { conversation_ids: ["team"], user_ids: [] });
+  old.drop();
+  const stream = await opened(1);
+  welcomeWith(stream, ["live_messages"]);
+  assert.equal(stream.said.at(-1)!.watch!.live_messages, true);
+  stream.receive({ live_message: { seq: 1 } });
+  stream.deliver(1);
+  const types = [];
+  for await (const { type } of chat) {
+    if (type.endsWith("message")) types.push(type);
+    if (type === "message") break;
+  }
+  assert.deepEqual(types, ["live_message", "message"]);
+  chat.close();
+});
+
+test("a read mark is a frame if the stream can take it, and else a call", async () => {
+  const [chat, stream] = await begin();
+  const called: number[] = [];
+  answer = (_, { read_seq }) => (called.push(read_seq), [200, { read_seq }]);
+  const mark = (read_seq: number, generation?: string) => chat.markRead({ read_seq }, generation);
+  await mark(1);
+  welcomeWith(stream, ["mark_read_frame"]);
+  const [stored, rejected, lost] = [mark(2), mark(3), mark(4)];
+  const ids = stream.said.filter(frame => frame.mark_read).map(frame => frame.request_id);
+  stream.receive({ mark_read_ack: { request_id: ids[0], read_seq: 2, unread: 7 } });
+  assert.equal((await stored).unread, 7);
+  stream.receive({ error: { request_id: ids[1], code: 14 } });
+  await rejected;
+  await mark(5, "old");
+  stream.drop();
+  await lost;
+  const old = await opened(1);
+  welcomeWith(old, []);
+  await mark(6);
+  assert.deepEqual(called, [1, 3, 5, 4, 6]);
+  assert.equal([...stream.said, ...old.said].filter(frame => frame.mark_read).length, 3);
+  chat.close();
+});
+
 test("watch is retried, and renewed after a reconnect with the last accepted lists", async () => {
   const [chat, stream] = await begin();
   const watched = ({ said }: Stream) =>

@@ -5,7 +5,14 @@ import assert from "node:assert/strict";
 import { test } from "vitest";
 import type { ListMessagesRequest } from "../src/contract.ts";
 import { spanAt } from "../src/core/spans.ts";
-import { historyOf, storeDelivery, storePage, storeSent, storeUpdate } from "../src/store/history.ts";
+import {
+  historyOf,
+  storeDelivery,
+  storeLiveMessage,
+  storePage,
+  storeSent,
+  storeUpdate,
+} from "../src/store/history.ts";
 import { enqueue } from "../src/store/outbox.ts";
 import type { Records } from "../src/store/records.ts";
 import { around, AT_END, readWindow } from "../src/store/window.ts";
@@ -26,13 +33,15 @@ async function play(seed: number) {
   const cluster = new SimulatedConversation();
   const { id } = cluster;
   const run = newStore();
-  /** The inbox and the frames each keep their order. Responses do not. */
-  const [inbox, frames, responses]: [Work[], Work[], Work[]] = [[], [], []];
+  /** The inbox, the live messages and the frames each keep their order. Responses do not. */
+  const [inbox, live, frames, responses]: [Work[], Work[], Work[], Work[]] = [[], [], [], []];
   const written: string[] = [];
   let position = AT_END;
 
-  const deliver = (message: (typeof cluster.entries)[0]) =>
-    below(8) && inbox.push(records => storeDelivery(records, message));
+  function deliver(message: (typeof cluster.entries)[0]) {
+    if (below(8)) inbox.push(records => storeDelivery(records, message));
+    if (message.content && below(8)) live.push(records => storeLiveMessage(records, message));
+  }
   const anyContent = () => cluster.visible.filter(entry => entry.content).at(-1 - below(below(2) ? 3 : 40));
   const fetchPage = (request: ListMessagesRequest): Work => {
     const page = cluster.list(request, PAGE_SIZE);
@@ -142,6 +151,8 @@ async function play(seed: number) {
     () => receive(inbox),
     () => receive(inbox),
     () => receive(inbox),
+    () => receive(live),
+    () => receive(live),
     () => receive(frames),
     () => receive(responses, below(responses.length)),
     () => receive(responses, below(responses.length)),
@@ -163,7 +174,7 @@ async function play(seed: number) {
   }
 
   // The network heals: all arrives, and the timeline does what it does after each reconnect.
-  for (const queue of [responses, inbox, frames]) while (queue.length) await receive(queue);
+  for (const queue of [responses, inbox, live, frames]) while (queue.length) await receive(queue);
   for (let pages = 0, isVerified = false; ; pages++) {
     assert.ok(pages < SETTLING_PAGES_MAX, "the timeline does not settle");
     const { revision, lastRevision } = await run(records => historyOf(records, id));

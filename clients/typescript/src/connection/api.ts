@@ -84,6 +84,8 @@ export type ConnectionEvent =
   | { type: "timeline_message"; data: contract.Message }
   // Counts the messages of a room that were dropped, for example because the reader was too slow.
   | { type: "room_messages_skipped"; data: contract.RoomMessagesSkipped }
+  // An early copy of a `message`, after a `watch` with `live_messages`. It may be missing, or come later.
+  | { type: "live_message"; data: contract.Message }
   // Edits, deletions, reactions and pins in a watched conversation.
   | { type: "messages_updated"; data: contract.MessagesUpdated }
   | { type: "ephemeral_event"; data: contract.EphemeralEvent }

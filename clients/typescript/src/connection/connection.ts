@@ -7,7 +7,7 @@ import { Endpoints } from "./endpoints.ts";
 import { HELD_MAX, ReorderBuffer } from "./reorder.ts";
 import { Sends } from "./sends.ts";
 import { errorOf, openStream, type Stream, type StreamEnd } from "./stream.ts";
-import { urlOfNode, withoutReply, type Reply } from "./wire.ts";
+import { ATTEMPT_MS, urlOfNode, withoutReply, type Reply } from "./wire.ts";
 
 /** The name and version of this client. node/gateway/src/web/mod.rs checks the version. */
 const LIBRARY = "carillon-js/0.3.0";
@@ -44,6 +44,10 @@ export class Connection {
   /** Closes the current stream, or ends the wait for the next one. */
   #hangUp = () => {};
   #requests = 0;
+  /** The features of the last welcome. */
+  #features: string[] = [];
+  /** Ends the wait for each unanswered `mark_read` frame, by request id. */
+  readonly #readMarks = new Map<number | undefined, (ack?: contract.MarkReadAck) => void>();
   /** The end of the time in which the next stream continues one that a node has sent away. */
   #handoverUntil = 0;
   /** The nodes of the last welcome, and the round trips to their zones. */
@@ -121,9 +125,27 @@ export class Connection {
    * Names the conversations and users that are on the screen, instead of the previous ones, also for later
    * streams. The response is the event `watch_ack`, or `error`, after which the previous lists still apply.
    */
-  watch({ conversation_ids = [], user_ids = [] }: contract.Watch = {}) {
-    this.#watch.wanted = { conversation_ids: [...conversation_ids], user_ids: [...user_ids] };
+  watch({ conversation_ids = [], user_ids = [], live_messages }: contract.Watch = {}) {
+    this.#watch.wanted = { conversation_ids: [...conversation_ids], user_ids: [...user_ids], live_messages };
     this.#sendWatch();
+  }
+
+  /** Like the call `MarkRead`, which it makes only if a frame on the stream is not possible, or fails. */
+  async markRead(mark_read: contract.MarkReadRequest, generation = this.#seenGeneration) {
+    // A frame names no generation, so only the call can reject a position of an earlier one.
+    const mayUseFrame =
+      this.#features.includes("mark_read_frame") && !isOtherGeneration(generation, this.#generation);
+    let response: contract.MarkReadResponse | undefined, timer: Timer;
+    if (mayUseFrame && this.sendFrame({ mark_read })) {
+      const id = this.#requests;
+      response = await new Promise<typeof response>(resolve => {
+        this.#readMarks.set(id, resolve);
+        timer = setTimeout(() => resolve(undefined), ATTEMPT_MS);
+      });
+      clearTimeout(timer);
+      this.#readMarks.delete(id);
+    }
+    return response ?? this.call("MarkRead", mark_read, generation);
   }
 
   /** Sends another frame on the stream, such as `{ ephemeral_event }`. Returns false if there is no stream. */
@@ -351,6 +373,7 @@ export class Connection {
         onEnd: end => {
           this.#stream = undefined;
           this.#sends.stop();
+          for (const resolve of this.#readMarks.values()) resolve();
           resolve(end);
         },
       });
@@ -361,6 +384,7 @@ export class Connection {
   #onWelcome(welcome: contract.Welcome, stream: Stream, endpoint: string) {
     const { inbox_head: head = 0, history_generation, session_id, features = [], server_time_ms } = welcome;
     this.#stream = stream;
+    this.#features = features;
     this.#handoverUntil = 0;
     this.#endpoints.prefer(endpoint);
     const measured = (this.#nodes = welcome.nodes ?? []).filter(node => node.measure);
@@ -405,9 +429,11 @@ export class Connection {
 
   /** Handles a frame after the welcome. Unknown kinds belong to newer versions, and are ignored. */
   #onFrame(frame: contract.ServerFrame) {
-    const { inbox_entry, send_ack, presence } = frame;
+    const { inbox_entry, send_ack, presence, live_message, mark_read_ack } = frame;
     if (inbox_entry) this.#inbox.add(inbox_entry.inbox_seq!, inbox_entry);
     else if (send_ack) this.#sends.pending.get(send_ack.request_id!)?.resolve(send_ack);
+    else if (live_message) this.#onLiveMessage(live_message);
+    else if (mark_read_ack) this.#readMarks.get(mark_read_ack.request_id)?.(mark_read_ack);
     else if (presence) this.#queue({ type: "presence", data: presence }, presence.user_id);
     else if (frame.resync) this.#inbox.exists(frame.resync.to_inbox_seq);
     else if (frame.heartbeat_ack) this.#inbox.exists(frame.heartbeat_ack.inbox_head);
@@ -424,6 +450,8 @@ export class Connection {
     const error = errorOf(data);
     const send = this.#sends.pending.get(data.request_id!);
     if (send) return this.#sends.onRejected(send, error);
+    const endReadMark = this.#readMarks.get(data.request_id);
+    if (endReadMark) return endReadMark();
     const watch = this.#watch;
     const lists = this.#watching.get(data.request_id);
     this.#watching.delete(data.request_id);
@@ -438,7 +466,8 @@ export class Connection {
 
   #sendWatch() {
     const { wanted } = this.#watch;
-    if (wanted && this.sendFrame({ watch: wanted })) this.#watching.set(this.#requests, wanted);
+    const watch = this.#features.includes("live_messages") ? wanted : { ...wanted, live_messages: undefined };
+    if (wanted && this.sendFrame({ watch })) this.#watching.set(this.#requests, wanted);
   }
 
   #onWatchAck(data: contract.WatchAck) {
@@ -469,6 +498,11 @@ export class Connection {
     else if (this.#events.size < HELD_MAX)
       this.#queue({ type: "timeline_message", data }, conversation_id, seq);
     else this.#onSkipped({ conversation_id });
+  }
+
+  /** Drops the message if too many events are unread: the inbox has it, too. */
+  #onLiveMessage(data: contract.Message) {
+    if (this.#events.size < HELD_MAX) this.#queue({ type: "live_message", data }, this.#updates++);
   }
 
   #onSkipped({ conversation_id, skipped_count = 1 }: contract.RoomMessagesSkipped) {

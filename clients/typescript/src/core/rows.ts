@@ -49,6 +49,8 @@ export function afterInboxEntry(summary: Summary, entry: contract.InboxEntry, us
   }
   const message = entry.message!;
   const update = withMessage(summary, message);
+  // The user can read a live message before its entry arrives.
+  if (message.content && !before.large && message.seq! <= (before.read_seq ?? 0)) return update;
   // Entries from Sync have no counts, and look like pushed ones with the count 0.
   const mayBeUnread = before.unread || (message.content && message.sender_id !== user);
   if (before.large || (!entry.unread && mayBeUnread)) return { ...update, isStale: true };

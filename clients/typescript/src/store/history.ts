@@ -69,6 +69,17 @@ export function storeDelivery(records: Records, message: contract.Message) {
   });
 }
 
+/**
+ * Stores a live message if it continues a span. Any other one waits for its inbox entry: it would show a gap,
+ * which causes a request, or be older than a page. The row and the cursor follow only the inbox.
+ */
+export async function storeLiveMessage(records: Records, message: contract.Message) {
+  const seq = message.seq!;
+  const history = await historyOf(records, message.conversation_id!);
+  const end = history.spans.findLast(([from]) => from <= seq)?.[1] ?? floorOf(history);
+  if (seq === end + 1 && seq > history.pagedSeq) await storeDelivery(records, message);
+}
+
 /** Stores an acknowledged message as it was sent. The cluster's copy replaces it. */
 export function storeSent(records: Records, message: StoredMessage, mayDiffer: boolean) {
   const { seq } = message;

@@ -11,6 +11,7 @@ import {
   prune,
   sizeOf,
   storeDelivery,
+  storeLiveMessage,
   storeUpdate,
 } from "../store/history.ts";
 import { dropPositions } from "../store/outbox.ts";
@@ -223,6 +224,8 @@ export class Leader {
       const { conversation_id: id = "", system } = data.message ?? {};
       const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));
       if (mayHaveJoined) this.#watches.send(this.#connection!, true);
+    } else if (type === "live_message") {
+      await write(records => storeLiveMessage(records, data));
     } else if (type === "inbox_expired") {
       await write(async ({ device, changes }) => {
         device.cursor = data.through;

@@ -168,7 +168,8 @@ export class Sender {
     const conversation_id = entry.conversation;
     if (entry.kind === "send") return this.#send(entry, signal);
     if (entry.kind === "read") {
-      const { read_seq = 0, unread = 0 } = await call("MarkRead", { conversation_id, read_seq: entry.seq });
+      const request = { conversation_id, read_seq: entry.seq };
+      const { read_seq = 0, unread = 0 } = await this.#connection.markRead(request, generation);
       await this.#finish(entry, async records => {
         const row = await records.row(conversation_id);
         if (row) records.putRow(withRead(row, read_seq, unread), row);

@@ -33,7 +33,7 @@ export class Watches {
       return [...new Set(newestFirst)].slice(0, WATCHED_MAX[kind]).sort();
     });
     const text = JSON.stringify([conversation_ids, user_ids]);
-    if (always || text !== this.#sent) connection.watch({ conversation_ids, user_ids });
+    if (always || text !== this.#sent) connection.watch({ conversation_ids, user_ids, live_messages: true });
     this.#sent = text;
   }
 }
