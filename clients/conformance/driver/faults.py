@@ -36,12 +36,12 @@ class Faults:
     def edit(self, frame: dict) -> dict | None:
         """Returns the frame to forward instead, if any."""
         match self.name, frame:
-            case "lose_pushes", {"inbox_entry": _}:
+            case "lose_pushes" | "hide_inbox", {"inbox_entry": _}:
                 edited = {}
             case "resync_pushes", {"inbox_entry": {"inbox_seq": seq}}:
                 resync = {"after_inbox_seq": seq - 1, "to_inbox_seq": seq, "reason": "GAP"}
                 edited = {"resync": resync}
-            case "resync_pushes", {"heartbeat_ack": ack}:
+            case "resync_pushes" | "hide_inbox", {"heartbeat_ack": ack}:
                 # Its head would repair the gap, too.
                 return {"heartbeat_ack": {**ack, "inbox_head": 0}}
             case _, {"send": send} if send["client_message_id"] == self._forgotten_id:

@@ -28,6 +28,7 @@ NETWORKS = (
 )
 FAULTS = (
     "lose_pushes",
+    "hide_inbox",
     "resync_pushes",
     "second_hello",
     "forget_send",

@@ -64,6 +64,28 @@ entry_beyond_the_next:
     - timeline: [one, two]
     - list: [{id: bob, unread: 2}, {id: carol, preview: hello, unread: 1}]
 
+live_message_before_its_entry:
+  about: An open timeline shows a live message, and the user reads it, before the inbox has brought it.
+  steps:
+    - say: one
+    - start
+    - open
+    - timeline: [one]
+    # Two changes in a row show that the watch has begun.
+    - AddReaction: {seq: one, reaction: 👍}
+    - timeline: [{text: one, reactions: [{reaction: 👍, count: 1, own: false}]}]
+    - DeleteReaction: {seq: one, reaction: 👍}
+    - timeline: [{text: one, reactions: []}]
+    - fault: hide_inbox
+    - say: two
+    - timeline: [one, two]
+    - mark_read
+    - delivered: [{unread: 0}]
+    - fault_happened
+    - say: three
+    - timeline: [one, two, three]
+    - list: [{preview: three, unread: 1}]
+
 heartbeat_beyond_the_last:
   about: A device notices a skipped entry by the inbox head of a heartbeat.
   cluster: secured
