@@ -292,7 +292,7 @@ fn choose(
                 "cannot find a process that listens on {} on this machine",
                 lost.client_address
             ),
-            "run the benchmark on the machine of the nodes and as their user, or set --node-pid",
+            "run the benchmark on the machine of the nodes and as their user, or set --pids",
         ));
     };
     let others = up

@@ -1,17 +1,18 @@
 //! `carillon-bench`, also `carillon bench`: measures a cluster through its client protocol.
 //!
 //! The load generator shares the machine with the cluster, so it uses few resources: one thread,
-//! one task per stream, and plain HTTP/2. Latency counts from the scheduled time of a send, even if
+//! one task per stream, and plain HTTP/2 or WebSocket frames. Latency counts from the scheduled time of a send, even if
 //! the generator sends it later.
 
 mod append;
+mod arguments;
 mod backup;
 mod cold_tier;
+mod devices;
 mod failover;
 mod group;
 mod history;
 mod hot;
-mod idle;
 mod load;
 mod merge;
 mod moves;
@@ -39,6 +40,8 @@ use carillon_cli::{failure, program};
 use clap::{Args, Parser as _, Subcommand};
 use serde::Serialize;
 
+use arguments::LoadArguments;
+use devices::{DevicesArguments, LoadReport};
 use nodes::NodeProcess;
 use report::StandardReport;
 use standard::StandardArguments;
@@ -48,16 +51,17 @@ fn main() -> ExitCode {
     program::run(arguments.output, async move {
         let Command::Bench(bench) = arguments.command;
         if let Some(BenchCommand::Live(live)) = &bench.command {
-            if bench.out.is_some() || !bench.node_pids.is_empty() {
+            if bench.out.is_some() || !bench.pids.is_empty() {
                 let what = "this benchmark writes no files, and observes no processes";
                 return Err(failure::advised(
                     what,
-                    "omit --out and --node-pid; use --output json",
+                    "omit --out and --pids; use --output json",
                 ));
             }
             return live_bench::run(live, &arguments.cluster, arguments.output).await;
         }
-        if arguments.cluster.is_secured() {
+        let is_default = bench.command.is_none() && bench.standard.is_none();
+        if arguments.cluster.is_secured() && !is_default {
             return Err(failure::advised(
                 "this benchmark needs a cluster in development mode",
                 "measure any other cluster with: carillon bench live",
@@ -78,25 +82,25 @@ enum Command {
 #[command(args_conflicts_with_subcommands = true)]
 struct BenchArguments {
     #[command(flatten)]
-    standard: StandardArguments,
+    load: LoadArguments,
+    #[command(flatten)]
+    devices: DevicesArguments,
+    #[command(flatten)]
+    standard: Option<StandardArguments>,
     #[command(subcommand)]
     command: Option<BenchCommand>,
-    /// Process IDs of the nodes, in the order of the endpoints
+    /// Process IDs of the servers, in the order of the endpoints
     ///
-    /// By default the processes that listen at the endpoints on this machine.
-    #[arg(
-        long = "node-pid",
-        value_name = "PID",
-        value_delimiter = ',',
-        global = true
-    )]
-    node_pids: Vec<u32>,
+    /// By default the nodes that listen at the endpoints on this machine. Nodes without an endpoint
+    /// may follow.
+    #[arg(long, value_name = "PID", value_delimiter = ',', global = true)]
+    pids: Vec<u32>,
     /// Directory for the results, as JSON and SVG
     #[arg(long, value_name = "DIR", global = true)]
     out: Option<PathBuf>,
 }
 
-/// The benchmarks besides the standard one.
+/// The benchmarks besides the load of devices and the standard workload.
 #[derive(Debug, Subcommand)]
 enum BenchCommand {
     /// Measure a cluster in use, with a bounded load
@@ -115,8 +119,6 @@ enum BenchCommand {
     Reactions(reactions::ReactionsArguments),
     /// Measure the conversation list and syncing after an absence
     Reconnect(reconnect::ReconnectArguments),
-    /// Measure the memory of idle connections
-    Idle(idle::IdleArguments),
     /// Measure the recovery after a node failure
     Failover(failover::FailoverArguments),
     /// Measure a rolling restart under client load
@@ -145,10 +147,10 @@ async fn run(
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let nodes = if arguments.node_pids.is_empty() {
+    let nodes = if arguments.pids.is_empty() {
         nodes::find(&cluster.endpoints)
     } else {
-        let pairs = cluster.endpoints.iter().zip(&arguments.node_pids);
+        let pairs = cluster.endpoints.iter().zip(&arguments.pids);
         pairs
             .map(|(endpoint, pid)| NodeProcess {
                 endpoint: endpoint.clone(),
@@ -160,12 +162,13 @@ async fn run(
         endpoints: cluster.endpoints.clone(),
         nodes,
     };
+    let cluster = cluster.clone();
     let bench = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .context("cannot start the benchmark's runtime")?;
-        runtime.block_on(measure(arguments, &targets, output))
+        runtime.block_on(measure(arguments, &cluster, &targets, output))
     };
     tokio::task::spawn_blocking(bench)
         .await
@@ -174,6 +177,7 @@ async fn run(
 
 async fn measure(
     arguments: BenchArguments,
+    cluster: &Cluster,
     targets: &Targets,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
@@ -183,10 +187,18 @@ async fn measure(
     };
     match &arguments.command {
         None => {
-            let report = standard::run(&arguments.standard, targets).await?;
-            sink.put("bench", &report, StandardReport::show)?;
-            if let Some(dir) = sink.dir {
-                plot::draw(&report, &dir.join("bench.svg"))?;
+            let load = &arguments.load;
+            if let Some(standard) = &arguments.standard {
+                let report = standard::run(load, standard, targets).await?;
+                sink.put("bench", &report, StandardReport::show)?;
+                if let Some(dir) = sink.dir {
+                    plot::draw(&report, &dir.join("bench.svg"))?;
+                    write_json(&LoadReport::from(&report), dir, "load.json")?;
+                }
+            } else {
+                let report =
+                    devices::run(load, &arguments.devices, cluster, &arguments.pids).await?;
+                sink.put("load", &report, LoadReport::show)?;
             }
         }
         Some(BenchCommand::Live(_)) => unreachable!("main runs it"),
@@ -213,10 +225,6 @@ async fn measure(
         Some(BenchCommand::Reconnect(arguments)) => {
             let report = reconnect::run(arguments, targets).await?;
             sink.put("reconnect", &report, reconnect::ReconnectReport::show)?;
-        }
-        Some(BenchCommand::Idle(arguments)) => {
-            let report = idle::run(arguments, targets).await?;
-            sink.put("idle", &report, idle::IdleReport::show)?;
         }
         Some(BenchCommand::Failover(arguments)) => {
             let report = failover::run(arguments, targets).await?;
@@ -306,5 +314,19 @@ mod tests {
         let command = Arguments::<Command>::command();
         assert_eq!(faulty_help(&command), Vec::<String>::new());
         command.debug_assert();
+    }
+
+    #[test]
+    fn options_select_the_workload() {
+        let is_standard = |line: &str| {
+            let parsed = Arguments::<Command>::try_parse_from(line.split(' ')).ok()?;
+            let Command::Bench(bench) = parsed.command;
+            Some(bench.standard.is_some())
+        };
+        assert_eq!(is_standard("carillon bench --rate 0,5"), Some(false));
+        assert_eq!(is_standard("carillon bench --transport grpc"), Some(false));
+        assert_eq!(is_standard("carillon bench --standard"), Some(true));
+        assert_eq!(is_standard("carillon bench --room --users 9"), Some(true));
+        assert_eq!(is_standard("carillon bench --room --transport grpc"), None);
     }
 }

@@ -29,7 +29,7 @@ pub struct NodeProcess {
 #[derive(Debug, Clone, Copy)]
 pub struct Usage {
     at: Instant,
-    cpu: Duration,
+    pub cpu: Duration,
     pub rss_bytes: u64,
 }
 
@@ -42,6 +42,16 @@ impl Usage {
             at: Instant::now(),
             cpu: Duration::from_secs_f64(cpu_ticks(&stat)? as f64 / ticks_per_second()),
             rss_bytes: rss_bytes(&status)?,
+        })
+    }
+
+    /// Usage of several processes together; `None` if there is none, or if one cannot be observed.
+    pub fn of_all(pids: &[u32]) -> Option<Self> {
+        let all: Option<Vec<Self>> = pids.iter().map(|pid| Self::of(*pid)).collect();
+        all?.into_iter().reduce(|sum, one| Self {
+            at: sum.at,
+            cpu: sum.cpu + one.cpu,
+            rss_bytes: sum.rss_bytes + one.rss_bytes,
         })
     }
 

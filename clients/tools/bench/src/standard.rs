@@ -12,17 +12,20 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::time::timeout;
 
+use super::arguments::LoadArguments;
 use super::hot::HotConversationLoad;
 use super::nodes::{NodeProcess, Usage};
 use super::population::Population;
 use super::report::{Bytes, Shape, StandardReport, Step, usage_between};
 use super::{Targets, say};
 use crate::load::fleet::{Clock, Fleet};
-use crate::load::meter::{Meter, Nanos, STAMP_BYTES, Window};
-use crate::load::pacer::{Arrival, Schedule, Ticker};
+use crate::load::meter::{Meter, Nanos, Window, nanos};
+use crate::load::pacer::{Schedule, Ticker};
 use carillon_cli::duration::parse_duration;
 use carillon_cli::failure::advised;
 
+/// Number of users without `--users`.
+const USERS: u32 = 4096;
 /// Maximum number of sends before other tasks run.
 const SENDS_AT_ONCE_MAX: usize = 256;
 /// Maximum time to wait for responses and deliveries after a window.
@@ -33,10 +36,14 @@ const SATURATED_BELOW: f64 = 0.7;
 const TERMS_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
+#[group(conflicts_with = "DevicesArguments")]
 pub struct StandardArguments {
-    /// Online users, each with one stream
-    #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u32).range(2..=100_000))]
-    users: u32,
+    /// Let the users share a few gRPC connections
+    ///
+    /// This is the standard workload: users only send and receive, as behind an application
+    /// backend. Each of the following options implies it.
+    #[arg(long)]
+    standard: bool,
     /// TCP connections that the streams share
     ///
     /// They are spread over the nodes. A node accepts 200 streams on one connection.
@@ -45,9 +52,6 @@ pub struct StandardArguments {
     /// Groups to send to
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     groups: u32,
-    /// Online members of each group
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(2..=100_000))]
-    members: u32,
     /// Offline members of each group, in addition
     ///
     /// With more than 500 members in all a group is large: its messages are in no inbox.
@@ -65,26 +69,6 @@ pub struct StandardArguments {
     /// Send broadcasts to all users
     #[arg(long, conflicts_with_all = ["direct", "room"])]
     broadcast: bool,
-    /// Sends per second, of all users; comma-separated
-    ///
-    /// Several rates are measured one after the other.
-    #[arg(long, visible_alias = "rates", value_delimiter = ',', default_value = "1000",
-          value_name = "SENDS_PER_S", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
-    rate: Vec<u32>,
-    /// Distribution of the sends over time
-    #[arg(long, value_enum, default_value = "poisson")]
-    arrival: Arrival,
-    /// Bytes of each message
-    ///
-    /// At least 16.
-    #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(STAMP_BYTES as i64..=60_000))]
-    payload: u32,
-    /// Load before each measurement
-    #[arg(long, default_value = "5s", value_parser = parse_duration)]
-    warmup: Duration,
-    /// Duration of each measurement
-    #[arg(long, default_value = "20s", value_parser = parse_duration)]
-    duration: Duration,
     /// Also send to one hot conversation, per second
     ///
     /// Each rate is measured without it, and once more with it.
@@ -95,13 +79,11 @@ pub struct StandardArguments {
     /// The SDK acknowledges every second when there is something new. By default no device does.
     #[arg(long, value_parser = parse_duration)]
     cursor_acks: Option<Duration>,
-    /// Seed of the random choices, to repeat a run
-    #[arg(long)]
-    seed: Option<u64>,
 }
 
 /// The state of a run.
 struct Run<'a> {
+    load: &'a LoadArguments,
     arguments: &'a StandardArguments,
     population: Population,
     fleet: Arc<Fleet>,
@@ -116,19 +98,26 @@ struct Run<'a> {
 
 /// Measures the standard workload at each rate.
 pub async fn run(
+    load: &LoadArguments,
     arguments: &StandardArguments,
     targets: &Targets,
 ) -> anyhow::Result<StandardReport> {
-    let users = arguments.users as usize;
+    if load.rate.contains(&0) {
+        return Err(advised(
+            "the standard workload needs rates above 0",
+            "measure idle connections without --standard",
+        ));
+    }
+    let users = load.users.unwrap_or(USERS) as usize;
     let is_together = arguments.room || arguments.broadcast;
     let has_groups = !arguments.direct && !is_together;
-    if has_groups && arguments.members > arguments.users {
+    if has_groups && load.members as usize > users {
         return Err(advised(
             "--members is larger than --users",
             "use more --users or fewer --members",
         ));
     }
-    let seed = arguments.seed.unwrap_or_else(rand::random);
+    let seed = load.seed.unwrap_or_else(rand::random);
     let population = if arguments.direct {
         Population::direct(users)
     } else if arguments.room {
@@ -138,7 +127,7 @@ pub async fn run(
     } else {
         let groups = arguments.groups as usize;
         let offline_members = arguments.offline_members as usize;
-        Population::groups(users, groups, arguments.members as usize, offline_members)
+        Population::groups(users, groups, load.members as usize, offline_members)
     };
     if is_together {
         let endpoint = &targets.endpoints[0];
@@ -175,6 +164,7 @@ pub async fn run(
         tokio::spawn(fleet.clone().acknowledge_every(period));
     }
     let mut run = Run {
+        load,
         arguments,
         population,
         fleet,
@@ -215,10 +205,10 @@ impl Run<'_> {
                 _ => arguments.groups,
             },
             members: u32::try_from(self.population.deliveries_per_send).unwrap_or(u32::MAX),
-            payload_bytes: arguments.payload,
-            arrival: arguments.arrival,
-            warmup_s: arguments.warmup.as_secs_f64(),
-            duration_s: arguments.duration.as_secs_f64(),
+            payload_bytes: self.load.payload,
+            arrival: self.load.arrival,
+            warmup_s: self.load.warmup.as_secs_f64(),
+            duration_s: self.load.duration.as_secs_f64(),
             cursor_acks_s: arguments.cursor_acks.map(|period| period.as_secs_f64()),
             seed,
         }
@@ -226,12 +216,12 @@ impl Run<'_> {
 
     async fn steps(&mut self, hot: Option<&HotConversationLoad>) -> Vec<Step> {
         let mut steps = Vec::new();
-        for rate in &self.arguments.rate {
-            say(&format!("{rate} sends/s for {:?}", self.arguments.duration));
+        for rate in &self.load.rate {
+            say(&format!("{rate} sends/s for {:?}", self.load.duration));
             let step = self.step(*rate, hot).await;
             let saturated = step.acked_per_s < SATURATED_BELOW * f64::from(*rate);
             steps.push(step);
-            if saturated && steps.len() < self.arguments.rate.len() {
+            if saturated && steps.len() < self.load.rate.len() {
                 say(&format!(
                     "saturated at {rate} sends/s; skipping higher rates"
                 ));
@@ -244,13 +234,13 @@ impl Run<'_> {
     /// Warms up, measures one window, and waits for messages in flight.
     async fn step(&mut self, rate: u32, hot: Option<&HotConversationLoad>) -> Step {
         let start = self.clock.now_ns();
-        let from = start + nanos(self.arguments.warmup);
-        let to = from + nanos(self.arguments.duration);
+        let from = start + nanos(self.load.warmup);
+        let to = from + nanos(self.load.duration);
         self.meter.begin(from, to);
         if let Some(hot) = hot {
             hot.count(from, to);
         }
-        let mut schedule = Schedule::new(self.arguments.arrival, f64::from(rate), start);
+        let mut schedule = Schedule::new(self.load.arrival, f64::from(rate), start);
         let terms_before = self.terms().await;
         self.drive(&mut schedule, from).await;
         let before = Sample::take(self);
@@ -263,7 +253,7 @@ impl Run<'_> {
         };
         let window = self.meter.finish();
         let step = self.evaluate(rate, window, &before, &after, drained, elections);
-        let seconds = self.arguments.duration.as_secs_f64();
+        let seconds = self.load.duration.as_secs_f64();
         Step {
             hot_per_s: hot.map(|hot| hot.counted() as f64 / seconds),
             ..step
@@ -294,7 +284,7 @@ impl Run<'_> {
 
     fn send(&mut self, due: Nanos) {
         let (sender, conversation) = self.population.pick(&mut self.rng);
-        let content = self.meter.content(due, self.arguments.payload as usize);
+        let content = self.meter.content(due, self.load.payload as usize);
         let id = format!("{:x}-{due:x}", self.run);
         let outcome = self.fleet.send(sender, due, conversation, id, content);
         self.meter.offered(due, outcome);
@@ -324,7 +314,7 @@ impl Run<'_> {
         drained: bool,
         elections: Option<u64>,
     ) -> Step {
-        let seconds = self.arguments.duration.as_secs_f64();
+        let seconds = self.load.duration.as_secs_f64();
         let per_s = |bytes: u64| bytes as f64 / seconds;
         let sent = after.bytes.0 - before.bytes.0;
         let received = after.bytes.1 - before.bytes.1;
@@ -389,8 +379,4 @@ fn new_terms(before: &BTreeMap<u32, u64>, after: &BTreeMap<u32, u64>) -> u64 {
             term.saturating_sub(earlier)
         })
         .sum()
-}
-
-fn nanos(duration: Duration) -> Nanos {
-    Nanos::try_from(duration.as_nanos()).unwrap_or(Nanos::MAX)
 }

@@ -286,6 +286,7 @@ fn commands_work(place: &Place) {
     chatting::chat_shows_changes_live_and_after_returning(place);
     group_settings_apply(place);
     import_and_export_work(place);
+    bench_gets_each_message_on_each_transport(place);
     node_states_can_be_changed(place);
     shards_are_split_and_merged(place);
     placement_changes_are_planned_and_checked(place);
@@ -308,6 +309,30 @@ fn commands_work(place: &Place) {
         let output = place.carillon(table).output().expect("it runs");
         assert!(output.status.success() && !output.stdout.is_empty());
     }
+}
+
+fn bench_gets_each_message_on_each_transport(place: &Place) {
+    let line =
+        "bench --users 18 --rate 50 --warmup 200ms --duration 2s --window 1s --reconnect-all";
+    let report = place.ask(&line.split(' ').collect::<Vec<_>>());
+    let (step, reconnect) = (&report["steps"][0], &report["reconnect_all"]);
+    for count in [&step["errors"], &step["missing"], &reconnect["missing"]] {
+        assert_eq!(count.as_u64(), Some(0), "{report:#}");
+    }
+    for latency in [
+        &step["ack"],
+        &step["open"],
+        &step["inbox"],
+        &reconnect["connect"],
+    ] {
+        assert!(latency["p50_ms"].is_number(), "{report:#}");
+    }
+    assert!(reconnect["seconds_until_all"].is_number(), "{report:#}");
+    assert_eq!(
+        step["windows"].as_array().map(Vec::len),
+        Some(2),
+        "{report:#}"
+    );
 }
 
 fn any_method_can_be_called(place: &Place) {

@@ -16,6 +16,7 @@ use h2::{RecvStream, SendStream};
 use prost::Message;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
+use crate::load::dialer::Dialer;
 use crate::load::frames::{
     self, ClientFrameKind, Content, CursorAck, FrameReader, Heartbeat, Hello, Send, ServerFrame,
     ServerFrameKind, Watch, Welcome,
@@ -127,7 +128,8 @@ impl Fleet {
         // stream at once.
         let dialed: Vec<_> = futures_util::stream::iter(0..channels)
             .map(|channel| async move {
-                let connection = Connection::dial(&addresses[channel % addresses.len()]).await?;
+                let address = &addresses[channel % addresses.len()];
+                let connection = Connection::dial(address, &Dialer::default()).await?;
                 let first = match users.get(channel) {
                     Some(id) => Some(open(channel, id, &connection).await?),
                     None => None,
@@ -213,9 +215,12 @@ impl Fleet {
     /// Enters a room on every stream.
     pub fn enter(&self, room: &Bytes) {
         for slot in &self.slots {
-            let conversation_id = room.clone();
+            let watch = Watch {
+                conversation_ids: vec![room.clone()],
+                live_messages: false,
+            };
             // The reader of the stream reports its end.
-            let _ = slot.tell(ClientFrameKind::Watch(Watch { conversation_id }));
+            let _ = slot.tell(ClientFrameKind::Watch(watch));
         }
     }
 
@@ -352,7 +357,12 @@ impl Fleet {
                     disconnect.reason, disconnect.message
                 ));
             }
-            Some(ServerFrameKind::Welcome(_) | ServerFrameKind::HeartbeatAck(_)) | None => {}
+            Some(
+                ServerFrameKind::Welcome(_)
+                | ServerFrameKind::HeartbeatAck(_)
+                | ServerFrameKind::LiveMessage(_),
+            )
+            | None => {}
         }
         None
     }
@@ -364,6 +374,7 @@ async fn open(user: usize, id: &str, connection: &Connection) -> Result<Welcomed
         user_id: id.to_owned(),
         device_id: "bench".to_owned(),
         platform: "bench".to_owned(),
+        inbox_cursor: None,
         // A benchmark chooses the node of each stream, and does not reconnect.
         pinned: true,
     });

@@ -18,7 +18,7 @@ const FALLBACK: &[u8] = b"-";
 pub struct ClientFrame {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    #[prost(oneof = "ClientFrameKind", tags = "2, 3, 5, 8, 9")]
+    #[prost(oneof = "ClientFrameKind", tags = "2, 3, 5, 7, 8, 9, 11")]
     pub frame: Option<ClientFrameKind>,
 }
 
@@ -31,10 +31,14 @@ pub enum ClientFrameKind {
     Send(Send),
     #[prost(message, tag = "5")]
     Watch(Watch),
+    #[prost(message, tag = "7")]
+    EphemeralEvent(EphemeralEvent),
     #[prost(message, tag = "8")]
     CursorAck(CursorAck),
     #[prost(message, tag = "9")]
     Heartbeat(Heartbeat),
+    #[prost(message, tag = "11")]
+    MarkRead(MarkRead),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -45,6 +49,8 @@ pub struct Hello {
     pub device_id: String,
     #[prost(string, tag = "3")]
     pub platform: String,
+    #[prost(uint64, optional, tag = "4")]
+    pub inbox_cursor: Option<u64>,
     #[prost(bool, tag = "9")]
     pub pinned: bool,
 }
@@ -60,11 +66,33 @@ pub struct Send {
     pub content: Option<Content>,
 }
 
-/// Mirror of `v1::Watch` with one conversation.
 #[derive(Clone, PartialEq, Message)]
 pub struct Watch {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub conversation_ids: Vec<Bytes>,
+    #[prost(bool, tag = "3")]
+    pub live_messages: bool,
+}
+
+/// Mirror of `v1::EphemeralEvent` with only the kind for typing.
+#[derive(Clone, PartialEq, Message)]
+pub struct EphemeralEvent {
     #[prost(bytes = "bytes", tag = "1")]
     pub conversation_id: Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub typing: Option<Typing>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Typing {}
+
+/// Mirror of `v1::MarkReadRequest`.
+#[derive(Clone, PartialEq, Message)]
+pub struct MarkRead {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub conversation_id: Bytes,
+    #[prost(uint64, tag = "2")]
+    pub read_seq: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -82,13 +110,23 @@ pub struct Heartbeat {
 /// Mirror of `v1::Content` with one attachment.
 #[derive(Clone, PartialEq, Message)]
 pub struct Content {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub text: Bytes,
     #[prost(message, optional, tag = "3")]
     pub attachment: Option<Attachment>,
 }
 
 impl Content {
+    pub fn plain(text: Bytes) -> Self {
+        Self {
+            text,
+            attachment: None,
+        }
+    }
+
     pub fn custom(custom: Custom) -> Self {
         Self {
+            text: Bytes::new(),
             attachment: Some(Attachment {
                 fallback: Bytes::from_static(FALLBACK),
                 custom: Some(custom),
@@ -122,7 +160,7 @@ pub struct Custom {
 /// Mirror of `v1::ServerFrame`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ServerFrame {
-    #[prost(oneof = "ServerFrameKind", tags = "1, 2, 3, 4, 5, 6, 7, 9")]
+    #[prost(oneof = "ServerFrameKind", tags = "1, 2, 3, 4, 5, 6, 7, 9, 15")]
     pub frame: Option<ServerFrameKind>,
 }
 
@@ -145,14 +183,18 @@ pub enum ServerFrameKind {
     Error(RequestError),
     #[prost(message, tag = "9")]
     TimelineMessage(ChatMessage),
+    #[prost(message, tag = "15")]
+    LiveMessage(ChatMessage),
 }
 
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub struct Welcome {
     #[prost(uint32, tag = "3")]
     pub heartbeat_interval_ms: u32,
     #[prost(uint64, tag = "6")]
     pub inbox_head: u64,
+    #[prost(string, repeated, tag = "7")]
+    pub features: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -170,9 +212,17 @@ pub struct InboxEntry {
     pub message: Option<ChatMessage>,
 }
 
+#[derive(Clone, PartialEq, Message)]
+pub struct SyncResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub entries: Vec<InboxEntry>,
+}
+
 /// Mirror of `v1::Message`.
 #[derive(Clone, PartialEq, Message)]
 pub struct ChatMessage {
+    #[prost(uint64, tag = "2")]
+    pub seq: u64,
     #[prost(message, optional, tag = "6")]
     pub content: Option<Content>,
 }
@@ -194,6 +244,8 @@ pub struct Disconnect {
     pub reason: i32,
     #[prost(string, tag = "2")]
     pub message: String,
+    #[prost(uint32, tag = "3")]
+    pub reconnect_after_ms: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -217,10 +269,14 @@ impl RequestError {
 
 /// Encodes a frame with its gRPC prefix. `request_id` is 0 for a frame without a response.
 pub fn encode(request_id: u64, frame: ClientFrameKind) -> Bytes {
-    let frame = ClientFrame {
+    prefixed(&ClientFrame {
         request_id,
         frame: Some(frame),
-    };
+    })
+}
+
+/// Encodes a frame or a request with its gRPC prefix.
+pub fn prefixed(frame: &impl Message) -> Bytes {
     let length = frame.encoded_len();
     let mut out = BytesMut::with_capacity(PREFIX_BYTES + length);
     out.put_u8(0);
@@ -326,13 +382,17 @@ mod tests {
         let got = delivery.message.and_then(|m| m.content?.into_custom());
         assert_eq!(got, Some(custom));
 
-        let conversation_id = Bytes::from_static(b"live");
-        let frame = encode(0, ClientFrameKind::Watch(Watch { conversation_id }));
+        let watch = Watch {
+            conversation_ids: vec![Bytes::from_static(b"live")],
+            live_messages: true,
+        };
+        let frame = encode(0, ClientFrameKind::Watch(watch));
         let frame = v1::ClientFrame::decode(frame.slice(PREFIX_BYTES..)).expect("decoded");
         let Some(v1::client_frame::Frame::Watch(watch)) = frame.frame else {
             panic!("not a watch");
         };
         assert_eq!(watch.conversation_ids, ["live"]);
+        assert!(watch.live_messages);
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! throughput.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hdrhistogram::Histogram;
@@ -21,7 +22,7 @@ const LATENCY_US_MAX: u64 = 120_000_000;
 /// Maximum number of seconds of a window that are reported individually. Later messages count only
 /// in the totals.
 const SECONDS_MAX: usize = 600;
-const NANOS_PER_SECOND: Nanos = 1_000_000_000;
+pub const NANOS_PER_SECOND: Nanos = 1_000_000_000;
 /// Size of the benchmark's own data in a payload: the run's id and the scheduled time.
 pub const STAMP_BYTES: usize = 16;
 /// The content kind of the benchmark's messages.
@@ -29,6 +30,10 @@ const CONTENT_KIND: &[u8] = b"carillon.bench";
 
 /// Nanoseconds since the clock's start.
 pub type Nanos = u64;
+
+pub fn nanos(duration: Duration) -> Nanos {
+    Nanos::try_from(duration.as_nanos()).unwrap_or(Nanos::MAX)
+}
 
 /// A histogram of latencies in microseconds.
 #[derive(Debug)]
@@ -41,7 +46,8 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    fn with_digits(significant: u8) -> Self {
+    /// Creates a histogram with this number of significant digits. Fewer digits need less memory.
+    pub fn with_digits(significant: u8) -> Self {
         let histogram = Histogram::new_with_bounds(1, LATENCY_US_MAX, significant);
         Self(histogram.expect("the bounds are valid"))
     }

@@ -1,8 +1,13 @@
-//! The load generator of `carillon bench`: many users on few connections, messages at scheduled
+//! The load generator of `carillon bench`: connections and their frames, messages at scheduled
 //! times, and their latencies.
 
+pub mod dialer;
 pub mod fleet;
-mod frames;
+pub mod frames;
+mod json;
+pub mod link;
 pub mod meter;
+mod nats;
 pub mod pacer;
-mod wire;
+mod websocket;
+pub mod wire;

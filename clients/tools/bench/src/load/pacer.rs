@@ -1,4 +1,4 @@
-//! The schedule of sends: open-loop arrival, with ticks that are fine enough to follow it.
+//! The schedule of sends: open-loop arrival, with timers that are fine enough to follow it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +9,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use tokio::sync::Notify;
 
+use crate::load::fleet::Clock;
 use crate::load::meter::Nanos;
 
 /// Interval at which due sends are checked. A send is late by at most this and the delay of the
@@ -96,6 +97,76 @@ impl Ticker {
 impl Drop for Ticker {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
+    }
+}
+
+/// A timer of the kernel that wakes the runtime's thread at an exact time, and at no other.
+#[cfg(target_os = "linux")]
+pub struct Alarm(tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>);
+
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "std and tokio have no timer below 1 ms")]
+impl Alarm {
+    pub fn new() -> std::io::Result<Self> {
+        use std::os::fd::{FromRawFd as _, OwnedFd};
+        use tokio::io::{Interest, unix::AsyncFd};
+
+        let flags = libc::TFD_NONBLOCK | libc::TFD_CLOEXEC;
+        // SAFETY: timerfd_create does not access memory.
+        let timer = unsafe { libc::timerfd_create(libc::CLOCK_MONOTONIC, flags) };
+        if timer < 0 {
+            return Err(std::io::Error::last_os_error());
+        }
+        // SAFETY: the descriptor is open, and has no other owner.
+        let timer = unsafe { OwnedFd::from_raw_fd(timer) };
+        AsyncFd::with_interest(timer, Interest::READABLE).map(Self)
+    }
+
+    /// Waits until the time `due`.
+    pub async fn wait(&self, clock: Clock, due: Nanos) -> std::io::Result<()> {
+        loop {
+            let left = Duration::from_nanos(due.saturating_sub(clock.now_ns()));
+            if left.is_zero() {
+                return Ok(());
+            }
+            // Setting the timer also resets it, so it is never read.
+            self.set(left)?;
+            self.0.readable().await?.clear_ready();
+        }
+    }
+
+    fn set(&self, after: Duration) -> std::io::Result<()> {
+        use std::os::fd::AsRawFd as _;
+
+        // SAFETY: the type has only integers.
+        let mut time: libc::itimerspec = unsafe { std::mem::zeroed() };
+        time.it_value.tv_sec = after.as_secs() as _;
+        time.it_value.tv_nsec = after.subsec_nanos().into();
+        let (timer, previous) = (self.0.as_raw_fd(), std::ptr::null_mut());
+        // SAFETY: the pointer to the time is valid during the call, and the other one may be null.
+        if unsafe { libc::timerfd_settime(timer, 0, &raw const time, previous) } != 0 {
+            return Err(std::io::Error::last_os_error());
+        }
+        Ok(())
+    }
+}
+
+/// A timer that is late by at most one tick.
+#[cfg(not(target_os = "linux"))]
+pub struct Alarm(Ticker);
+
+#[cfg(not(target_os = "linux"))]
+impl Alarm {
+    pub fn new() -> std::io::Result<Self> {
+        Ticker::start().map(Self)
+    }
+
+    /// Waits until the time `due`.
+    pub async fn wait(&self, clock: Clock, due: Nanos) -> std::io::Result<()> {
+        while clock.now_ns() < due {
+            self.0.tick().await;
+        }
+        Ok(())
     }
 }
 

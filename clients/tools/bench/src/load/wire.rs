@@ -11,17 +11,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
+use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
+use tonic::Status;
+
+use crate::load::dialer::{Dialer, Protocol, Socket};
+use crate::load::frames::FrameReader;
 
 /// Flow control windows of a connection and a stream, in bytes. They are large enough not to affect
 /// the measurements.
 const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Time limit for opening a connection, and for opening a stream on it.
+/// Time limit for opening a stream.
 const OPEN_LIMIT: Duration = Duration::from_secs(15);
-const CONNECT_PATH: &str = "/carillon.v1.Chat/Connect";
 
 /// Why a connection or a stream cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -63,23 +67,22 @@ impl Traffic {
 /// One TCP connection to a node.
 pub struct Connection {
     address: String,
-    origin: String,
+    /// The URL of the service `Chat`.
+    service: String,
+    authorization: Option<String>,
+    driver: JoinHandle<()>,
     sender: SendRequest<Bytes>,
     pub traffic: Arc<Traffic>,
 }
 
 impl Connection {
     /// Connects to `host:port`. A task runs the connection until it ends.
-    pub async fn dial(address: &str) -> Result<Self, WireError> {
-        let dialled = timeout(OPEN_LIMIT, TcpStream::connect(address)).await;
-        let failed = |source| WireError::Dial {
+    pub async fn dial(address: &str, dialer: &Dialer) -> Result<Self, WireError> {
+        let dialed = dialer.dial(address, Protocol::Http2).await;
+        let socket = dialed.map_err(|source| WireError::Dial {
             address: address.to_owned(),
             source,
-        };
-        let socket = dialled
-            .map_err(|_| failed(io::ErrorKind::TimedOut.into()))?
-            .map_err(failed)?;
-        socket.set_nodelay(true).map_err(failed)?;
+        })?;
         let traffic = Arc::new(Traffic::default());
         let counted = CountingSocket {
             socket,
@@ -96,10 +99,12 @@ impl Connection {
                 source,
             })?;
         // Every stream of the connection receives its error and reports it.
-        tokio::spawn(async move { drop(driver.await) });
+        let driver = tokio::spawn(async move { drop(driver.await) });
         Ok(Self {
             address: address.to_owned(),
-            origin: format!("http://{address}{CONNECT_PATH}"),
+            service: format!("{}://{address}/carillon.v1.Chat", dialer.scheme()),
+            authorization: dialer.authorization().map(str::to_owned),
+            driver,
             sender,
             traffic,
         })
@@ -108,7 +113,8 @@ impl Connection {
     /// Opens a `Connect` stream. The server responds before the first frame.
     pub async fn open(&self) -> Result<(SendStream<Bytes>, RecvStream), WireError> {
         let opening = async {
-            let (answer, out) = self.request().await.map_err(|source| self.broken(source))?;
+            let request = self.request("Connect", None).await;
+            let (answer, out) = request.map_err(|source| self.broken(source))?;
             let answer = answer.await.map_err(|source| self.broken(source))?;
             let grpc_status = answer.headers().get("grpc-status");
             if answer.status() != http::StatusCode::OK || grpc_status.is_some() {
@@ -123,14 +129,58 @@ impl Connection {
             .map_err(|_| self.timed_out())?
     }
 
-    async fn request(&self) -> Result<(ResponseFuture, SendStream<Bytes>), h2::Error> {
-        let request = http::Request::post(&self.origin)
-            .header(http::header::CONTENT_TYPE, "application/grpc")
-            .header(http::header::TE, "trailers")
-            .body(())
-            .expect("the address was connected to");
+    /// Whether the connection has ended.
+    pub fn is_closed(&self) -> bool {
+        self.driver.is_finished()
+    }
+
+    /// Makes a unary call of the service `Chat` as a user. `request` has its gRPC prefix.
+    pub async fn call<R: Message + Default>(
+        &self,
+        method: &str,
+        user: &str,
+        request: Bytes,
+    ) -> Result<R, Status> {
+        let broken = |error: h2::Error| Status::unavailable(error.to_string());
+        let (answer, mut out) = self.request(method, Some(user)).await.map_err(broken)?;
+        out.send_data(request, true).map_err(broken)?;
+        let (head, mut read) = answer.await.map_err(broken)?.into_parts();
+        let (mut frame_reader, mut response) = (FrameReader::default(), None);
+        while let Some(chunk) = read.data().await {
+            let chunk = chunk.map_err(broken)?;
+            // This fails only if the stream has ended, which the next read reports.
+            let _ = read.flow_control().release_capacity(chunk.len());
+            if response.is_none() {
+                frame_reader.push(chunk);
+                let next = frame_reader.next();
+                response = next.map_err(|error| Status::internal(error.to_string()))?;
+            }
+        }
+        if let Some(response) = response {
+            return R::decode(response).map_err(|error| Status::internal(error.to_string()));
+        }
+        let trailers = read.trailers().await.map_err(broken)?;
+        let status = Status::from_header_map(trailers.as_ref().unwrap_or(&head.headers));
+        Err(status.unwrap_or_else(|| Status::unknown(format!("HTTP status {}", head.status))))
+    }
+
+    async fn request(
+        &self,
+        method: &str,
+        user: Option<&str>,
+    ) -> Result<(ResponseFuture, SendStream<Bytes>), h2::Error> {
         let mut ready = self.sender.clone().ready().await?;
-        ready.send_request(request, false)
+        let mut request = http::Request::post(format!("{}/{method}", self.service))
+            .header(http::header::CONTENT_TYPE, "application/grpc")
+            .header(http::header::TE, "trailers");
+        if let Some(authorization) = &self.authorization {
+            request = request.header(http::header::AUTHORIZATION, authorization.as_str());
+        }
+        if let Some(user) = user {
+            request = request.header(carillon_proto::USER_METADATA_KEY, user);
+        }
+        let request = request.body(());
+        ready.send_request(request.expect("the address and the token are valid"), false)
     }
 
     pub fn broken(&self, source: h2::Error) -> WireError {
@@ -165,7 +215,7 @@ impl Connection {
 }
 
 struct CountingSocket {
-    socket: TcpStream,
+    socket: Socket,
     traffic: Arc<Traffic>,
 }
 

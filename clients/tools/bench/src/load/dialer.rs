@@ -1,0 +1,118 @@
+//! Opens sockets, with or without TLS.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use carillon_cli::arguments::Cluster;
+use hyper_rustls::ConfigBuilderExt as _;
+use rustls::client::Resumption;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+/// Time limit for opening a socket.
+const DIAL_LIMIT: Duration = Duration::from_secs(15);
+
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Io for S {}
+
+pub type Socket = Box<dyn Io>;
+
+/// The protocol that a TLS handshake asks for.
+#[derive(Debug, Clone, Copy)]
+pub enum Protocol {
+    Http1,
+    Http2,
+}
+
+/// The trusted CAs and the token. The default has neither, for a cluster in development mode.
+#[derive(Default)]
+pub struct Dialer {
+    /// The connectors for HTTP/1.1 and for HTTP/2.
+    tls: Option<(TlsConnector, TlsConnector)>,
+    authorization: Option<String>,
+}
+
+impl Dialer {
+    /// Reads the files of `--ca` and `--token-file`.
+    pub fn new(cluster: &Cluster) -> anyhow::Result<Self> {
+        // This checks the files, and that no token travels unencrypted.
+        cluster.credentials()?;
+        let token = cluster.token_file.as_ref().map(std::fs::read_to_string);
+        let token = token.transpose().context("cannot read --token-file")?;
+        let config = cluster.ca.as_deref().map(tls_config).transpose()?;
+        let connector = |mut config: ClientConfig, protocol: &str| {
+            config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
+            TlsConnector::from(Arc::new(config))
+        };
+        Ok(Self {
+            tls: config.map(|config| {
+                (
+                    connector(config.clone(), "http/1.1"),
+                    connector(config, "h2"),
+                )
+            }),
+            authorization: token.map(|token| format!("Bearer {}", token.trim())),
+        })
+    }
+
+    pub fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    /// Returns the value of the header `authorization`.
+    pub fn authorization(&self) -> Option<&str> {
+        self.authorization.as_deref()
+    }
+
+    /// Connects to `host:port`.
+    pub async fn dial(&self, address: &str, protocol: Protocol) -> io::Result<Socket> {
+        timeout(DIAL_LIMIT, self.connect(address, protocol)).await?
+    }
+
+    async fn connect(&self, address: &str, protocol: Protocol) -> io::Result<Socket> {
+        let socket = TcpStream::connect(address).await?;
+        socket.set_nodelay(true)?;
+        let connector = match (&self.tls, protocol) {
+            (None, _) => return Ok(Box::new(socket)),
+            (Some((connector, _)), Protocol::Http1) | (Some((_, connector)), Protocol::Http2) => {
+                connector
+            }
+        };
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        Ok(Box::new(connector.connect(name, socket).await?))
+    }
+}
+
+fn tls_config(ca: &Path) -> anyhow::Result<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = builder.with_safe_default_protocol_versions()?;
+    let builder = if ca.as_os_str() == "system" {
+        let builder = builder.with_native_roots();
+        builder.context("cannot read the CA certificates of this machine")?
+    } else {
+        let pem = std::fs::read(ca).with_context(|| format!("cannot read {}", ca.display()))?;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));
+        ensure!(
+            !roots.is_empty(),
+            "{} has no CA certificate (PEM)",
+            ca.display()
+        );
+        builder.with_root_certificates(roots)
+    };
+    let mut config = builder.with_no_client_auth();
+    // A real device cannot resume the session of another one.
+    config.resumption = Resumption::disabled();
+    Ok(config)
+}
