@@ -73,6 +73,7 @@ nav:
       - operate/README.md
       - Set up:
           - operate/sizing.md
+          - operate/benchmark.md
           - operate/proxies.md
           - operate/connections.md
           - operate/cold-tier.md
