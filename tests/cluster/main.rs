@@ -7,6 +7,7 @@ mod clocks;
 mod combined_failures;
 mod consent;
 mod containers;
+mod counts;
 mod crash_points;
 mod damage;
 mod disk_full;

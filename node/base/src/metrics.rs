@@ -264,6 +264,10 @@ pub struct MetricValues {
     pub replication_lag_entries_max: u64,
     /// Append streams opened to other replicas since the start.
     pub append_streams: u64,
+    /// Frames sent to other nodes since the start.
+    pub link_frames: u64,
+    /// Packets sent to other nodes since the start.
+    pub link_packets: u64,
     /// Size of the Raft log on disk, in bytes.
     pub raft_log_bytes: u64,
     /// Durations of the fsyncs of the Raft log since the start.
@@ -479,7 +483,15 @@ fn register_gauges(registry: &mut Registry) -> Vec<(Gauge<u64, AtomicU64>, Read)
 
 /// Registers totals that their owners count. The encoder appends `_total` to the names.
 fn register_counters(registry: &mut Registry) -> Vec<(Counter, Read)> {
-    let described: [(&str, &str, Read); 3] = [
+    let described: [(&str, &str, Read); 5] = [
+        ("link_frames", "Frames sent to other nodes", |o| {
+            o.link_frames
+        }),
+        (
+            "link_packets",
+            "Packets sent to other nodes, each with one or more frames",
+            |o| o.link_packets,
+        ),
         (
             "append_streams",
             "Append streams opened to other replicas, including heartbeats and retries",

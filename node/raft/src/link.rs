@@ -60,6 +60,18 @@ pub struct LinkStats {
     pub append_streams: u64,
 }
 
+impl std::iter::Sum for LinkStats {
+    fn sum<I: Iterator<Item = Self>>(links: I) -> Self {
+        links.fold(Self::default(), |sum, link| Self {
+            frames: sum.frames + link.frames,
+            packets: sum.packets + link.packets,
+            bytes: sum.bytes + link.bytes,
+            rejected: sum.rejected + link.rejected,
+            append_streams: sum.append_streams + link.append_streams,
+        })
+    }
+}
+
 /// The link was down, or went down before the response arrived. The peer may or may not have
 /// handled the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

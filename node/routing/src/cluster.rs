@@ -15,7 +15,7 @@ use bytes::BufMut;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState};
 use carillon_core::ids::{NodeId, ShardId, Slot};
 use carillon_core::merge::MergeId;
-use carillon_raft::Link;
+use carillon_raft::{Link, LinkStats};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
@@ -38,6 +38,8 @@ pub struct Cluster {
     /// The shards of this node.
     local: OnceLock<Arc<dyn LocalShards>>,
     relays: RwLock<HashMap<NodeId, Arc<Link>>>,
+    /// The counters of removed relay links, so that the totals never fall. Locked after `relays`.
+    removed_relays: Mutex<LinkStats>,
     /// Leaders that linked nodes have announced.
     announced: RwLock<HashMap<ShardId, Route>>,
 }
@@ -53,6 +55,7 @@ carillon_base::shareable! {
         reroute,
         local,
         relays,
+        removed_relays,
         announced,
     }
 }
@@ -73,6 +76,7 @@ impl Cluster {
             reroute: Notify::new(),
             local: OnceLock::new(),
             relays: RwLock::new(HashMap::new()),
+            removed_relays: Mutex::default(),
             announced: RwLock::new(HashMap::new()),
         })
     }
@@ -262,7 +266,19 @@ impl Cluster {
 
     /// Removes the link to a node that left the cluster, and returns it.
     pub fn remove_relay(&self, node: NodeId) -> Option<Arc<Link>> {
-        self.relays.write().remove(&node)
+        let mut relays = self.relays.write();
+        let link = relays.remove(&node)?;
+        let mut removed = self.removed_relays.lock();
+        *removed = [*removed, link.stats()].into_iter().sum();
+        Some(link)
+    }
+
+    /// The counters of all relay links since the start.
+    pub fn relay_stats(&self) -> LinkStats {
+        let relays = self.relays.read();
+        let removed = *self.removed_relays.lock();
+        let current = relays.values().map(|link| link.stats());
+        current.chain([removed]).sum()
     }
 
     /// Adds the link to a node.

@@ -15,7 +15,7 @@ use carillon_proto::admin::{NodeStatus, ReplicaStatus};
 use carillon_proto::internal::{
     FollowerStatus, GroupStatus, ShardReplica, StatusResponse, UnreachableNode,
 };
-use carillon_raft::{RaftReplica, Role};
+use carillon_raft::{LinkStats, RaftReplica, Role};
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
 use carillon_shard::snapshot::merge_state_to_proto;
 use carillon_shard::{Replica, flush};
@@ -182,6 +182,8 @@ impl Node {
             self.disk_monitor.disk(),
             self.disk_monitor.warm_disk().unwrap_or_default(),
         );
+        let raft_links = self.links.all().into_iter().map(|link| link.stats());
+        let links: LinkStats = raft_links.chain([self.cluster().relay_stats()]).sum();
         let values = MetricValues {
             replicas: replicas.len() as u64,
             leaders: replicas
@@ -193,12 +195,9 @@ impl Node {
             deliveries_pending: self.services.fanout.undelivered(),
             webhook_lag_seconds: self.webhooks.as_ref().map_or(0, |all| all.lag().as_secs()),
             replication_lag_entries_max: replicas.iter().map(lag).max().unwrap_or(0),
-            append_streams: self
-                .links
-                .all()
-                .iter()
-                .map(|link| link.stats().append_streams)
-                .sum(),
+            append_streams: links.append_streams,
+            link_frames: links.frames,
+            link_packets: links.packets,
             raft_log_bytes: log.segments * self.config.log.segment_bytes,
             log_fsyncs: log.syncs,
             state_bytes: store.table_bytes,
