@@ -1,5 +1,5 @@
 # The commands for developers.
-.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench generate docs lint lint-charts test-release dist clean
+.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
@@ -15,7 +15,8 @@ help:
 	@echo 'make soak   inject random faults into random clusters, for MINUTES=120'
 	@echo 'make planted-bugs  plant six bugs in a copy of the node, and show which tests find them'
 	@echo 'make fuzz   fuzz the parsers, for MINUTES=15 in all; TARGETS="segment backup" selects some'
-	@echo 'make bench  repeat the measurements of docs/internals/performance.md'
+	@echo 'make bench  measure Carillon beside NATS, and write the figures into docs/; OPTIONS=--help lists more'
+	@echo 'make bench-operations  measure failovers, moves, backups, large groups and search'
 	@echo 'make generate  write the generated files again: references, CRDs, charts, Go stubs, the web chat'
 	@echo 'make docs   build the documentation as a site with search'
 	@echo 'make lint   check format, code, layers, words, links and dependencies'
@@ -85,10 +86,18 @@ fuzz:
 	@scripts/build/dev.sh fuzz
 	@$(ENVIRONMENT) scripts/test/fuzz.py --minutes $(MINUTES) $(TARGETS)
 
+bench: OPTIONS ?= --publish
 bench:
+	@scripts/build/install-tools.sh bench
+	@scripts/build/install-tools.sh test
+	@scripts/build/dev.sh all
+	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench
+	@$(ENVIRONMENT) scripts/test/bench/run.py $(OPTIONS)
+
+bench-operations:
 	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench \
 		--package carillon-tests --example bucket --package carillon-search --example measure
-	@scripts/test/bench.sh
+	@scripts/test/bench-operations.sh
 
 generate:
 	@scripts/build/install-tools.sh build

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds a tool from the Go module proxy into $CARILLON_CACHE/bin, unless that version is there.
-#   [GO=PATH] scripts/build/go-install.sh PACKAGE VERSION
+#   [GO=PATH] scripts/build/go-install.sh PACKAGE VERSION [FLAG-OF-GO]...
 set -euo pipefail
 . "$(dirname "$0")/../environment.sh"
 package=${1:?usage: scripts/build/go-install.sh PACKAGE VERSION}
@@ -18,7 +18,7 @@ command -v "${GO:-go}" >/dev/null || {
     exit 1
 }
 echo "installs: $name $version (compiles for a minute or two, once)"
-if ! log=$(GOBIN=$bin run_go install -ldflags '-s -w' "$package@$version" 2>&1); then
+if ! log=$(GOBIN=$bin run_go install -ldflags '-s -w' "${@:3}" "$package@$version" 2>&1); then
     echo "$log" >&2
     echo "error: cannot build $name $version" >&2
     exit 1

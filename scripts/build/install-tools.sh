@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the missing tools for a task. Does nothing if they exist.
-# Usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|dist|release
+# Usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release
 set -euo pipefail
 
 BUF_VERSION=1.75.0
@@ -11,6 +11,7 @@ CARGO_DENY_VERSION=0.19.0
 CARGO_NEXTEST_VERSION=0.9.132
 HELM_VERSION=3.19.0
 VALE_VERSION=v3.26.0
+NATS_VERSION=v2.15.1
 # These come from conda-forge, too, or else from their Go modules.
 ACTIONLINT_VERSION=1.7.12
 COSIGN_VERSION=3.0.4
@@ -22,7 +23,7 @@ LYCHEE_CONDA_VERSION=0.23.0
 LYCHEE_PYPI_VERSION=0.24.2
 here=$(dirname "$0")
 cache=${CARILLON_CACHE:-$HOME/.cache/carillon}
-what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|dist|release}
+what=${1:?usage: install-tools.sh build|rocksdb-source|lint|docs|test|clients|e2e|helm|crane|charts|bench|dist|release}
 
 # A minimal Rust toolchain lacks these.
 if [ "$what" = lint ]; then
@@ -50,6 +51,9 @@ if [ "$what" = build ] && ! compgen -G "$cache/rocksdb/*/librocksdb.so" >/dev/nu
 fi
 if [ "$what" = rocksdb-source ] && ! command -v clang++ >/dev/null; then
     packages+=(clang)
+fi
+if [ "$what" = bench ] && ! command -v openssl >/dev/null; then
+    packages+=(openssl)
 fi
 if [ "$what" = dist ] && ! command -v dpkg-shlibdeps >/dev/null; then
     packages+=(dpkg-dev)
@@ -197,6 +201,11 @@ if [ "$what" = lint ]; then
         pypi_program lychee $LYCHEE_PYPI_VERSION
     # Vale's parsers of source code are in C, and fast enough without optimization.
     CGO_ENABLED=1 CGO_CFLAGS=-O0 "$here/go-install.sh" github.com/vale-cli/vale/v3/cmd/vale "$VALE_VERSION"
+fi
+
+# Unlike the other tools, NATS is measured. So the flag restores all optimizations of the compiler.
+if [ "$what" = bench ]; then
+    "$here/go-install.sh" github.com/nats-io/nats-server/v2 "$NATS_VERSION" -gcflags all=
 fi
 
 if [ "$what" = docs ] && ! { cmp -s "$here/../docs/requirements.txt" "$cache/docs/venv/requirements.txt" &&

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Repeats the measurements of docs/internals/performance.md on temporary clusters, with separate ports and a
-# temporary directory. The results are in $CARGO_TARGET_DIR/bench. Variables:
-#   RATES, WARMUP, DURATION   the standard workload
+# Measures failovers, moves, backups, large groups and search on temporary clusters, with separate ports and a
+# temporary directory. The results are in $CARGO_TARGET_DIR/bench-operations. Variables:
+#   WARMUP, DURATION          the times of each load
 #   MOVES_GIB                 stored data when replicas move, GiB
 #   FAILOVER_RATE             sends per second while a node fails
 #   SEARCHED                  number of messages in the search index
@@ -14,8 +14,7 @@ LIMIT_SECONDS=1400
 # Measure the release binaries.
 target=$CARGO_TARGET_DIR
 carillon=$target/release/carillon
-out=$target/bench
-rates=${RATES:-1000,2000,4000,6000,8000,10000,12000}
+out=$target/bench-operations
 warmup=${WARMUP:-3s}
 duration=${DURATION:-10s}
 failover_rate=${FAILOVER_RATE:-6000}
@@ -29,7 +28,7 @@ CARILLON_ENDPOINTS=$(printf '127.0.0.1:%d,' $((PORT_BASE + 1)) $((PORT_BASE + 2)
 export CARILLON_ENDPOINTS=${CARILLON_ENDPOINTS%,}
 
 [ -x "$carillon" ] || {
-    echo "error: $carillon does not exist; run make bench" >&2
+    echo "error: $carillon does not exist; run make bench-operations" >&2
     exit 1
 }
 # 10,000 connections need 10,000 file descriptors, in the load generator and in the nodes.
@@ -106,7 +105,7 @@ under_load() {
     shift
     : >"$scratch/load.err"
     remaining=$(remaining_seconds)
-    timeout --signal INT "$remaining" "$carillon" bench --rate "$failover_rate" \
+    timeout --signal INT "$remaining" "$carillon" bench --standard --rate "$failover_rate" \
         --warmup "$warmup" --duration 20s --out "$results" \
         >"$scratch/load.log" 2>"$scratch/load.err" &
     load=$!
@@ -137,22 +136,16 @@ bench open --reacted 50 --out "$out/open-all-reacted"
 bench reactions --duration "$duration" --out "$out"
 stop
 start
-bench --rate "$rates" --warmup "$warmup" --duration "$duration" --out "$out"
-stop
-start
-bench --direct --rate "$rates" --warmup "$warmup" --duration "$duration" --out "$out/direct"
-stop
-start
-bench --users 2000 --groups 1 --members 2000 --offline-members 98000 --rate 20,50 --warmup "$warmup" \
+bench --standard --users 2000 --groups 1 --members 2000 --offline-members 98000 --rate 20,50 --warmup "$warmup" \
     --duration "$duration" --out "$out/large"
 stop
 start
-bench --users 10000 --room --rate 5,10 --warmup "$warmup" --duration "$duration" --out "$out/room"
-bench --users 10000 --broadcast --rate 5,10 --warmup "$warmup" --duration "$duration" \
+bench --standard --users 10000 --room --rate 5,10 --warmup "$warmup" --duration "$duration" --out "$out/room"
+bench --standard --users 10000 --broadcast --rate 5,10 --warmup "$warmup" --duration "$duration" \
     --out "$out/broadcast"
 stop
 start
-bench --rate 1000 --hot-conversation-rate 5000 --warmup "$warmup" --duration "$duration" --out "$out/hot"
+bench --standard --rate 1000 --hot-conversation-rate 5000 --warmup "$warmup" --duration "$duration" --out "$out/hot"
 stop
 start
 bench store --out "$out"
@@ -183,7 +176,7 @@ bench cold-tier --out "$out"
 stop
 # The standard workload with search enabled: the nodes index the messages.
 start
-bench --rate 1000,4000 --warmup "$warmup" --duration "$duration" --out "$out/searched"
+bench --standard --rate 1000,4000 --warmup "$warmup" --duration "$duration" --out "$out/searched"
 stop
 # The cold tier in an object store with 20 ms latency. Each read is the first one of its conversation.
 "$target/release/examples/bucket" "127.0.0.1:$BUCKET_PORT" 20 &

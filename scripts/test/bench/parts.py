@@ -1,0 +1,201 @@
+"""The parts of the benchmark. A part is a list of series, and each system runs a series once in each round."""
+
+import dataclasses
+import functools
+import json
+import re
+import shlex
+import statistics
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import servers
+from servers import BenchError
+
+ROOT = Path(__file__).resolve().parents[3]
+CARILLON, NATS, BASELINE = "carillon", "nats", "baseline"
+
+# A rate passes if 99 % of the messages arrive within this time, and no send fails.
+ARRIVAL_P99_MS_MAX = 100
+# A ladder ends after this number of failing rates in a row.
+FAILING_RATES_MAX = 2
+# Number of rates of a ladder on its first cluster, and on each further one.
+FIRST_RATES, FURTHER_RATES = 6, 2
+LATENCY_RATES = [0, 100, 500, 1000, 2000, 3000, 4500, 6000, 8000, 10000, 12000, 16000, 24000, 32000]
+APP_RATES = [0, 100, 500, 1000, 1500, 2000, 2500, 3000, 4000, 5000, 6000, 8000, 12000, 16000, 24000]
+STANDARD_RATES = [2000, 3000, 4000, 5000, 6000, 8000, 10000, 12000, 16000, 20000, 24000, 32000, 48000]
+# The rate of the parts that compare conditions, and not rates.
+STEADY_RATE = 1000
+ENDURANCE_RATE = 2500
+ENDURANCE_WINDOW_S = 45
+SIMULATED_NODES = [3, 6, 9, 15, 30]
+
+SMALL_CACHES = {"block_cache_bytes": 8 << 20, "shard_cache_bytes": 8 << 20, "memtable_bytes": 4 << 20}
+STORE_TO_CACHES = 10
+FILL = ["--payload", 4000]
+FILL_RATE, FILL_S, FILLS_MAX = 2000, 20, 15
+
+# Time limits of the load generator beyond its measurements: to connect, and to wait for late messages.
+SETUP_LIMIT_S, STEP_LIMIT_S = 180, 60
+# Includes a build of the tests.
+COUNTS_LIMIT_S = 3600
+
+GROUPS = ["--conversations", "groups", "--members", 10]
+QUIET = [*GROUPS, "--transport", "websocket", "--behaviour", "quiet"]
+APP = [*GROUPS, "--transport", "websocket", "--behaviour", "app"]
+
+
+@dataclasses.dataclass
+class Series:
+    name: str
+    systems: tuple
+    # Takes a Run, and returns its report.
+    measure: Callable
+    runs_once: bool = False
+
+
+@dataclasses.dataclass
+class Run:
+    """One series of one system in one round."""
+
+    options: object
+    results: object
+    system: str
+    log: Path
+
+    def cluster(self, **shape):
+        if self.system == NATS:
+            return servers.nats(self.options)
+        directory = self.options.baseline if self.system == BASELINE else self.options.binaries
+        return servers.carillon(self.options, directory / "carillon-node", **shape)
+
+    def execute(self, command, limit_s, **options):
+        with servers.process(command, self.log, **options) as child:
+            try:
+                child.wait(limit_s)
+            except subprocess.TimeoutExpired:
+                raise BenchError(f"{command[0]} took more than {limit_s} s:\n{servers.tail(self.log)}") from None
+
+    def load(self, cluster, rates, workload, duration_s=None):
+        """Runs `carillon bench`, and returns its report."""
+        warmup_s, duration_s = self.options.warmup, duration_s or self.options.duration
+        report = cluster.directory / "load.json"
+        report.unlink(missing_ok=True)
+        command = [self.options.binaries / "carillon", "bench", *cluster.options, "--pids", cluster.pids(), *workload]
+        command += ["--rate", ",".join(map(str, rates)), "--warmup", f"{warmup_s}s", "--duration", f"{duration_s}s"]
+        command += ["--out", cluster.directory]
+        if "--standard" not in workload:
+            command += ["--users", self.options.users]
+        self.execute(command, SETUP_LIMIT_S + len(rates) * (warmup_s + duration_s + STEP_LIMIT_S))
+        cluster.check_running()
+        # A report with failed sends is a result, whatever the exit code.
+        if not report.exists():
+            raise BenchError(f"{shlex.join(map(str, command))} wrote no report:\n{servers.tail(self.log)}")
+        return json.loads(report.read_text())
+
+
+def arrival(step):
+    """The latency until the first copy of a message is on a device that shows its conversation."""
+    return step.get("open") or step.get("inbox")
+
+
+def inbox(step):
+    return step.get("inbox")
+
+
+def passes(step, latency=arrival):
+    has_failures = step["rejected_per_s"] or step["errors"] or step["missing"]
+    return bool(latency(step)) and latency(step)["p99_ms"] <= ARRIVAL_P99_MS_MAX and not has_failures
+
+
+def steps(run, rates, workload, **shape):
+    with run.cluster(**shape) as cluster:
+        return run.load(cluster, rates, workload)
+
+
+def ladder(run, rates, workload):
+    """Raises the rate until the system fails."""
+    report = steps(run, rates[:FIRST_RATES], workload)
+    for start in range(FIRST_RATES, len(rates), FURTHER_RATES):
+        if not any(map(passes, report["steps"][-FAILING_RATES_MAX:])):
+            break
+        report["steps"] += steps(run, rates[start : start + FURTHER_RATES], workload)["steps"]
+    return report
+
+
+def overload(run):
+    """The highest throughput of the part `latency`, twice as much, and then an ordinary rate."""
+    ladders = run.results.reports("latency", run.system)
+    if not ladders:
+        raise BenchError("the capacity is not known; run the part `latency` first")
+    highest = statistics.median(max(step["acked_per_s"] for step in report["steps"]) for report in ladders)
+    capacity = round(highest / 100) * 100
+    return steps(run, [capacity, 2 * capacity, STEADY_RATE], QUIET)
+
+
+def large_store(run):
+    """The default load on small caches, before and after its own conversations have filled the store."""
+    cache_bytes = sum(SMALL_CACHES.values())
+    settings = "[store]\n" + "".join(f"{name} = {size}\n" for name, size in SMALL_CACHES.items())
+    with run.cluster(settings=settings) as cluster:
+        report = run.load(cluster, [STEADY_RATE], [])
+        for _ in range(FILLS_MAX):
+            run.load(cluster, [FILL_RATE], ["--behaviour", "quiet", *FILL], FILL_S)
+            if (state_bytes := cluster.state_bytes()) >= STORE_TO_CACHES * cache_bytes:
+                break
+        else:
+            raise BenchError(f"the store has only {state_bytes >> 20} MiB after {FILLS_MAX * FILL_S} s of sends")
+        cluster.evict_store_from_page_cache()
+        report["steps"] += run.load(cluster, [STEADY_RATE], [])["steps"]
+    return report | {"store_to_caches": state_bytes / cache_bytes}
+
+
+def endurance(run):
+    with run.cluster() as cluster:
+        workload = [*QUIET, "--window", f"{ENDURANCE_WINDOW_S}s"]
+        minutes = run.options.endurance_minutes
+        return run.load(cluster, [ENDURANCE_RATE], workload, minutes * 60) | {"minutes": minutes}
+
+
+def counts(run, nodes):
+    """Runs a measurement of tests/cluster/counts.rs, with the debug build of this clone."""
+    script = '. scripts/environment.sh && run_nextest "$1" --run-ignored only --success-output immediate -E "$2"'
+    test = f"binary_id(carillon-tests::cluster) & test(=counts::nodes_{nodes})"
+    command = ["bash", "-c", script, "bash", run.log.with_suffix(".xml"), test]
+    run.execute(command, COUNTS_LIMIT_S, environment=None, cwd=ROOT)
+    lines = re.findall(r"counts: (\{.*\})", run.log.read_text(errors="replace"))
+    if len(lines) != 2:
+        raise BenchError(f"the test printed no counts for its two rates; see {run.log}:\n{servers.tail(run.log)}")
+    return {"steps": [json.loads(line) for line in lines]}
+
+
+def transport(name, tls):
+    workload = [*GROUPS, "--transport", name, "--behaviour", "quiet"]
+    measure = functools.partial(steps, rates=[0, STEADY_RATE], workload=workload, tls=tls)
+    return Series(f"{name}-tls", (CARILLON,), measure) if tls else Series(name, (CARILLON, BASELINE), measure)
+
+
+def series(name, systems, measure, **arguments):
+    return Series(name, systems, functools.partial(measure, **arguments))
+
+
+PARTS = {
+    "latency": [series("latency", (CARILLON, NATS, BASELINE), ladder, rates=LATENCY_RATES, workload=QUIET)],
+    "app": [series("app", (CARILLON, BASELINE), ladder, rates=APP_RATES, workload=APP)],
+    "standard": [series("standard", (CARILLON, BASELINE), ladder, rates=STANDARD_RATES, workload=["--standard"])],
+    "default": [series("default", (CARILLON, BASELINE), steps, rates=[100, STEADY_RATE], workload=[])],
+    "transports": [transport(name, tls) for name in ("websocket", "grpc") for tls in (False, True)],
+    "nodes": [
+        series(f"nodes-{size}", (CARILLON, BASELINE), steps, rates=[100, STEADY_RATE], workload=QUIET, size=size)
+        for size in (3, 9)
+    ],
+    "reconnect": [series("reconnect", (CARILLON, NATS), steps, rates=[100], workload=[*QUIET, "--reconnect-all"])],
+    "overload": [Series("overload", (CARILLON,), overload)],
+    "large-store": [Series("large-store", (CARILLON,), large_store)],
+    "counts": [
+        Series(f"counts-{nodes}", (CARILLON,), functools.partial(counts, nodes=nodes), runs_once=True)
+        for nodes in SIMULATED_NODES
+    ],
+    "endurance": [Series("endurance", (CARILLON,), endurance, runs_once=True)],
+}
