@@ -167,6 +167,7 @@ nav:
           - internals/checks.md
       - Measurements:
           - internals/performance.md
+          - internals/measured-operations.md
           - internals/build-times.md
       - internals/releasing.md
       - Decisions:

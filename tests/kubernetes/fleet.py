@@ -4,7 +4,7 @@
 usage: tests/kubernetes/fleet.py OPERATOR_BINARY [CLUSTERS [NODES]]      default: 500 and 5000
 
 It starts and removes the test bed. No Pod runs, so all clusters stay in creation, and the operator
-looks at each one every 3 s instead of every 30 s. docs/internals/performance.md has the results.
+looks at each one every 3 s instead of every 30 s. docs/internals/measured-operations.md has the results.
 """
 
 import concurrent.futures

@@ -54,7 +54,7 @@ pub(crate) const ROW_PRICE: Duration = Duration::from_nanos(500);
 /// The price of adding, removing or banning a member, on all replicas.
 pub(crate) const MEMBER_PRICE: Duration = Duration::from_micros(20);
 /// The price of indexing 1 KiB of text, from the speed of the index in
-/// docs/internals/performance.md.
+/// docs/internals/measured-operations.md.
 const INDEXED_KIB_PRICE: Duration = Duration::from_micros(300);
 /// Size of the text of a message that is indexed for free, in bytes. The rate limits bound its sum.
 pub(crate) const INDEXED_BYTES_FREE: usize = 2 << 10;

@@ -10,7 +10,7 @@ use std::time::Instant;
 use carillon_core::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 
 /// Size of the text that a pass indexes for each sender, in bytes. That takes about 0.15 s, at the
-/// speed of the index in docs/internals/performance.md.
+/// speed of the index in docs/internals/measured-operations.md.
 const SHARE_BYTES: usize = 512 << 10;
 /// Maximum number of deferred messages. Further ones are indexed at once.
 const DEFERRED_MAX: usize = 100_000;
