@@ -19,7 +19,7 @@ const texts = ({ items }: TimelineSnapshot) =>
 
 /** Opens a timeline with two messages. `calls` has the calls that took effect. */
 async function begin() {
-  const node = { cluster: history("old", "lost 1", "lost 2"), isUp: true };
+  const node = { cluster: history("old", "lost 1", "lost 2"), isUp: true, unanswered: "" };
   const { id } = node.cluster.conversation;
   const errors: Error[] = [];
   const calls: string[] = [];
@@ -61,6 +61,7 @@ async function begin() {
         return Response.json({ details }, { status: 400 });
       }
       calls.push(url.pathname.split("/").at(-1)!);
+      if (calls.at(-1) === node.unanswered) await new Promise(() => {});
       const page = calls.at(-1) === "ListMessages" && conversation.list(JSON.parse(body), 50);
       return Response.json({ ...page, history_generation });
     },
@@ -90,6 +91,16 @@ test("a new history generation replaces the messages, and keeps the unsent ones"
   await until(timeline, snapshot => texts(snapshot) === "new 1,new 2,new 3,unsent");
   expect(sent.map(message => message.content)).toEqual([{ text: "unsent" }]);
   expect(calls.filter(name => ["DeleteMessage", "MarkRead"].includes(name))).toEqual([]);
+});
+
+test("a message does not wait for an unanswered read mark", async () => {
+  const { node, timeline, calls, sent } = await begin();
+  node.unanswered = "MarkRead";
+  await timeline.markRead();
+  await vi.waitFor(() => expect(calls).toContain("MarkRead"));
+  await timeline.setDraft("");
+  await timeline.send("reply");
+  await vi.waitFor(() => expect(sent).toHaveLength(1));
 });
 
 test("a change that reaches a new history before the stream does is dropped without an error", async () => {

@@ -1,4 +1,5 @@
-// Sends the outbox: one entry at a time in each conversation, several conversations in parallel.
+// Sends the outbox. Each conversation has two queues: its messages, and its other entries. A queue sends one
+// entry at a time. Entries keep their order, except that a message waits for no read position and no draft.
 import type { Call } from "../connection/api.ts";
 import type { Connection } from "../connection/connection.ts";
 import type { Context } from "../context.ts";
@@ -12,7 +13,7 @@ import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
 import { isRejection, pause } from "../tasks.ts";
 
-const CONVERSATIONS_IN_FLIGHT_MAX = 16;
+const QUEUES_IN_FLIGHT_MAX = 16;
 /** A draft waits this long for the next key. */
 const DRAFT_DELAY_MS = 400;
 /** The attempts after errors that pass by themselves, although the cluster does not say so. */
@@ -30,9 +31,9 @@ export class Sender {
   readonly #context: Context;
   readonly #connection: Connection;
   readonly #unlisten: () => void;
-  /** The conversations whose outbox may have work. */
+  /** The queues that may have work: "m" for messages or "o" for other entries, and the conversation's id. */
   readonly #waiting = new Set<string>();
-  /** The conversations that are being sent, with the entry in flight and the means to cancel it. */
+  /** The queues that are being sent, with the entry in flight and the means to cancel it. */
   readonly #running = new Map<string, { entry?: OutboxEntry; abort: AbortController }>();
   /** The unfinished upload of each conversation. A retry uses it again, because each new one costs budget. */
   readonly #uploads = new Map<string, { id: string; created: contract.CreateUploadResponse }>();
@@ -70,43 +71,47 @@ export class Sender {
   }
 
   #wake(id: string) {
-    this.#waiting.add(id);
-    const { entry, abort } = this.#running.get(id) ?? {};
-    // The entry in flight may have been discarded or replaced.
-    if (entry) {
-      const stored = this.#context.read(records => records.outboxEntry(entry));
-      stored.then(found => found || abort!.abort(), this.#context.report);
+    for (const queue of ["m" + id, "o" + id]) {
+      this.#waiting.add(queue);
+      const { entry, abort } = this.#running.get(queue) ?? {};
+      // The entry in flight may have been discarded or replaced.
+      if (entry) {
+        const stored = this.#context.read(records => records.outboxEntry(entry));
+        stored.then(found => found || abort!.abort(), this.#context.report);
+      }
     }
     this.#startWaiting();
   }
 
   #startWaiting() {
-    for (const id of this.#waiting) {
-      if (!this.#isOnline || this.#running.size >= CONVERSATIONS_IN_FLIGHT_MAX) return;
-      if (this.#running.has(id)) continue;
-      this.#waiting.delete(id);
-      this.#sendNext(id).finally(() => {
-        this.#running.delete(id);
+    for (const queue of this.#waiting) {
+      if (!this.#isOnline || this.#running.size >= QUEUES_IN_FLIGHT_MAX) return;
+      if (this.#running.has(queue)) continue;
+      this.#waiting.delete(queue);
+      this.#sendNext(queue).finally(() => {
+        this.#running.delete(queue);
         this.#startWaiting();
       });
     }
   }
 
-  /** Sends the first entry of a conversation that is not rejected. The change of the outbox wakes the next. */
-  async #sendNext(id: string) {
+  /** Sends the first entry of a queue that is not rejected. The change of the outbox wakes the next. */
+  async #sendNext(queue: string) {
+    const ofMessages = queue[0] === "m";
     const context = this.#context;
     const running: { entry?: OutboxEntry; abort: AbortController } = { abort: new AbortController() };
     const { signal } = running.abort;
-    this.#running.set(id, running);
+    this.#running.set(queue, running);
     for (let tried = 1; this.#isOnline && !signal.aborted; tried++) {
       try {
         // One transaction changes both, so the entries' positions belong to this generation.
         const [outbox, generation] = await context.read(
-          async records => [await records.outbox(id), records.device.historyGeneration] as const,
+          async records => [await records.outbox(queue.slice(1)), records.device.historyGeneration] as const,
         );
         const entries = outbox.filter(entry => !entry.rejection);
-        const entry = (running.entry = entries[0]);
-        if (!entry) return;
+        const entry = entries.find(({ kind }) => !ofMessages || (kind !== "read" && kind !== "draft"));
+        if (!entry || (entry.kind === "send") !== ofMessages) return;
+        running.entry = entry;
         if (entry.kind === "draft" && entries.length === 1) await pause(DRAFT_DELAY_MS, signal);
         if (signal.aborted) break;
         return await this.#attempt(entry, generation, signal).catch(error =>
@@ -117,7 +122,7 @@ export class Sender {
         await pause(retryMs(tried, error as CarillonError), signal);
       }
     }
-    this.#waiting.add(id);
+    this.#waiting.add(queue);
   }
 
   /** Changes the store, unless the entry has left the outbox meanwhile. */
