@@ -28,6 +28,8 @@ pub(super) struct Cluster {
     pub(super) inbox: Vec<v1::InboxEntry>,
     /// The changed message of each revision, as it was then.
     pub(super) revisions: Vec<v1::Message>,
+    /// The live messages, each with the revision at which it was stored.
+    pub(super) live: Vec<(u64, v1::Message)>,
     pub(super) hidden: BTreeSet<u64>,
     pub(super) read_seq: u64,
     /// Whether calls reach a restored cluster, of which the stream has not told yet.
@@ -83,6 +85,9 @@ impl Cluster {
         };
         self.entries.push(entry.clone());
         if !self.is_large {
+            if !entry.unlisted {
+                self.live.push((self.revisions.len() as u64, entry.clone()));
+            }
             self.deliver(Some(entry));
         }
         self.last_seq()

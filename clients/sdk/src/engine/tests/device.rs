@@ -33,6 +33,8 @@ struct Stream {
     synced_through: u64,
     timeline_seq: Option<u64>,
     revision: Option<u64>,
+    /// The cluster's live messages before this index are delivered or dropped.
+    live_index: usize,
 }
 
 enum Call {
@@ -200,6 +202,30 @@ impl Device {
         true
     }
 
+    /// Delivers the next live message, as a node would. With `is_newest`, the node has dropped those
+    /// before the newest one.
+    pub(super) fn advance_live(&mut self, cluster: &Cluster, is_newest: bool) {
+        let Some(Session {
+            id,
+            stream: Some(stream),
+            ..
+        }) = &mut self.session
+        else {
+            return;
+        };
+        if is_newest {
+            stream.live_index = stream.live_index.max(cluster.live.len().saturating_sub(1));
+        }
+        let Some((stored_at, message)) = cluster.live.get(stream.live_index) else {
+            return;
+        };
+        stream.live_index += 1;
+        if stream.revision.is_some_and(|sent| sent <= *stored_at) {
+            let input = Input::Event(*id, Box::new(Event::LiveMessage(message.clone())));
+            self.input(input);
+        }
+    }
+
     /// Checks what must hold for every screen. `seqs` has the positions of all items ever shown.
     pub(super) fn check(
         &self,
@@ -261,6 +287,7 @@ impl Session {
                 synced_through,
                 timeline_seq: None,
                 revision: None,
+                live_index: 0,
             });
             let (endpoint, session_id, features) = Default::default();
             return Some(Event::Connected {
@@ -303,6 +330,9 @@ impl Session {
                 Some(Event::TimelineMessage(entry))
             }
             _ => {
+                if stream.revision.is_none() {
+                    stream.live_index = cluster.live.len();
+                }
                 let (after_revision, messages) = match stream.revision {
                     None => (cluster.revisions.len() as u64, Vec::new()),
                     Some(known) => (known, vec![cluster.revisions.get(known as usize)?.clone()]),

@@ -6,6 +6,7 @@ use carillon_proto::v1::message::Body;
 use super::Run;
 use super::device::TIMELINE;
 use crate::engine::REFRESH_INTERVAL_MS;
+use crate::model::Delivery;
 use crate::options::Limits;
 
 /// The sources of `Device::advance_stream`.
@@ -135,4 +136,19 @@ fn entry_counts_nothing_when_its_live_message_is_read() {
     run.receive(INBOX);
     assert_eq!(run.unread(), 0);
     run.check_outcome();
+}
+
+#[test]
+fn send_does_not_wait_for_unanswered_read_mark() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::with_one_message(directory.path());
+    let marked = run.device().turn(|engine| engine.mark_read(TIMELINE));
+    marked.expect("accepted");
+    let content = v1::Content::plain("mine");
+    let sent = run
+        .device()
+        .turn(|engine| engine.send(TIMELINE, content.into(), None));
+    sent.expect("accepted");
+    run.device().wait(REFRESH_INTERVAL_MS);
+    assert!(matches!(run.device().items[1].delivery, Delivery::Sending));
 }

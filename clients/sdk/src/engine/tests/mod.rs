@@ -121,6 +121,12 @@ impl Run {
             _ => drop(cluster.append("bob", "m-1", Body::Content(content))),
         }
         self.check();
+        // Live messages are usually ahead of the inbox, but may be late or missing.
+        if self.random.random_bool(0.4) {
+            let device = self.device.as_mut().expect("running");
+            device.advance_live(&self.cluster, self.random.random_bool(0.3));
+            self.check();
+        }
     }
 
     /// Kills the app, and starts it again, sometimes so late that the cluster recognises no retry.
