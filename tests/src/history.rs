@@ -285,6 +285,8 @@ pub enum Event {
         entry: Entry,
         unread: u32,
     },
+    /// The watching stream of the device's user got a live message.
+    Live { entry: Entry },
     /// The stream reported entries that it skipped.
     ResyncReceived {
         stream: StreamNumber,

@@ -11,9 +11,11 @@
 //!   read-your-writes and never stale.
 //! * [`inbox`]: every member gets every entry exactly once and in order, through a dense inbox that
 //!   is the same on all devices. The entry of a deletion carries the deleted message.
+//! * [`live`]: each live message equals the stored one, and reaches only members.
 //! * [`unread`]: read positions only grow, and unread counts and previews are exact.
 
 mod inbox;
+mod live;
 mod reads;
 #[cfg(test)]
 mod tests;
@@ -45,6 +47,8 @@ pub struct Report {
     pub reads: usize,
     /// Number of entries that were pushed on streams.
     pub pushed: usize,
+    /// Number of live messages.
+    pub live: usize,
 }
 
 impl Report {
@@ -71,12 +75,13 @@ impl std::fmt::Display for Report {
         write!(
             f,
             "{} acknowledged, {} timeline entries, {} inbox entries, {} pages read, {} pushed, \
-             {} violations",
+             {} live, {} violations",
             self.acknowledged,
             self.entries,
             self.inbox_entries,
             self.reads,
             self.pushed,
+            self.live,
             self.total
         )?;
         for violation in &self.violations {
@@ -105,6 +110,7 @@ pub fn check(history: &History) -> Report {
     timeline::check_sends(history, &timelines, &mut report);
     reads::check(history, &timelines, &mut report);
     inbox::check(history, &timelines, &mut report);
+    live::check(history, &timelines, &mut report);
     unread::check(history, &timelines, &mut report);
     for device in &history.devices {
         for record in &device.records {

@@ -2,6 +2,7 @@
 
 mod correct_cluster;
 mod inbox;
+mod live;
 mod reads;
 mod timeline;
 mod unread;

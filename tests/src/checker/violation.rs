@@ -219,6 +219,20 @@ pub enum Violation {
         inbox_seq: InboxSeq,
     },
 
+    // ---- live messages
+    #[error("{conversation} at {seq}: {user} got the live message, but is not a member")]
+    LiveForeign {
+        user: UserId,
+        conversation: ConversationId,
+        seq: Seq,
+    },
+    #[error("{conversation} at {seq}: {user} got a live message that is not the stored message")]
+    LiveDiffers {
+        user: UserId,
+        conversation: ConversationId,
+        seq: Seq,
+    },
+
     // ---- read positions and unread
     #[error("{conversation}: {user} has no conversation row")]
     SummaryMissing {

@@ -3,13 +3,15 @@
 //! Each device has its own `Connect` stream to one of the nodes. It sends messages at a steady
 //! rate, with several in flight, and slows down while acknowledgements are slow. When its stream
 //! breaks, it connects to another node and retries unanswered messages with the same ids. It also
-//! reads timelines from any node, marks conversations as read, and fills gaps in its inbox.
+//! reads timelines from any node, marks conversations as read, and fills gaps in its inbox. Some
+//! users have a further stream for live messages.
 
 mod calls;
 mod device;
 mod inbox;
 mod plan;
 mod stream;
+mod watcher;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,11 +27,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::access::Target;
-use crate::history::{At, Clock, ConversationId, DeviceHistory, InboxSeq, UserId};
+use crate::history::{At, Clock, ConversationId, DeviceHistory, InboxSeq, Record, UserId};
 use crate::rpc::{self, Chat};
 
 use device::{Device, DeviceParts};
 use plan::Plan;
+use watcher::Watcher;
 
 pub(crate) use calls::{inbox_entry, is_transient};
 pub use plan::{LoadOptions, seed};
@@ -40,6 +43,8 @@ pub const SOME_MESSAGES: u64 = 50;
 pub const PROGRESS_LIMIT: Duration = Duration::from_secs(15);
 /// An acknowledgement within this time after a fault may be from before it.
 const ANSWERS_IN_FLIGHT: Duration = Duration::from_millis(100);
+/// Number of users with a stream for live messages.
+const WATCHERS: usize = 3;
 /// Time limit for the creation of the load's groups.
 const CREATE_LIMIT: Duration = Duration::from_secs(15);
 /// Delay between two attempts to create a group.
@@ -136,6 +141,8 @@ pub struct Load {
     phase: watch::Sender<Phase>,
     progress: Arc<Progress>,
     devices: Vec<JoinHandle<DeviceHistory>>,
+    /// The watchers of the users of the first devices.
+    watchers: Vec<JoinHandle<Vec<Record>>>,
     positions: Vec<(UserId, watch::Receiver<Position>)>,
     clock: Clock,
     /// Time of the last reset, in microseconds of the clock.
@@ -178,11 +185,23 @@ impl Load {
             devices.push(tokio::spawn(device.run()));
             positions.push((user.clone(), position_receiver));
         }
+        let mut watchers = Vec::with_capacity(WATCHERS);
+        for (number, (user, _)) in plan
+            .devices
+            .iter()
+            .take(WATCHERS.min(options.users))
+            .enumerate()
+        {
+            let watcher = Watcher::new(&plan, user, clock);
+            let watching = watcher.run(targets.clone(), number, phase_receiver.clone());
+            watchers.push(tokio::spawn(watching));
+        }
         Ok(Self {
             plan,
             phase,
             progress,
             devices,
+            watchers,
             positions,
             clock,
             reset_at: AtomicU64::new(0),
@@ -319,6 +338,11 @@ impl Load {
         let mut histories = Vec::with_capacity(self.devices.len());
         for device in self.devices {
             histories.push(device.await.context("a device of the load panicked")?);
+        }
+        for (history, watcher) in histories.iter_mut().zip(self.watchers) {
+            let records = watcher.await.context("a watcher of the load panicked")?;
+            history.records.extend(records);
+            history.records.sort_by_key(|record| record.at);
         }
         Ok(histories)
     }
