@@ -1,9 +1,11 @@
 //! Live messages reach the streams that ask for them, if the same messages reach their inboxes.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use carillon_proto::v1::client_frame::Frame as FromClient;
 use carillon_proto::v1::{self, server_frame::Frame};
+use carillon_tests::rpc;
 use carillon_tests::session::Session;
+use tonic::Code;
 
 use crate::fixtures::{Cast, state};
 use crate::frames::{Watcher, next_update, queued, watch};
@@ -107,4 +109,29 @@ async fn first_message_is_live_and_can_be_read_but_withheld_one_is_not() -> Resu
     let seq = cast.say(&alice, &direct, "m2", "secret").await?.seq;
     assert_eq!(next_live(&mut alices).await?.seq, seq);
     assert_no_live(&mut bobs).await
+}
+
+#[tokio::test]
+async fn call_does_not_wait_forever_for_row_of_withheld_message() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (alice, bob, direct) = cast.pair();
+    cast.shadow_block(&bob, &alice).await?;
+    let seq = cast.say(&alice, &direct, "m1", "secret").await?.seq;
+    cast.delivered(&alice, &direct, seq).await?;
+    let request = v1::UpdateConversationStateRequest {
+        conversation_id: direct,
+        pinned: Some(true),
+        ..Default::default()
+    };
+    // The first attempts may come before the leader has noted the delivery.
+    let mut failures = Vec::new();
+    for _ in 0..5 {
+        let request = rpc::as_user(&bob, request.clone());
+        let answer = cast.client(2).update_conversation_state(request).await;
+        match answer {
+            Err(status) if status.code() != Code::NotFound => failures.push(status),
+            _ => return Ok(()),
+        }
+    }
+    bail!("no final answer: {failures:?}")
 }

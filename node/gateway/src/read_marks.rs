@@ -153,10 +153,12 @@ impl ReadMarks {
             conversation: mark.conversation.clone(),
             marker: ReadMarker { seq, verified_end },
         };
-        // The user's first delivery creates the row.
-        let result = if found.is_some_and(|found| found.delivered_through < seq.0) {
+        // The user's first delivery creates the row. For a new member it follows the marked entry.
+        let result = if found.is_some_and(|found| found.delivered_through < found.last_seq) {
             let (user, conversation) = (&mark.user, &mark.conversation);
-            let executed = self.live.execute_on_row(user, conversation, &command, deadline);
+            let executed = self
+                .live
+                .execute_on_row(user, conversation, &command, deadline);
             executed.await?
         } else {
             router.command(&command, deadline).await?

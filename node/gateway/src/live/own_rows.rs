@@ -9,6 +9,7 @@ use std::time::Duration;
 use carillon_base::error::{Failure, Reason};
 use carillon_core::command::RoutedCommand;
 use carillon_core::{CommandError, ConversationId, UserId};
+use carillon_proto::internal::ReadCheckQuery;
 use carillon_proto::v1::ConversationKind;
 use carillon_routing::operation::CommandResult;
 use tokio::time::Instant;
@@ -52,6 +53,10 @@ impl Live {
         if lacks_row && !self.gets_row(user, conversation, deadline).await? {
             return Ok(Err(CommandError::ConversationNotFound));
         }
+        if lacks_row && self.is_delivered(user, conversation, deadline).await? {
+            // The row exists by now, or none will come: the messages were withheld from the user.
+            return Ok(router.command(command, deadline).await?);
+        }
         let waiter = Arc::new(InboxWaiter::default());
         let listener = Listener::InboxWaiter(waiter.clone());
         if self.listen(user, listener.clone()).is_err() {
@@ -74,6 +79,23 @@ impl Live {
                 return Ok(Err(CommandError::NotDeliveredYet));
             }
         }
+    }
+
+    /// Whether all entries of the conversation are in the inboxes.
+    async fn is_delivered(
+        &self,
+        user: &UserId,
+        id: &ConversationId,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let query = ReadCheckQuery {
+            user_id: user.as_str().to_owned(),
+            conversation_id: id.as_str().to_owned(),
+            // No state has this position, so the answer is from the latest one.
+            read_seq: u64::MAX,
+        };
+        let check = self.shards.query(id.slot(), query, deadline).await?;
+        Ok(check.delivered_through >= check.last_seq)
     }
 
     /// Whether deliveries give the user a row of the conversation. Visitors of a room, and agents
