@@ -147,8 +147,13 @@ impl Shared {
     /// The committed value of a key, if the pending writes or the record cache know it. Otherwise
     /// the engine has that value when this returns.
     pub(crate) fn get_from_memory(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        // A batch that is open or was dropped has uncommitted changes among the pending writes.
-        let pending = self.pending.try_lock();
+        // Without pending writes the engine has the value, so no read waits for an open batch.
+        let pending = if self.has_pending.load(Ordering::Acquire) {
+            Some(self.pending.lock())
+        } else {
+            self.pending.try_lock()
+        };
+        // A batch that was dropped has left uncommitted changes among the pending writes.
         let Some(mut pending) = pending.filter(|_| self.engine.check().is_ok()) else {
             self.write_pending_or_abort();
             return None;
