@@ -12,7 +12,7 @@ const LARGE_GROUP_THRESHOLD: u32 = 2;
 
 /// Messages. A call that changes one returns its revision.
 impl Cast {
-    fn client(&self, node: u64) -> Chat {
+    pub fn client(&self, node: u64) -> Chat {
         self.chat(node).expect("the address of a node is valid")
     }
 
