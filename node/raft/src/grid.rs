@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 
-/// The step of [`after`], [`sleep`] and [`interval`]. Their durations should be multiples of it.
+/// The step of the public functions. Their durations should be multiples of it.
 const STEP: Duration = Duration::from_millis(250);
 
 /// An instant, and the wall clock's time since 1970 at that instant.
@@ -33,6 +33,11 @@ pub(crate) fn round_down(limit: Instant, step: Duration) -> Instant {
     let excess_ns = excess_ns.and_then(|ns| u64::try_from(ns).ok());
     let excess = Duration::from_nanos(excess_ns.unwrap_or(0));
     limit.checked_sub(excess).unwrap_or(limit)
+}
+
+/// Returns the first point at or after `earliest`, for a timeout that must not end early.
+pub fn round_up(earliest: Instant) -> Instant {
+    round_down(earliest + STEP - Duration::from_nanos(1), STEP)
 }
 
 /// Returns the last point within `delay`. A delay of less than a step stays exact.
@@ -68,7 +73,9 @@ mod tests {
         for offset in [ms(0), ms(1), ms(249)] {
             assert_eq!(round_down(point + offset, STEP), point);
             assert_eq!(round_down(point - STEP + offset, STEP), point - STEP);
+            assert_eq!(round_up(point - offset), point);
         }
+        assert_eq!(round_up(point + Duration::from_nanos(1)), point + STEP);
         tokio::time::sleep_until(point + ms(70)).await;
         let mut ticks = interval(STEP * 4);
         assert_eq!(ticks.tick().await, point);

@@ -52,6 +52,7 @@ use crate::session::{Session, SessionBody, SessionTable};
 use crate::shards::Shards;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
+use carillon_base::grid;
 use carillon_base::limits;
 use carillon_base::limits::{DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX};
 use carillon_routing::cluster::Cluster;
@@ -151,7 +152,7 @@ struct Reader {
     number: u64,
     frames: FrameDecoder,
     /// The hello timeout; later the next check for an idle stream. It is moved when it fires, not
-    /// with every frame.
+    /// with every frame. The checks are on the timer grid, so that idle streams share wake-ups.
     timer: Pin<Box<Sleep>>,
     heard_at: Instant,
     ephemeral_events: Bucket,
@@ -349,9 +350,7 @@ impl Reader {
             "stream opened"
         );
         self.heard_at = Instant::now();
-        self.timer
-            .as_mut()
-            .reset(self.heard_at + interval * HEARTBEATS_MISSED_MAX);
+        self.schedule_idle_check();
         let version = self.streams.cluster.meta().cluster_version;
         let features = self.streams.features.names(version);
         let nodes = self.streams.redirects.nodes(&identity.scheduled_client());
@@ -489,13 +488,21 @@ impl Reader {
             let node = self.streams.node;
             self.report_device(identity, DeviceEvent::StillConnected { node });
         }
-        let idle_deadline =
-            self.heard_at + self.streams.limits.heartbeat_interval * HEARTBEATS_MISSED_MAX;
-        if idle_deadline <= now {
+        if self.idle_deadline() <= now {
             self.session.time_out();
             return;
         }
-        self.timer.as_mut().reset(idle_deadline);
+        self.schedule_idle_check();
+    }
+
+    /// When the stream has been silent for too long, unless another frame arrives.
+    fn idle_deadline(&self) -> Instant {
+        self.heard_at + self.streams.limits.heartbeat_interval * HEARTBEATS_MISSED_MAX
+    }
+
+    fn schedule_idle_check(&mut self) {
+        let check_at = grid::round_up(self.idle_deadline());
+        self.timer.as_mut().reset(check_at);
     }
 }
 
