@@ -56,7 +56,7 @@ pub struct Fanout {
     deferral_interval: Duration,
     /// There is work for a round.
     wake: Notify,
-    /// A destination that has missed a round is ready for its batch.
+    /// A destination is ready for a batch that waits for no round.
     overdue: Notify,
     /// An outbox can be advanced.
     advanced: Notify,

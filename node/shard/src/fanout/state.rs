@@ -92,7 +92,7 @@ struct Destination {
     /// The batch in flight was rejected because users have moved. Its entries are sent again after
     /// the next reroute.
     moved: bool,
-    /// The collected batch has missed a round, because another one was in flight.
+    /// The collected batch waits for no round: it has missed one, or follows a full batch.
     is_overdue: bool,
 }
 
@@ -388,7 +388,7 @@ impl FanoutState {
         self.overdue_batches()
     }
 
-    /// The batches that have missed their round, and can be sent now.
+    /// The batches that wait for no round, and can be sent now.
     pub fn overdue_batches(&mut self) -> Vec<(ShardId, Bytes)> {
         let mut out = Vec::new();
         for (shard, destination) in &mut self.destinations {
@@ -396,6 +396,8 @@ impl FanoutState {
                 && std::mem::take(&mut destination.is_overdue)
                 && destination.writer.items() > 0
             {
+                // Otherwise a backlog would drain by only one batch in each round.
+                destination.is_overdue = destination.writer.is_full();
                 destination.under_way = Some(std::mem::take(&mut destination.refs));
                 out.push((*shard, destination.writer.finish()));
             }
@@ -403,7 +405,7 @@ impl FanoutState {
         out
     }
 
-    /// Whether the next batch of a destination has missed its round.
+    /// Whether the next batch of a destination waits for no round.
     pub fn is_overdue(&self, to: ShardId) -> bool {
         let destination = self.destinations.get(&to);
         destination.is_some_and(|destination| destination.is_overdue)

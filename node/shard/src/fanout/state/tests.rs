@@ -101,6 +101,23 @@ fn only_a_batch_that_missed_its_round_is_sent_before_the_next() {
 }
 
 #[test]
+fn backlog_drains_without_waiting_for_rounds() {
+    let (mut state, mut source) = (FanoutState::default(), two_shards());
+    source.0.shards.truncate(1);
+    let last = u64::from(crate::fanout::batch::BATCH_ITEMS_MAX) + 1;
+    recover(&mut state, outbox(0, last));
+    state.fill(&source);
+    let mut batches = state.batches();
+    while !batches.is_empty() {
+        state.delivered(ShardId(1));
+        assert!(state.is_overdue(ShardId(1)) || state.undelivered() == 0);
+        state.fill(&source);
+        batches = state.overdue_batches();
+    }
+    assert_eq!(state.undelivered(), 0);
+}
+
+#[test]
 fn each_destination_has_one_batch_in_flight() {
     let (mut state, source) = leading();
     state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
