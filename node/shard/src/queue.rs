@@ -23,6 +23,7 @@ use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_routing::local::RequestSource;
 
 /// Number of waiting commands from which all are urgent, so that deferred ones never fill a queue.
+/// In a small queue, it is half of the capacity.
 const DEFERRED_COMMANDS_MAX: usize = 512;
 
 /// How soon a command must start a log entry. Any entry takes all waiting commands along.
@@ -129,7 +130,7 @@ impl Queue {
         self.passing += usize::from(allowed_during_merge(&proposal.command));
         self.urgency = match self.waiting.len() {
             0 => proposal.urgency(),
-            DEFERRED_COMMANDS_MAX.. => Urgency::Urgent,
+            len if len >= DEFERRED_COMMANDS_MAX.min(waiting_max / 2) => Urgency::Urgent,
             _ => self.urgency.max(proposal.urgency()),
         };
         self.waiting.push_back(proposal);
@@ -370,6 +371,8 @@ mod tests {
         let many = (0..=DEFERRED_COMMANDS_MAX).map(|_| deferrable());
         assert_eq!(urgency_after(many.collect()), Some(Urgency::Urgent));
         assert_eq!(urgency_after(Vec::new()), None);
+        assert!((0..3).all(|_| queue.push(deferrable(), 4).is_ok()));
+        assert_eq!(queue.urgency(1), Some(Urgency::Urgent), "a small queue");
     }
 
     #[test]
