@@ -382,8 +382,9 @@ impl Config {
         if let Err(error) = self.logging.env_filter() {
             return invalid("logging.filter", error.to_string());
         }
-        if self.raft.deferral_interval > Duration::from_secs(1) {
-            return invalid("raft.deferral_interval", "must be at most 1s".into());
+        // A call on a conversation row waits only a second for its delivery.
+        if self.raft.deferral_interval > Duration::from_millis(250) {
+            return invalid("raft.deferral_interval", "must be at most 250ms".into());
         }
         if self.raft.entries_in_flight_max == 0 {
             return invalid("raft.entries_in_flight_max", "must be at least 1".into());
