@@ -68,7 +68,7 @@ pub trait TypedCommand: Encode {
     /// Whether a shard that is not primary accepts the command.
     const ALLOWED_WHILE_READ_ONLY: bool = false;
     /// Whether no person waits for the command, so that a busy leader may delay it to save log
-    /// entries.
+    /// entries. A worker that awaits each of its commands would get only one in each interval.
     const IS_DEFERRABLE: bool = false;
 
     /// Appends the encoded command to `out`.
@@ -219,7 +219,7 @@ commands! {
         18 ImportMessage(conversation) -> MessageSent;
         19 RunTimer(timer) -> Option<Box<ScheduledRecord>>;
         20 AdvanceOutbox() -> (), IS_DEFERRABLE;
-        21 AdvanceWebhooks() -> (), IS_DEFERRABLE;
+        21 AdvanceWebhooks() -> ();
         22 ChangeDeadLetter(event) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
