@@ -3,7 +3,7 @@
 //!
 //! On a quiet node such work runs at once. Under steady load it runs once an interval, at multiples
 //! of the interval in cluster time. So the batches of all nodes reach a shard together, and become
-//! one log entry (`docs/internals/decisions/0076-live-messages.md`).
+//! one log entry (`docs/internals/decisions/0076-show-after-one-commit.md`).
 //!
 //! The allowance for a quiet node is the generic cell rate algorithm (ITU-T I.371).
 

@@ -10,7 +10,8 @@
 //! Commands that are not [urgent](Urgency) start no such round. They ride along with the next entry
 //! of their shard, or wait for a deferred round.
 //!
-//! Owner of the state: this module. Invariant: a replica is at most once in each list.
+//! Owner of the state: this module. Invariant: a replica that can propose is in a list, or is
+//! about to propose. A further listing is harmless.
 
 use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -116,8 +117,7 @@ impl ProposalBatcher {
         })
     }
 
-    /// Registers a replica for the next round of this urgency. The replica must not register twice
-    /// as urgent.
+    /// Registers a replica for the next round of this urgency.
     pub(crate) fn arm(&self, replica: Weak<Replica>, urgency: Urgency) {
         if urgency != Urgency::Urgent {
             if self.deferred.lock().add(replica, urgency) {
