@@ -22,7 +22,7 @@ use super::backup::{
 use super::tiers::{self, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
 /// Time limit until a change is in the archive.
-const ARCHIVE_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const ARCHIVE_LIMIT: Duration = Duration::from_secs(30);
 /// In virtual time, a client without pauses would send thousands of messages a second.
 const SEND_INTERVAL: Duration = Duration::from_millis(40);
 /// How long clients keep sending after the target time of the restore.
@@ -139,12 +139,17 @@ pub(super) async fn archived_since(
     store: &TempDir,
     since_ms: i64,
 ) -> Result<i64> {
-    archived_in(admin, &address(store), since_ms).await
+    archived_in(admin, &address(store), since_ms, ARCHIVE_LIMIT).await
 }
 
-/// Like [`archived_since`], for any store address.
-pub(super) async fn archived_in(admin: &AdminClient, store: &str, since_ms: i64) -> Result<i64> {
-    eventually(ARCHIVE_LIMIT, async || {
+/// Like [`archived_since`], for any store address and time limit.
+pub(super) async fn archived_in(
+    admin: &AdminClient,
+    store: &str,
+    since_ms: i64,
+    limit: Duration,
+) -> Result<i64> {
+    eventually(limit, async || {
         let through_ms = window(admin, store).await?.through_ms;
         ensure!(through_ms > since_ms, "the archive makes no progress");
         Ok(through_ms)

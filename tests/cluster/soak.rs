@@ -151,7 +151,8 @@ async fn fail_over(
     history: &History,
     features: &FeatureLoad,
 ) -> Result<()> {
-    let archived = archived_in(&admin(&cluster)?, ARCHIVE, now_ms()).await;
+    // A fault may have ended a base backup just now, and the source repeats it only after 30 s.
+    let archived = archived_in(&admin(&cluster)?, ARCHIVE, now_ms(), SETTLE_LIMIT).await;
     let archived_ms = archived.inspect_err(|_| cluster.print_logs())?;
     has(&admin(standby)?, archived_ms).await?;
     drop(cluster);

@@ -12,7 +12,7 @@ use carillon_tests::load::seed;
 use carillon_tests::scenario::Scenario;
 use tokio::time::Instant;
 
-use super::archive::{archived_in, now_ms};
+use super::archive::{ARCHIVE_LIMIT, archived_in, now_ms};
 use super::backup::{timeline, try_backup, verify};
 use super::standby::{has, promote_standby};
 use super::tiers::{self, GROUP, MESSAGES, OFFLOAD_LIMIT, admin, api, wait_offloaded};
@@ -133,7 +133,7 @@ async fn standby_tolerates_object_store_errors() -> Result<()> {
     for number in 0..LATER {
         ann.send("later", text(format!("no. {number}"))).await?;
     }
-    let archived_ms = archived_in(&admin(&first)?, BACKUPS, now_ms()).await?;
+    let archived_ms = archived_in(&admin(&first)?, BACKUPS, now_ms(), ARCHIVE_LIMIT).await?;
     has(&admin(&second)?, archived_ms).await?;
     drop(first);
     promote_standby(&second).await?;

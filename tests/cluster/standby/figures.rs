@@ -11,7 +11,7 @@ use carillon_tests::harness::{Cluster, ClusterOptions};
 use tokio::time::{Instant, sleep};
 
 use super::{ROLE_LIMIT, has, send, wait_promoted};
-use crate::archive::{Writers, archived_in, are_there, now_ms};
+use crate::archive::{ARCHIVE_LIMIT, Writers, archived_in, are_there, now_ms};
 use crate::backup::create_groups;
 use crate::tiers::admin;
 
@@ -61,7 +61,7 @@ async fn measure(mode: PromotionMode) -> Result<()> {
     let source_admin = admin(&source)?;
     create_groups(&source).await?;
     let (writers, load_began) = (Writers::start(&source)?, Instant::now());
-    let archived_ms = archived_in(&source_admin, &store, 0).await?;
+    let archived_ms = archived_in(&source_admin, &store, 0, ARCHIVE_LIMIT).await?;
     let mut standby = Cluster::unstarted(ClusterOptions {
         is_second: true,
         ..options(&near, "[restore]\nstandby = true", &store)
