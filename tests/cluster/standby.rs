@@ -6,7 +6,9 @@ mod figures;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_client::admin_proto::{DemotionPhase, Promotion, PromotionMode, Standby};
+use carillon_client::admin_proto::{
+    CancelDemotionRequest, DemotionPhase, Promotion, PromotionMode, Standby,
+};
 use carillon_client::{AdminClient, Client};
 use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
 use carillon_tests::load::Load;
@@ -162,7 +164,9 @@ async fn demote_and_resume(source: &mut Cluster, load: &Load) -> Result<()> {
     source.wait_crash(ROLE_LIMIT).await?;
     source.restart_crashed().await?;
     wait_demotion(&admin, Some(DemotionPhase::Demoted)).await?;
-    admin.cancel_demotion(false).await?;
+    admin
+        .cancel_demotion(CancelDemotionRequest::default())
+        .await?;
     wait_demotion(&admin, None).await?;
     load.wait_progress().await
 }
@@ -220,9 +224,14 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     demoted?;
     let acknowledged = acknowledged?;
     // Each leader of the standby crashes after the claim, so only the claim keeps the source from
-    // resuming. The source either knows of it and rejects the call, or finds it.
+    // resuming. The source knows of it or finds it, and rejects even a forced call.
     standby.wait_crash(ROLE_LIMIT).await?;
-    let _ = source_admin.cancel_demotion(false).await;
+    let forced = CancelDemotionRequest {
+        force: true,
+        standby_deleted: false,
+    };
+    let answer = format!("{:?}", source_admin.cancel_demotion(forced).await);
+    ensure!(answer.contains("has replaced this one"), "{answer}");
     wait_demotion(&source_admin, Some(DemotionPhase::Replaced)).await?;
     standby.restart_crashed().await?;
 

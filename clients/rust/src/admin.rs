@@ -18,6 +18,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Additional time for a leadership transfer, which waits for the new leader.
 const TRANSFER_EXTRA: Duration = Duration::from_secs(10);
+/// Additional time to cancel a demotion by force, which first waits for the claim.
+const CLAIM_EXTRA: Duration = Duration::from_secs(25);
 /// Additional time for a checksum, which reads the whole state of a shard.
 const CHECKSUM_EXTRA: Duration = Duration::from_secs(60);
 /// Additional time to copy a conversation to the cold tier and verify the copy.
@@ -130,13 +132,13 @@ impl AdminClient {
         stubs::admin::demote(&self.caller, admin::DemoteRequest {}).await
     }
 
-    /// Cancels the demotion. With `force`, even if a standby may have taken over.
+    /// Cancels the demotion. [`AdminClient::get_cluster`] reports when that is done.
     pub async fn cancel_demotion(
         &self,
-        force: bool,
+        request: admin::CancelDemotionRequest,
     ) -> Result<admin::CancelDemotionResponse, ClientError> {
-        let request = admin::CancelDemotionRequest { force };
-        stubs::admin::cancel_demotion(&self.caller, request).await
+        let caller = self.caller.with_extra_time(CLAIM_EXTRA);
+        stubs::admin::cancel_demotion(&caller, request).await
     }
 
     /// Raises the cluster version if all nodes support the next one.

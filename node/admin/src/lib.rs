@@ -398,10 +398,27 @@ impl Admin for AdminService {
         &self,
         request: Request<CancelDemotionRequest>,
     ) -> Result<Response<CancelDemotionResponse>, Status> {
-        let (actor, at) = (AdminActor::of(&request)?, now());
-        let forced = request.get_ref().force;
-        let changed = self.meta_by(actor, CancelDemotion { forced, at }).await?;
-        Ok(Response::new(CancelDemotionResponse { changed }))
+        let CancelDemotionRequest {
+            force,
+            standby_deleted,
+        } = *request.get_ref();
+        let cancel = |forced| CancelDemotion {
+            forced,
+            standby_deleted,
+            at: now(),
+        };
+        let actor = AdminActor::of(&request)?;
+        let changed = self.meta_by(actor, cancel(false)).await?;
+        let mut claim_ignored = changed && standby_deleted;
+        if force && !roles::gets_claim(&self.jobs.cluster).await {
+            // The meta group rejects this if it knows of a standby's claim.
+            let actor = AdminActor::of(&request)?;
+            claim_ignored |= self.meta_by(actor, cancel(true)).await?;
+        }
+        Ok(Response::new(CancelDemotionResponse {
+            changed: changed || claim_ignored,
+            claim_ignored,
+        }))
     }
 
     async fn get_join_token(

@@ -1,10 +1,17 @@
 //! Standbys, promotions and demotions in the admin API. Has no state.
 
+use std::time::Duration;
+
 use carillon_base::error::{Failure, Reason};
 use carillon_control::map::{
     Demotion, DemotionStep, MetaState, Promotion, PromotionMode, Standby, StandbyStep,
 };
 use carillon_proto::admin as proto;
+use carillon_routing::cluster::Cluster;
+use tokio::time::timeout;
+
+/// Time for the archive's store to say whether a standby has taken over, before `force` applies.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The mode of a request. Only a request that names it may lose data.
 pub(super) fn mode_from_proto(mode: proto::PromotionMode) -> PromotionMode {
@@ -23,6 +30,20 @@ pub(super) fn check_primary(meta: &MetaState) -> Result<(), Failure> {
         return Err(Failure::new(Reason::PreconditionFailed, text));
     }
     Ok(())
+}
+
+/// Waits for the claim of a cancelled demotion. Returns false if a standby has it, or if the
+/// archive's store does not answer in time.
+pub(super) async fn gets_claim(cluster: &Cluster) -> bool {
+    let step = |meta: &MetaState| meta.demotion.clone().map(|demotion| demotion.step);
+    let mut changes = cluster.watch_meta();
+    let answered = changes.wait_for(|meta| step(meta) != Some(DemotionStep::Cancelling));
+    // The step tells the result, also after a timeout.
+    let _ = timeout(CLAIM_TIMEOUT, answered).await;
+    !matches!(
+        step(&cluster.meta()),
+        Some(DemotionStep::Cancelling | DemotionStep::Replaced { .. })
+    )
 }
 
 pub(super) fn standby_to_proto(standby: &Standby) -> proto::Standby {

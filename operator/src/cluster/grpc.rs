@@ -326,7 +326,7 @@ impl Admin for GrpcAdmin {
                 .await
                 .map(drop),
             RoleChange::CancelDemotion => {
-                let asked = proto::CancelDemotionRequest { force: false };
+                let asked = proto::CancelDemotionRequest::default();
                 client.cancel_demotion(request(asked)).await.map(drop)
             }
         };

@@ -186,7 +186,11 @@ fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
         step: Some(step),
         at: AT,
     };
-    let cancel = |forced| CancelDemotion { forced, at: AT };
+    let cancel = |forced| CancelDemotion {
+        forced,
+        standby_deleted: false,
+        at: AT,
+    };
     let mut state = cluster(3, 2, 3);
     assert!(accepts(&mut state, Demote { at: AT }));
     let stopped = update(&state, DemotionStep::Archiving);
@@ -197,13 +201,25 @@ fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
     assert!(!accepts(&mut early, stopped.clone()));
 
     assert!(accepts(&mut state, stopped));
+    // Force skips no attempt to write the claim. It only ends one.
+    let mut forced = state.clone();
+    for next in [DemotionStep::Cancelling, DemotionStep::Resuming] {
+        assert!(accepts(&mut forced, cancel(true)));
+        assert_eq!(step(&forced), Some(next));
+    }
+
     assert!(accepts(&mut state, cancel(false)));
     assert_eq!(step(&state), Some(DemotionStep::Cancelling));
     let cluster_id = "standby".to_owned();
     let replaced = update(&state, DemotionStep::Replaced { cluster_id });
     assert!(accepts(&mut state, replaced));
     assert!(!accepts(&mut state, cancel(false)));
-    assert!(accepts(&mut state, cancel(true)));
+    assert!(!accepts(&mut state, cancel(true)));
+    let deleted = CancelDemotion {
+        standby_deleted: true,
+        ..cancel(false)
+    };
+    assert!(accepts(&mut state, deleted));
     assert_eq!(step(&state), Some(DemotionStep::Resuming));
 }
 

@@ -180,7 +180,11 @@ fn commands() -> Vec<MetaCommand> {
             at,
         }),
         MetaCommand::Demote(Demote { at }),
-        MetaCommand::CancelDemotion(CancelDemotion { forced: true, at }),
+        MetaCommand::CancelDemotion(CancelDemotion {
+            forced: true,
+            standby_deleted: false,
+            at,
+        }),
         MetaCommand::UpdateDemotion(UpdateDemotion {
             epoch: RoleEpoch(300),
             step: Some(DemotionStep::Demoted),

@@ -177,12 +177,17 @@ pub(super) fn demote(state: &mut MetaState, Demote { at }: Demote) -> Updated {
 }
 
 pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) -> Updated {
-    let CancelDemotion { forced, at } = command;
+    let CancelDemotion {
+        forced,
+        standby_deleted,
+        at,
+    } = command;
     let step = match state.demotion.as_ref().map(|demotion| &demotion.step) {
         None | Some(DemotionStep::Resuming) => return Ok(state.updated(false)),
         // There is no final checkpoint yet that a standby could claim.
         Some(DemotionStep::Stopping) => DemotionStep::Resuming,
-        Some(_) if forced => DemotionStep::Resuming,
+        Some(_) if standby_deleted => DemotionStep::Resuming,
+        Some(DemotionStep::Cancelling) if forced => DemotionStep::Resuming,
         Some(DemotionStep::Archiving | DemotionStep::Demoted) => DemotionStep::Cancelling,
         Some(DemotionStep::Cancelling) => return Ok(state.updated(false)),
         Some(DemotionStep::Replaced { cluster_id }) => {
@@ -190,6 +195,7 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
             return Err(RoleError::Replaced { cluster_id }.into());
         }
     };
+    let forced = forced || standby_deleted;
     state.record(at, ClusterEventKind::DemotionCancelled { forced });
     Ok(set_demotion_step(state, Some(step), at))
 }

@@ -38,8 +38,10 @@ pub struct Demote {
 /// Cancels the demotion, unless a standby has claimed its final checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct CancelDemotion {
-    /// Ignores the claim. Two clusters may then accept writes.
+    /// Ends an attempt to write the claim that has no result. Two clusters may then accept writes.
     pub forced: bool,
+    /// Ignores the claim, even a known one of a standby.
+    pub standby_deleted: bool,
     /// The proposer's clock.
     pub at: TimestampMs,
 }

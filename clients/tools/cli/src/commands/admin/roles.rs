@@ -9,7 +9,7 @@ use carillon_proto::json::to_value;
 use clap::Args;
 use indicatif::ProgressBar;
 use proto::{DemotionPhase, PromotionMode, StandbyPhase};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::placement::warn;
 use crate::arguments::Output;
@@ -21,8 +21,6 @@ use crate::output;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between two lines of progress without a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// Time for the archive's store to say whether a standby has taken over, before `--force` applies.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub struct PromoteArguments {
@@ -155,7 +153,7 @@ pub async fn demote(
     output: Output,
 ) -> anyhow::Result<()> {
     if arguments.cancel {
-        let cancelled = cancel_demotion(admin, arguments, output).await;
+        let cancelled = cancel_demotion(admin, arguments).await;
         cancelled.context("cannot cancel the demotion")?;
     } else {
         admin.demote().await.context("cannot demote the cluster")?;
@@ -175,25 +173,20 @@ pub async fn demote(
     }
 }
 
-/// Requests the cancellation. It is forced only if the cluster cannot find out whether a standby
-/// has taken over, or if that standby is deleted.
-async fn cancel_demotion(
-    admin: &AdminClient,
-    arguments: &DemoteArguments,
-    output: Output,
-) -> anyhow::Result<()> {
-    let mut warning = "the changes in the cluster that had taken over are lost; if it still runs, \
-                       both clusters accept writes";
-    if !arguments.standby_deleted {
-        admin.cancel_demotion(false).await?;
-        let settled = wait(admin, output, is_settled);
-        if !arguments.force || timeout(CLAIM_TIMEOUT, settled).await.is_ok() {
-            return Ok(());
-        }
-        warning = "the archive's store has not said whether a standby has taken over; if one has \
-                   or does later, both clusters accept writes";
-    }
-    if admin.cancel_demotion(true).await?.changed {
+/// Requests the cancellation, and warns if two clusters may accept writes after it.
+async fn cancel_demotion(admin: &AdminClient, arguments: &DemoteArguments) -> anyhow::Result<()> {
+    let request = proto::CancelDemotionRequest {
+        force: arguments.force,
+        standby_deleted: arguments.standby_deleted,
+    };
+    if admin.cancel_demotion(request).await?.claim_ignored {
+        let warning = if arguments.standby_deleted {
+            "the changes in the cluster that had taken over are lost; if it still runs, both \
+             clusters accept writes"
+        } else {
+            "the archive's store has not said whether a standby has taken over; if one has or \
+             does later, both clusters accept writes"
+        };
         warn(&[warning.to_owned()])?;
     }
     Ok(())
