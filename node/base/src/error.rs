@@ -109,11 +109,11 @@ impl Failure {
         )
     }
 
-    /// UNAVAILABLE: this cluster is a standby or demoted, and accepts no writes.
+    /// UNAVAILABLE: this cluster is a standby or demoted, and accepts no writes and no streams.
     pub fn standby() -> Self {
         Self::new(
             Reason::Standby,
-            "this cluster is a standby or demoted, and accepts no writes; use the primary cluster",
+            "this cluster is a standby or demoted, and accepts no writes and no streams; use the primary cluster",
         )
     }
 

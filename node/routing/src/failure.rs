@@ -27,6 +27,7 @@ impl From<OperationError> for Failure {
             }
             OperationError::ShuttingDown => Self::draining(),
             OperationError::ReadOnly => Self::standby(),
+            OperationError::Loading => Self::standby_behind(),
             OperationError::Moved => {
                 let message = format!("{message}; try again");
                 Self::new(Reason::RoutingChanged, message)

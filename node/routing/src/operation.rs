@@ -70,6 +70,9 @@ pub enum OperationError {
     /// The shard is part of a standby, or demoted. The operation was not executed.
     #[error("the cluster is a standby or demoted, and accepts no writes")]
     ReadOnly,
+    /// The shard is part of a standby and loads a base backup, so it lacks the data for a query.
+    #[error("the standby is loading a base backup, and cannot be read until that is done")]
+    Loading,
     /// A bug or a damaged frame.
     #[error("internal error: {0}")]
     Internal(String),

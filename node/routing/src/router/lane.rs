@@ -204,7 +204,11 @@ pub(super) fn settle_one(
     state.unsettled -= 1;
     match settled {
         Ok(Response::Reply(Reply::ReadOnly)) => {
-            completed.push((operation.sink, Err(OperationError::ReadOnly)));
+            let error = match operation.payload {
+                Payload::Query(_) => OperationError::Loading,
+                Payload::Command(_) | Payload::Deliver(_) => OperationError::ReadOnly,
+            };
+            completed.push((operation.sink, Err(error)));
         }
         Ok(response) => completed.push((operation.sink, Ok(response))),
         Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {

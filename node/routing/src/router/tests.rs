@@ -3,6 +3,7 @@
 
 mod fixture;
 
+use carillon_base::error::Failure;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_control::map::MergeStep;
 use carillon_core::command::NextVersion;
@@ -609,6 +610,31 @@ async fn settled_waits_only_for_commands_that_name_the_user() {
     let waited = tokio::time::timeout(PATIENCE, settled).await;
     assert!(waited.is_ok(), "waits for the other command");
     assert_eq!(fixture.outcomes.ended(), [of_al]);
+}
+
+#[tokio::test]
+async fn loading_standby_rejects_reads_and_writes_with_their_own_errors() {
+    let fixture = Fixture::new();
+    fixture.submit(1);
+    let router = fixture.router.clone();
+    let query = Payload::Query(Bytes::copy_from_slice(&2u64.to_be_bytes()));
+    let read = router.call(
+        SHARD,
+        OperationScope::Slot(SLOT),
+        query,
+        Instant::now() + LATE,
+    );
+    let mut read = std::pin::pin!(read);
+    assert!(read.as_mut().now_or_never().is_none(), "still in flight");
+    let (fixture, received) = fixture.first_received();
+    assert_eq!(requests(&received), [1, 2]);
+    for operation in received {
+        fixture.settle(operation, Ok(Response::Reply(Reply::ReadOnly)));
+    }
+    assert_eq!(fixture.outcomes.of(1), Some(Err(OperationError::ReadOnly)));
+    let error = read.await.expect_err("the read fails");
+    let status = Failure::from(error).into_status();
+    assert!(status.message().contains("data for the read"), "{status}");
 }
 
 #[tokio::test]
