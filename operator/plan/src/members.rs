@@ -3,7 +3,8 @@
 //! A member is a name with a volume claim or a Pod. Its node is the newest one at its address: a
 //! node with damaged data joins again under a new ID, on the same volume. For a claim without a
 //! mark, that is a guess until the node is reachable. It prevents the deletion of data that may
-//! belong to the member, but never marks a node as lost.
+//! belong to the member, but never marks a node as lost. If the cluster has marked that node as
+//! lost and the Pod cannot start, the member is replaced like any lost one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -227,7 +228,11 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
         };
     };
     let is_lost = member.node.is_some_and(|node| {
-        node.state == NodeState::Lost && !node.up && claim.node.is_some_and(|id| id <= node.id)
+        // A claim without a mark may be a new one, whose node is about to join.
+        let is_stuck = || cannot_start(member, claim, observed);
+        node.state == NodeState::Lost
+            && !node.up
+            && claim.node.map_or_else(is_stuck, |id| id <= node.id)
     });
     if claim.released {
         MemberDisposition::Released
@@ -238,6 +243,14 @@ fn disposition(member: &Member<'_>, observed: &ObservedState) -> MemberDispositi
     } else {
         MemberDisposition::Stays
     }
+}
+
+/// The member has a volume, and its Pod fails or is out of reach. Restarts count, because a Pod
+/// that keeps crashing has no trouble during each attempt.
+fn cannot_start(member: &Member<'_>, claim: &Claim, observed: &ObservedState) -> bool {
+    let fails = |pod: &Pod| pod.trouble.is_some() || pod.restarts > 0;
+    let is_stuck = member.pod.is_some_and(fails) || member.unready_host(observed).is_some();
+    claim.capacity_bytes.is_some() && !member.ready() && is_stuck
 }
 
 /// A volume that has never had data, and that no Pod can reach, because its Kubernetes node no

@@ -27,8 +27,9 @@ use world::{World, WrongPlan};
 const SEEDS: u64 = 3_000;
 /// `make test` runs this many of them. `make soak` sets `CARILLON_TEST_SOAK`, and runs all.
 const USUAL_SEEDS: u64 = 300;
-/// Seeds that once found a bug: a bound volume in a repair, and a Pod of a deleted claim.
-const FAILED_SEEDS: [u64; 2] = [704, 719];
+/// Seeds that once found a bug: a bound volume in a repair, a Pod of a deleted claim, and a node
+/// that was lost before its claim had a mark.
+const FAILED_SEEDS: [u64; 3] = [704, 719, 2355];
 /// The claims are pruned in one of this many.
 const PRUNING_STEP: usize = 5;
 /// Number of ticks with faults.

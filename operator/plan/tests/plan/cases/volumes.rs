@@ -125,6 +125,36 @@ fn empty_volume_of_removed_kubernetes_node_is_replaced() {
     assert!(plan.steps.contains(&made), "{plan:?}");
 }
 
+#[test]
+fn lost_member_without_a_mark_is_replaced_and_keeps_its_volume_while_it_has_replicas() {
+    let mut seen = observed(3);
+    let node = of(&mut seen, 0);
+    (node.state, node.up) = (NodeState::Lost, false);
+    seen.claims.get_mut(&member(0)).expect("member exists").node = None;
+    pod_of(&mut seen, 0).ready_since_s = None;
+    // The claim may be a new one, whose node is about to join.
+    assert_eq!(plan(&desired(3), &seen).steps, []);
+
+    pod_of(&mut seen, 0).trouble = Some("part of the node's data is missing".to_owned());
+    let volume = Step::CreateVolume {
+        member: member(3),
+        volume: Volume::Data,
+        bytes: 10 << 30,
+    };
+    let successor = Step::CreatePod {
+        member: member(3),
+        start: Start::Join,
+    };
+    assert_eq!(plan(&desired(3), &seen).steps, [volume, successor]);
+
+    of(&mut seen, 0).replicas = 0;
+    let release = Step::ReleaseVolume {
+        member: member(0),
+        uid: Uid("claim-0".to_owned()),
+    };
+    assert!(plan(&desired(3), &seen).steps.contains(&release));
+}
+
 /// Regression test: the API server rejects the expansion of an unbound claim.
 #[test]
 fn unbound_volume_is_not_expanded() {
