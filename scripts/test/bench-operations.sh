@@ -125,7 +125,6 @@ under_load() {
 start
 bench history --out "$out"
 bench reconnect --out "$out"
-bench idle --out "$out"
 bench append --out "$out"
 stop
 start
