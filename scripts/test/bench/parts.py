@@ -28,7 +28,8 @@ STANDARD_RATES = [2000, 3000, 4000, 5000, 6000, 8000, 10000, 12000, 16000, 20000
 # The rate of the parts that compare conditions, and not rates.
 STEADY_RATE = 1000
 ENDURANCE_RATE = 2500
-ENDURANCE_WINDOW_S = 45
+# The first one that divides the duration applies, so that the last window is as long as the first.
+ENDURANCE_WINDOWS_S = (45, 20)
 SIMULATED_NODES = [3, 6, 9, 15, 30]
 
 SMALL_CACHES = {"block_cache_bytes": 8 << 20, "shard_cache_bytes": 8 << 20, "memtable_bytes": 4 << 20}
@@ -62,6 +63,7 @@ class Run:
     options: object
     results: object
     system: str
+    round_number: int
     log: Path
 
     def cluster(self, **shape):
@@ -84,7 +86,8 @@ class Run:
         report.unlink(missing_ok=True)
         command = [self.options.binaries / "carillon", "bench", *cluster.options, "--pids", cluster.pids(), *workload]
         command += ["--rate", ",".join(map(str, rates)), "--warmup", f"{warmup_s}s", "--duration", f"{duration_s}s"]
-        command += ["--out", cluster.directory]
+        # All systems get the same sends in a round.
+        command += ["--seed", self.round_number, "--out", cluster.directory]
         if "--standard" not in workload:
             command += ["--users", self.options.users]
         self.execute(command, SETUP_LIMIT_S + len(rates) * (warmup_s + duration_s + STEP_LIMIT_S))
@@ -153,8 +156,9 @@ def large_store(run):
 
 def endurance(run):
     with run.cluster() as cluster:
-        workload = [*QUIET, "--window", f"{ENDURANCE_WINDOW_S}s"]
         minutes = run.options.endurance_minutes
+        window_s = next(length for length in ENDURANCE_WINDOWS_S if minutes * 60 % length == 0)
+        workload = [*QUIET, "--window", f"{window_s}s"]
         return run.load(cluster, [ENDURANCE_RATE], workload, minutes * 60) | {"minutes": minutes}
 
 

@@ -17,6 +17,7 @@ import shutil
 import signal
 import sys
 import time
+import traceback
 from pathlib import Path
 
 import figures
@@ -137,9 +138,12 @@ def measure(options, results):
         name = f"{series.name}-{system}-{round_number}"
         log, began = options.out / f"logs/{name}.log", time.monotonic()
         print(f"[{index}/{len(planned)}] {time.strftime('%X')} {series.name}, {system}, round {round_number}: {log}")
+        log.unlink(missing_ok=True)
         try:
-            report = series.measure(Run(options, results, system, log))
-        except (servers.BenchError, OSError) as error:
+            report = series.measure(Run(options, results, system, round_number, log))
+        except Exception as error:
+            if not isinstance(error, servers.BenchError):
+                traceback.print_exc()
             print(f"error: {name} failed: {error}")
             failed.append(name)
             continue

@@ -35,7 +35,7 @@ def tail(log):
 @contextlib.contextmanager
 def process(command, log, environment=ENVIRONMENT, **options):
     """Runs a command until the block ends. Then kills it with its children: their data is temporary."""
-    with log.open("w") as output:
+    with log.open("a") as output:
         child = subprocess.Popen(
             [str(word) for word in command],
             env=environment,
