@@ -94,7 +94,7 @@ def measured_rows(results, system):
         )
     rows["cores at 0 / 100 / 1,000 sends/s"] = [at("latency", rate, "server_cores") for rate in (0, 100, STEADY_RATE)]
     rows["highest rate with arrival p99 ≤ 100 ms, sends/s"] = [highest_rate(results, "latency", system)]
-    rows["the same in the inbox"] = [] if system == NATS else [highest_rate(results, "latency", system, inbox)]
+    rows["the same in the inbox, at least"] = [] if system == NATS else [highest_rate(results, "latency", system, inbox)]
     rows["the same arrival with cursors, typing and read marks"] = [highest_rate(results, "app", system)]
     rows["the same for the standard workload"] = [highest_rate(results, "standard", system)]
     rows["mixed workload at 1,000 sends/s: arrival p50 / p99 ms / cores"] = [
@@ -199,7 +199,7 @@ def devices(results):
 def cores(results):
     rows = [
         [f"{rate:,}", *(number(results.at(series, CARILLON, rate, "server_cores")) for series in ("latency", "app"))]
-        for rate in (0, 100, 500, 1000, 2000, 3000)
+        for rate in parts.APP_RATES
     ]
     return table(["sends/s", "cores, messages only", "cores with cursors, typing and read marks"], rows)
 

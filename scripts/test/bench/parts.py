@@ -18,13 +18,18 @@ CARILLON, NATS, BASELINE = "carillon", "nats", "baseline"
 
 # A rate passes if 99 % of the messages arrive within this time, and no send fails.
 ARRIVAL_P99_MS_MAX = 100
-# A ladder ends after this number of failing rates in a row.
-FAILING_RATES_MAX = 2
-# Number of rates of a ladder on its first cluster, and on each further one.
-FIRST_RATES, FURTHER_RATES = 6, 2
-LATENCY_RATES = [0, 100, 500, 1000, 2000, 3000, 4500, 6000, 8000, 10000, 12000, 16000, 24000, 32000]
-APP_RATES = [0, 100, 500, 1000, 1500, 2000, 2500, 3000, 4000, 5000, 6000, 8000, 12000, 16000, 24000]
-STANDARD_RATES = [2000, 3000, 4000, 5000, 6000, 8000, 10000, 12000, 16000, 20000, 24000, 32000, 48000]
+# Inboxes must keep up, too. Otherwise the cluster cannot sustain the rate.
+INBOX_P99_MS_MAX = 500
+# The rates that a ladder can try. Each is about 15 % above the one before.
+RUNGS = [base << doublings for doublings in range(8) for base in (250, 290, 330, 375, 435)]
+# Until a rate fails, a ladder climbs this number of rungs at once.
+RUNGS_AT_ONCE = 4
+# A ladder ends when the next rung has failed, and this number of rates above the highest passing one.
+FAILING_RATES_MIN = 2
+# The rates that the tables need. A ladder begins with them, on one cluster.
+LATENCY_RATES = [0, 100, 1000, 2000, 3000]
+APP_RATES = [0, 100, 1000, 2000]
+STANDARD_RATES = [4000]
 # The rate of the parts that compare conditions, and not rates.
 STEADY_RATE = 1000
 ENDURANCE_RATE = 2500
@@ -109,7 +114,8 @@ def inbox(step):
 
 def passes(step, latency=arrival):
     has_failures = step["rejected_per_s"] or step["errors"] or step["missing"]
-    return bool(latency(step)) and latency(step)["p99_ms"] <= ARRIVAL_P99_MS_MAX and not has_failures
+    limits = [(latency(step), ARRIVAL_P99_MS_MAX), (inbox(step), INBOX_P99_MS_MAX)]
+    return not has_failures and all(of and of["p99_ms"] <= limit for of, limit in limits)
 
 
 def steps(run, rates, workload, **shape):
@@ -117,14 +123,33 @@ def steps(run, rates, workload, **shape):
         return run.load(cluster, rates, workload)
 
 
+def next_rate(done):
+    """The rate to try after these steps, or None if the highest rate is known."""
+    passed = max((step["offered_per_s"] for step in done if passes(step)), default=0)
+    failed = [step["offered_per_s"] for step in done if step["offered_per_s"] > passed]
+    untried = [rate for rate in RUNGS if rate > passed and rate not in failed]
+    if not untried:
+        return None
+    if not failed:
+        return untried[:RUNGS_AT_ONCE][-1]
+    if between := [rate for rate in untried if rate < min(failed)]:
+        return between[len(between) // 2]
+    # One stall of the machine must not end the ladder.
+    return untried[0] if len(failed) < FAILING_RATES_MIN else None
+
+
 def ladder(run, rates, workload):
-    """Raises the rate until the system fails."""
-    report = steps(run, rates[:FIRST_RATES], workload)
-    for start in range(FIRST_RATES, len(rates), FURTHER_RATES):
-        if not any(map(passes, report["steps"][-FAILING_RATES_MAX:])):
-            break
-        report["steps"] += steps(run, rates[start : start + FURTHER_RATES], workload)["steps"]
+    """Searches the highest rate that passes. Each try gets a new cluster, without the backlog of another."""
+    report = steps(run, rates, workload)
+    while rate := next_rate(report["steps"]):
+        report["steps"] += steps(run, [rate], workload)["steps"]
+    report["steps"].sort(key=lambda step: step["offered_per_s"])
     return report
+
+
+def app(run):
+    # The tables need only the highest rate of the older build.
+    return ladder(run, [STEADY_RATE] if run.system == BASELINE else APP_RATES, APP)
 
 
 def overload(run):
@@ -186,7 +211,7 @@ def series(name, systems, measure, **arguments):
 
 PARTS = {
     "latency": [series("latency", (CARILLON, NATS, BASELINE), ladder, rates=LATENCY_RATES, workload=QUIET)],
-    "app": [series("app", (CARILLON, BASELINE), ladder, rates=APP_RATES, workload=APP)],
+    "app": [Series("app", (CARILLON, BASELINE), app)],
     "standard": [series("standard", (CARILLON, BASELINE), ladder, rates=STANDARD_RATES, workload=["--standard"])],
     "default": [series("default", (CARILLON, BASELINE), steps, rates=[100, STEADY_RATE], workload=[])],
     "transports": [transport(name, tls) for name in ("websocket", "grpc") for tls in (False, True)],

@@ -79,9 +79,9 @@ def image(title, legend, shapes):
 
 
 def over_load(results, series, system, *path):
-    """The medians at the rates that all rounds have reached."""
+    """The median at each rate, of the rounds that have tried it."""
     rounds = [{step["offered_per_s"] for step in report["steps"]} for report in results.reports(series, system)]
-    rates = sorted(set.intersection(*rounds)) if rounds else []
+    rates = sorted(set().union(*rounds))
     return [(rate, value) for rate in rates if (value := results.at(series, system, rate, *path))]
 
 
