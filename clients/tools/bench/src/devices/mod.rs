@@ -43,6 +43,9 @@ const CONNECTING_MAX: usize = 64;
 const CONNECT_LIMIT: Duration = Duration::from_secs(30);
 /// Maximum time that the servers get to come to rest before and after the devices connect.
 const REST_MAX: Duration = Duration::from_secs(3);
+/// Servers are at rest if each keeps at most this number of cores busy for the window.
+const REST_CORES: f64 = 0.08;
+const REST_WINDOW: Duration = Duration::from_millis(250);
 /// Maximum number of sends before other tasks run.
 const SENDS_AT_ONCE_MAX: u64 = 32;
 /// Maximum number of windows in one measurement.
@@ -224,12 +227,24 @@ impl Run<'_> {
         .await;
     }
 
+    /// Waits until the servers are at rest, if they can be observed.
+    async fn rest(&self) {
+        let (began, cores_max) = (Instant::now(), REST_CORES * self.pids.len() as f64);
+        while began.elapsed() < REST_MAX {
+            let before = self.usage();
+            sleep(REST_WINDOW).await;
+            let usage = before.zip(self.usage());
+            if usage.is_none_or(|(before, after)| after.cores_since(&before) <= cores_max) {
+                return;
+            }
+        }
+    }
+
     /// Connects all devices, and measures what that costs.
     async fn connect(&self) -> anyhow::Result<Connect> {
         let users = self.devices.plan.users.len();
         say(&format!("connecting {users} devices"));
-        let rest = self.load.warmup.min(REST_MAX);
-        sleep(rest).await;
+        self.rest().await;
         let (before, began) = (self.usage(), Instant::now());
         let connecting = Arc::new(Semaphore::new(CONNECTING_MAX));
         // A device returns its permit when it is connected. The last rounds collect all permits.
@@ -253,7 +268,11 @@ impl Run<'_> {
             }
         }
         let seconds = began.elapsed().as_secs_f64();
-        sleep(rest).await;
+        if self.load.rate.contains(&0) {
+            // Timers of new connections must not count as idle work: NATS pings each after 2 s.
+            sleep(self.load.warmup.min(REST_MAX)).await;
+        }
+        self.rest().await;
         let retries = self.devices.finish().not_connected;
         if retries.total() > 0 {
             say(&format!(
