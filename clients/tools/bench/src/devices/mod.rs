@@ -108,7 +108,6 @@ fn parse_share(text: &str) -> Result<f64, String> {
 struct Run<'a> {
     load: &'a LoadArguments,
     devices: Arc<Devices>,
-    is_nats: bool,
     reconnects_per_s: u32,
     window_ns: Nanos,
     seed: u64,
@@ -162,7 +161,6 @@ pub async fn run(
     let run = Run {
         load,
         devices: Devices::new(plan, servers, texts, behaviour),
-        is_nats,
         reconnects_per_s: match behaviour {
             Behaviour::App => arguments.reconnects_per_s,
             Behaviour::Quiet => 0,
@@ -369,7 +367,6 @@ impl Run<'_> {
             .map(|window| window.acks_within)
             .sum();
         let errors = merged(measurement.errors, measurement.not_connected);
-        let inbox = Latency::of(&measurement.inbox);
         let cores = |(before, after): (Usage, Usage)| after.cores_since(&before);
         Ok(Step {
             offered_per_s: rate,
@@ -380,12 +377,8 @@ impl Run<'_> {
             errors_by_reason: errors,
             missing: measurement.missing,
             ack: Latency::of(&measurement.ack),
-            open: if self.is_nats {
-                inbox
-            } else {
-                Latency::of(&measurement.open)
-            },
-            inbox,
+            open: Latency::of(&measurement.open),
+            inbox: Latency::of(&measurement.inbox),
             server_cores: before.zip(after).map(cores),
             server_memory_mib: after.map(memory_mib),
             generator_cores: own_before.zip(own_after).map(cores),
