@@ -133,7 +133,20 @@ def measured(results):
     columns = [measured_rows(results, system) for system in systems]
     titles = measured_rows(results, CARILLON)
     rows = [[title, *(cell(column.get(title, [])) for column in columns)] for title in titles]
-    return table(["measured", *(SYSTEM_NAMES[system] for system in systems)], [row for row in rows if any(row[1:])])
+    head = ["measured", *(SYSTEM_NAMES[system] for system in systems)]
+    return table(head, [row for row in rows if any(row[1:])]) + saturation(results)
+
+
+def saturation(results):
+    """Names the steps that the load generator has distorted."""
+    rates = {}
+    for run in results.runs:
+        for step in filter(parts.generator_is_saturated, run["report"]["steps"]):
+            rates.setdefault(f"`{run['series']}` of {SYSTEM_NAMES[run['system']]}", set()).add(step["offered_per_s"])
+    places = [f"{name} ({cell(sorted(of))} sends/s)" for name, of in rates.items()]
+    if not places:
+        return ""
+    return f"\n\nThe load generator was short of CPU time in {', '.join(places)}. Those latencies include its delay."
 
 
 def goals(results):
@@ -252,7 +265,9 @@ def progress(report):
             return ", ".join(f"{number(step[name])} {name}" for name in COUNTS)
         latencies = {"ack": step["ack"], "arrival": arrival(step), "inbox": inbox(step)}
         words = [f"{name} {cell([of['p50_ms'], of['p99_ms']])} ms" for name, of in latencies.items() if of]
-        words.append(f"{number(step['server_cores'])} cores")
+        words.append(f"{number(step['server_cores'])} cores, generator {number(step.get('generator_cores'))}")
+        if parts.generator_is_saturated(step):
+            words.append("GENERATOR SATURATED")
         words += [f"{number(step[name])} {name}" for name in ("rejected_per_s", "errors", "missing") if step[name]]
         return ", ".join(words)
 

@@ -30,6 +30,8 @@ FAILING_RATES_MIN = 2
 LATENCY_RATES = [0, 100, 1000, 2000, 3000]
 APP_RATES = [0, 100, 1000, 2000]
 STANDARD_RATES = [4000]
+# Beyond one of these, the load generator distorts a step. It has one thread, and shares the cores.
+GENERATOR_CORES_MAX, GENERATOR_LAG_P99_MS_MAX = 0.85, 25
 # The rate of the parts that compare conditions, and not rates.
 STEADY_RATE = 1000
 ENDURANCE_RATE = 2500
@@ -116,6 +118,11 @@ def passes(step, latency=arrival):
     has_failures = step["rejected_per_s"] or step["errors"] or step["missing"]
     limits = [(latency(step), ARRIVAL_P99_MS_MAX), (inbox(step), INBOX_P99_MS_MAX)]
     return not has_failures and all(of and of["p99_ms"] <= limit for of, limit in limits)
+
+
+def generator_is_saturated(step):
+    lag_ms = (step.get("generator_lag") or {}).get("p99_ms", 0)
+    return (step.get("generator_cores") or 0) > GENERATOR_CORES_MAX or lag_ms > GENERATOR_LAG_P99_MS_MAX
 
 
 def steps(run, rates, workload, **shape):

@@ -208,6 +208,7 @@ impl Devices {
     /// Sends a message. A device that is not connected sends it after its next `Welcome`.
     pub fn send(self: &Arc<Self>, user: usize, stamp: Stamp) {
         let state = &mut *self.state();
+        state.ledger.reached(stamp.due, self.clock.now_ns());
         let (device, conversation) = (
             &mut state.devices[user],
             &self.plan.conversations[stamp.conversation],

@@ -80,6 +80,8 @@ pub struct Measurement {
     /// The first arrival at members who have the conversation open.
     pub open: Latencies,
     pub inbox: Latencies,
+    /// The time by which the load generator is behind its schedule.
+    pub generator_lag: Latencies,
     /// The time from the loss of a connection until the device has caught up.
     pub connect: Latencies,
     pub rejected: Reasons,
@@ -146,6 +148,13 @@ impl Ledger {
 
     pub fn error(&mut self, reason: &str) {
         self.measurement.errors.add(reason, 1);
+    }
+
+    /// Notes when the load generator has got to a send.
+    pub fn reached(&mut self, due: Nanos, now: Nanos) {
+        if self.measurement.has(due) {
+            self.measurement.generator_lag.record(due, now);
+        }
     }
 
     /// Notes a message for `members` members. Returns whether it may be sent.

@@ -382,6 +382,7 @@ impl Run<'_> {
             server_cores: before.zip(after).map(cores),
             server_memory_mib: after.map(memory_mib),
             generator_cores: own_before.zip(own_after).map(cores),
+            generator_lag: Latency::of(&measurement.generator_lag),
             windows,
         })
     }

@@ -71,6 +71,9 @@ pub struct Step {
     pub server_cores: Option<f64>,
     pub server_memory_mib: Option<f64>,
     pub generator_cores: Option<f64>,
+    /// How late the sends have left. The other latencies include it. `None` for the standard
+    /// workload.
+    pub generator_lag: Option<Latency>,
     pub windows: Vec<Window>,
 }
 
@@ -124,6 +127,7 @@ impl From<&StandardReport> for LoadReport {
                 server_cores: sum(|node| node.cores),
                 server_memory_mib: sum(|node| Some(node.rss_bytes? as f64 / BYTES_PER_MIB)),
                 generator_cores: step.generator_cores,
+                generator_lag: None,
                 windows: Vec::new(),
             }
         };
@@ -162,6 +166,7 @@ impl LoadReport {
             "cores",
             "MiB",
             "generator",
+            "lag",
         ]);
         let mut problems = Vec::new();
         for step in &self.steps {
@@ -175,6 +180,7 @@ impl LoadReport {
                 figure(step.server_cores, 2),
                 figure(step.server_memory_mib, 0),
                 figure(step.generator_cores, 2),
+                latency(step.generator_lag),
             ]);
             let place = format!("at {}/s", step.offered_per_s);
             problems.extend(problem(
