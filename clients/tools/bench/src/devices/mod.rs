@@ -43,6 +43,9 @@ const CONNECTING_MAX: usize = 64;
 const CONNECT_LIMIT: Duration = Duration::from_secs(30);
 /// Maximum time that the servers get to come to rest before and after the devices connect.
 const REST_MAX: Duration = Duration::from_secs(3);
+/// Servers are at rest if each keeps at most this number of cores busy for the window.
+const REST_CORES: f64 = 0.08;
+const REST_WINDOW: Duration = Duration::from_millis(250);
 /// Maximum number of sends before other tasks run.
 const SENDS_AT_ONCE_MAX: u64 = 32;
 /// Maximum number of windows in one measurement.
@@ -105,7 +108,6 @@ fn parse_share(text: &str) -> Result<f64, String> {
 struct Run<'a> {
     load: &'a LoadArguments,
     devices: Arc<Devices>,
-    is_nats: bool,
     reconnects_per_s: u32,
     window_ns: Nanos,
     seed: u64,
@@ -159,7 +161,6 @@ pub async fn run(
     let run = Run {
         load,
         devices: Devices::new(plan, servers, texts, behaviour),
-        is_nats,
         reconnects_per_s: match behaviour {
             Behaviour::App => arguments.reconnects_per_s,
             Behaviour::Quiet => 0,
@@ -224,12 +225,24 @@ impl Run<'_> {
         .await;
     }
 
+    /// Waits until the servers are at rest, if they can be observed.
+    async fn rest(&self) {
+        let (began, cores_max) = (Instant::now(), REST_CORES * self.pids.len() as f64);
+        while began.elapsed() < REST_MAX {
+            let before = self.usage();
+            sleep(REST_WINDOW).await;
+            let usage = before.zip(self.usage());
+            if usage.is_none_or(|(before, after)| after.cores_since(&before) <= cores_max) {
+                return;
+            }
+        }
+    }
+
     /// Connects all devices, and measures what that costs.
     async fn connect(&self) -> anyhow::Result<Connect> {
         let users = self.devices.plan.users.len();
         say(&format!("connecting {users} devices"));
-        let rest = self.load.warmup.min(REST_MAX);
-        sleep(rest).await;
+        self.rest().await;
         let (before, began) = (self.usage(), Instant::now());
         let connecting = Arc::new(Semaphore::new(CONNECTING_MAX));
         // A device returns its permit when it is connected. The last rounds collect all permits.
@@ -253,7 +266,11 @@ impl Run<'_> {
             }
         }
         let seconds = began.elapsed().as_secs_f64();
-        sleep(rest).await;
+        if self.load.rate.contains(&0) {
+            // Timers of new connections must not count as idle work: NATS pings each after 2 s.
+            sleep(self.load.warmup.min(REST_MAX)).await;
+        }
+        self.rest().await;
         let retries = self.devices.finish().not_connected;
         if retries.total() > 0 {
             say(&format!(
@@ -350,7 +367,6 @@ impl Run<'_> {
             .map(|window| window.acks_within)
             .sum();
         let errors = merged(measurement.errors, measurement.not_connected);
-        let inbox = Latency::of(&measurement.inbox);
         let cores = |(before, after): (Usage, Usage)| after.cores_since(&before);
         Ok(Step {
             offered_per_s: rate,
@@ -361,15 +377,12 @@ impl Run<'_> {
             errors_by_reason: errors,
             missing: measurement.missing,
             ack: Latency::of(&measurement.ack),
-            open: if self.is_nats {
-                inbox
-            } else {
-                Latency::of(&measurement.open)
-            },
-            inbox,
+            open: Latency::of(&measurement.open),
+            inbox: Latency::of(&measurement.inbox),
             server_cores: before.zip(after).map(cores),
             server_memory_mib: after.map(memory_mib),
             generator_cores: own_before.zip(own_after).map(cores),
+            generator_lag: Latency::of(&measurement.generator_lag),
             windows,
         })
     }
