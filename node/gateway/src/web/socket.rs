@@ -1,4 +1,4 @@
-//! A WebSocket that has buffers only while a message is on its way.
+//! A WebSocket that has buffers only while it reads or writes a message.
 //!
 //! The library's parser keeps its buffers, also grown ones. It has no other state between two
 //! messages, so the socket drops it there and creates another one for the next bytes.

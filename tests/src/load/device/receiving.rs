@@ -61,9 +61,6 @@ impl Device {
                     "a frame for large groups or watchers, but the load has neither".to_owned(),
                 );
             }
-            Some(server_frame::Frame::MarkReadAck(_)) => {
-                self.anomaly("a `MarkReadAck`, but the load marks with calls".to_owned());
-            }
             Some(server_frame::Frame::Welcome(_)) => {
                 self.anomaly("two `Welcome` frames on one stream".to_owned());
             }

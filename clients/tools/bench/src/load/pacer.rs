@@ -119,7 +119,9 @@ impl Alarm {
         }
         // SAFETY: the descriptor is open, and has no other owner.
         let timer = unsafe { OwnedFd::from_raw_fd(timer) };
-        AsyncFd::with_interest(timer, Interest::READABLE).map(Self)
+        // SAFETY: an `OwnedFd` keeps its descriptor open until it is dropped.
+        let timer = unsafe { AsyncFd::register_with_interest(timer, Interest::READABLE) };
+        Ok(Self(timer?))
     }
 
     /// Waits until the time `due`.
