@@ -25,6 +25,9 @@ pub(crate) const SPARE_SUFFIX: &str = "spare";
 /// Size of the chunks in which zeros are written and synced. A sync of the log waits for one chunk
 /// at most.
 const ZERO_CHUNK_BYTES: u64 = 1 << 20;
+/// Size of one write of zeros. Linux caches a file in units as large as the write that created them,
+/// and each later write and sync visits all blocks of its unit.
+const ZERO_WRITE_BYTES: u64 = 64 << 10;
 
 /// Returns the path of a segment file in `dir`.
 pub(crate) fn path(dir: &Path, number: SegmentNumber, suffix: &str) -> PathBuf {
@@ -199,41 +202,17 @@ impl SegmentFile {
 
     /// Overwrites all non-zero bytes from `offset` on with zeros, and syncs.
     pub(crate) fn zero_from(&self, mut offset: u64) -> Result<(), LogError> {
-        let zeros = vec![0; ZERO_CHUNK_BYTES as usize];
-        loop {
-            let chunk = self.read_at(offset, zeros.len())?;
-            if chunk.is_empty() {
-                return self.sync();
-            }
-            let zeros = &zeros[..chunk.len()];
-            if chunk != zeros {
-                self.write_at(zeros, offset)?;
-            }
-            offset += chunk.len() as u64;
-        }
-    }
-}
-
-fn create_zeroed(path: &Path, bytes: u64, mut pause: impl FnMut()) -> Result<File, LogError> {
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(path)
-        .map_err(LogError::io("create", path))?;
-    // Sets the length first. XFS otherwise reserves additional space of the same size when a file
-    // grows.
-    file.set_len(bytes).map_err(LogError::io("resize", path))?;
-    let zeros = vec![0; ZERO_CHUNK_BYTES as usize];
+        let zeros = vec![0; ZERO_WRITE_BYTES as usize];
     let mut offset = 0;
     while offset < bytes {
-        let chunk = ZERO_CHUNK_BYTES.min(bytes - offset);
-        file.write_all_at(&zeros[..chunk as usize], offset)
+        let length = ZERO_WRITE_BYTES.min(bytes - offset);
+        file.write_all_at(&zeros[..length as usize], offset)
             .map_err(LogError::io("write zeros to", path))?;
-        offset += chunk;
-        file.sync_data().map_err(LogError::io("sync", path))?;
-        pause();
+        offset += length;
+        if offset.is_multiple_of(ZERO_CHUNK_BYTES) || offset == bytes {
+            file.sync_data().map_err(LogError::io("sync", path))?;
+            pause();
+        }
     }
     Ok(file)
 }
