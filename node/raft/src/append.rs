@@ -5,11 +5,12 @@
 //! in the order of the requests, in whatever order they arrive.
 //!
 //! Commit hold: openraft sends a request without entries each time the commit index advances. The
-//! stream holds one such request back for a short time. If a request with entries follows, which
-//! carries the newer commit index anyway, the stream drops the held request. The success of the
-//! later request then answers it, too. This delays only the applying of entries on followers. The
-//! first request of a stream is never held. So heartbeats, which are streams of one request, are
-//! not delayed.
+//! stream holds one such request back. If a request with entries follows, which carries the newer
+//! commit index anyway, the stream drops the held request. The success of the later request then
+//! answers it, too. This delays only the applying of entries on followers. The hold is short while
+//! other work waits for that: after a membership, a new term, or an exclusive command such as a
+//! split. The first request of a stream is never held. So heartbeats, which are streams of one
+//! request, are not delayed.
 //!
 //! Outdated requests: openraft takes a success as the answer to all requests that end at the same
 //! entry, also to later ones without entries. It then believes that the follower has confirmed the
@@ -27,8 +28,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_core::command::is_exclusive_batch;
 use carillon_core::ids::ShardId;
 use futures_util::{Stream, StreamExt};
+use openraft::EntryPayload;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::raft::StreamAppendResult;
 use tokio::time::{Instant, Sleep};
@@ -36,11 +39,12 @@ use tokio::time::{Instant, Sleep};
 use crate::codec;
 use crate::frame::FrameKind;
 use crate::link::{Exchange, Link};
-use crate::types::{AppendRequest, AppendResponse, LogId, TypeConfig};
+use crate::options::GroupOptions;
+use crate::types::{AppendRequest, AppendResponse, Entry, LogId, TypeConfig};
 
 /// Maximum number of unanswered requests of one stream.
 const IN_FLIGHT_MAX: usize = 64;
-/// How long a request that carries only a commit index is held.
+/// How long a request that carries only a commit index is held, if followers must apply soon.
 const COMMIT_HOLD: Duration = Duration::from_millis(10);
 
 /// First byte of every response to a Raft request: the group has answered, and its response
@@ -111,13 +115,44 @@ impl InFlight {
     }
 }
 
+/// Whether other work waits until the followers have applied this entry.
+fn is_awaited(entry: &Entry) -> bool {
+    match &entry.payload {
+        EntryPayload::Normal(payload) => is_exclusive_batch(&payload.0),
+        EntryPayload::Blank | EntryPayload::Membership(_) => true,
+    }
+}
+
+/// The times of a stream.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AppendTiming {
+    /// The age at which a request can be outdated. Shorter than the lease of a follower.
+    pub(crate) outdated_after: Duration,
+    /// How long a commit index is held if no work waits for it.
+    pub(crate) commit_hold: Duration,
+}
+
+impl AppendTiming {
+    pub(crate) fn of(options: &GroupOptions) -> Self {
+        Self {
+            outdated_after: options.heartbeat,
+            commit_hold: if options.has_lazy_followers {
+                (options.heartbeat * 2 / 3).max(COMMIT_HOLD)
+            } else {
+                COMMIT_HOLD
+            },
+        }
+    }
+}
+
 pub(crate) struct AppendStream<S> {
     exchange: Exchange,
     shard: ShardId,
     /// The replica that receives the requests.
     to: u64,
-    /// The age at which a request can be outdated. Shorter than the lease of a follower.
-    outdated_after: Duration,
+    timing: AppendTiming,
+    /// The last [awaited](is_awaited) entry, until a request has told the follower of its commit.
+    awaited: Option<LogId>,
     input: S,
     input_done: bool,
     done: bool,
@@ -136,14 +171,15 @@ where
         link: &Arc<Link>,
         shard: ShardId,
         to: u64,
-        outdated_after: Duration,
+        timing: AppendTiming,
         input: S,
     ) -> AppendStream<S> {
         AppendStream {
             exchange: link.exchange(),
             shard,
             to,
-            outdated_after,
+            timing,
+            awaited: None,
             input,
             input_done: false,
             done: false,
@@ -155,7 +191,10 @@ where
         }
     }
 
-    fn send(&self, sequence: u64, request: &AppendRequest) -> Result<(), Error> {
+    fn send(&mut self, sequence: u64, request: &AppendRequest) -> Result<(), Error> {
+        let awaited = request.entries.iter().rfind(|entry| is_awaited(entry));
+        let awaited = awaited.map(|entry| entry.log_id).or(self.awaited);
+        self.awaited = awaited.filter(|entry| request.leader_commit < Some(*entry));
         let link = self.exchange.link();
         let sent = link.send(
             FrameKind::APPEND,
@@ -258,7 +297,7 @@ where
         let accepted_at = Instant::now();
         let earlier = self.in_flight.iter_mut().rev();
         for earlier in earlier.take_while(|earlier| earlier.last == last) {
-            earlier.is_outdated = accepted_at - earlier.accepted_at > self.outdated_after;
+            earlier.is_outdated = accepted_at - earlier.accepted_at > self.timing.outdated_after;
             earlier.ignore_outdated_success();
         }
         self.in_flight.push_back(InFlight {
@@ -273,12 +312,16 @@ where
         if held {
             self.held = Some((sequence, request));
             if !self.hold_armed {
-                self.hold.as_mut().reset(accepted_at + COMMIT_HOLD);
+                let hold = match self.awaited {
+                    Some(_) => COMMIT_HOLD,
+                    None => self.timing.commit_hold,
+                };
+                self.hold.as_mut().reset(accepted_at + hold);
                 self.hold_armed = true;
             }
             return Ok(());
         }
-        self.held = None;
+        (self.held, self.hold_armed) = (None, false);
         self.send(sequence, &request)
     }
 
@@ -358,7 +401,7 @@ mod tests {
 
     use super::*;
     use crate::link::LINK_BUFFER_BYTES_DEFAULT;
-    use crate::types::Vote;
+    use crate::types::{Payload, ReplicaNode, Vote};
 
     /// Sends two requests that end at the same entry, with a pause. The follower confirms one after
     /// the other. Returns how many successes the stream yields each time.
@@ -367,7 +410,11 @@ mod tests {
         let _connection = link.open();
         let (requests, mut input) = tokio::sync::mpsc::unbounded_channel();
         let input = futures_util::stream::poll_fn(move |cx| input.poll_recv(cx));
-        let mut stream = AppendStream::new(&link, ShardId(1), 2, outdated_after, input);
+        let timing = AppendTiming {
+            outdated_after,
+            commit_hold: COMMIT_HOLD,
+        };
+        let mut stream = AppendStream::new(&link, ShardId(1), 2, timing, input);
         for _ in 0..2 {
             let request = AppendRequest {
                 vote: Vote::new(1, 1),
@@ -388,6 +435,41 @@ mod tests {
             let answers = std::iter::from_fn(|| stream.next().now_or_never().flatten());
             answers.filter(|answer| matches!(answer, Ok(Ok(_)))).count()
         })
+    }
+
+    /// The time after which a follower learns that an entry with this payload is committed.
+    async fn commit_delay(payload: EntryPayload<Payload, u64, ReplicaNode>) -> Duration {
+        let link = Link::new(NodeId(2), LINK_BUFFER_BYTES_DEFAULT);
+        let mut packets = link.open();
+        let log_id = LogId::new(Vote::new(1, 1).leader_id, 1);
+        let request = |entries, leader_commit| AppendRequest {
+            vote: Vote::new(1, 1),
+            prev_log_id: leader_commit,
+            entries,
+            leader_commit,
+        };
+        let requests = [
+            request(vec![Entry { log_id, payload }], None),
+            request(Vec::new(), Some(log_id)),
+        ];
+        let input = futures_util::stream::iter(requests).chain(futures_util::stream::pending());
+        let timing = AppendTiming::of(&GroupOptions {
+            has_lazy_followers: true,
+            ..GroupOptions::default()
+        });
+        let mut stream = AppendStream::new(&link, ShardId(1), 2, timing, input);
+        tokio::spawn(async move { stream.next().await.is_some() });
+        packets.next().await;
+        let sent_at = Instant::now();
+        packets.next().await;
+        sent_at.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commit_index_waits_long_only_for_ordinary_entries() {
+        let ordinary = EntryPayload::Normal(Payload(Bytes::new()));
+        assert!(commit_delay(ordinary).await >= Duration::from_millis(100));
+        assert!(commit_delay(EntryPayload::Blank).await < 2 * COMMIT_HOLD);
     }
 
     #[tokio::test]

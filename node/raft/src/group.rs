@@ -47,6 +47,7 @@ pub use maintenance::{InstallError, MaintenanceError, Retention};
 pub use read::ReadError;
 pub use status::{FollowerStatus, GroupStatus, Role};
 
+use crate::append::AppendTiming;
 use crate::codec::CodecError;
 use crate::deferral::ElectionDeferral;
 use crate::link::Links;
@@ -240,7 +241,7 @@ impl Group {
             snapshots,
             forced: Arc::clone(&forced),
             deferral: Arc::clone(&deferral),
-            heartbeat: options.heartbeat,
+            timing: AppendTiming::of(&options),
         };
         let raft = Raft::new(
             me.replica.0,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use carillon_core::ids::{NodeId, ShardId};
@@ -20,7 +20,7 @@ use openraft::raft::{SnapshotResponse, StreamAppendResult, TransferLeaderRespons
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
 
-use crate::append::{AppendStream, answered, unreachable};
+use crate::append::{AppendStream, AppendTiming, answered, unreachable};
 use crate::applied::AppliedRecord;
 use crate::codec;
 use crate::deferral::ElectionDeferral;
@@ -77,7 +77,7 @@ pub(crate) struct Network {
     pub(crate) snapshots: Arc<dyn SnapshotSender>,
     pub(crate) forced: Arc<ForcedElection>,
     pub(crate) deferral: Arc<ElectionDeferral>,
-    pub(crate) heartbeat: Duration,
+    pub(crate) timing: AppendTiming,
 }
 
 /// Sends requests to one replica.
@@ -88,7 +88,7 @@ pub(crate) struct Client {
     snapshots: Arc<dyn SnapshotSender>,
     forced: Arc<ForcedElection>,
     deferral: Arc<ElectionDeferral>,
-    heartbeat: Duration,
+    timing: AppendTiming,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -102,7 +102,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             snapshots: Arc::clone(&self.snapshots),
             forced: Arc::clone(&self.forced),
             deferral: Arc::clone(&self.deferral),
-            heartbeat: self.heartbeat,
+            timing: self.timing,
         }
     }
 }
@@ -157,7 +157,7 @@ impl NetStreamAppend<TypeConfig> for Client {
             &self.link,
             self.shard,
             self.to.replica.0,
-            self.heartbeat,
+            self.timing,
             input,
         ));
         Box::pin(std::future::ready(Ok(stream)))

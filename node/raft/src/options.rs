@@ -43,6 +43,10 @@ pub struct GroupOptions {
     /// How long a linearizable read waits for a majority, and for entries to be applied. Default 2
     /// s.
     pub read_timeout: Duration,
+    /// Whether followers may learn of a commit only with the next entry, or after two thirds of a
+    /// heartbeat interval. This saves half of the frames of a lone entry. The entries must be
+    /// batches of `carillon_core`. Default false.
+    pub has_lazy_followers: bool,
 }
 
 impl Default for GroupOptions {
@@ -53,6 +57,7 @@ impl Default for GroupOptions {
             election_timeout_max: Duration::from_millis(600),
             snapshot_timeout: Duration::from_secs(3600),
             read_timeout: Duration::from_secs(2),
+            has_lazy_followers: false,
         }
     }
 }

@@ -255,6 +255,7 @@ pub fn fast() -> GroupOptions {
         election_timeout_min: Duration::from_millis(300),
         election_timeout_max: Duration::from_millis(400),
         read_timeout: Duration::from_secs(1),
+        has_lazy_followers: true,
         ..GroupOptions::default()
     }
 }

@@ -469,7 +469,11 @@ impl Node {
         me: RaftReplica,
         machine: Box<dyn Machine>,
     ) -> anyhow::Result<Group> {
-        let options = self.config.raft.group_options();
+        let options = carillon_raft::GroupOptions {
+            // Each node acts on its own copy of the meta state.
+            has_lazy_followers: shard != META_SHARD,
+            ..self.config.raft.group_options()
+        };
         let sender: Arc<dyn SnapshotSender> = Arc::new(Sender {
             cluster: self.cluster().clone(),
             replicas: self.replicas().clone(),
