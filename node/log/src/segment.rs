@@ -25,8 +25,8 @@ pub(crate) const SPARE_SUFFIX: &str = "spare";
 /// Size of the chunks in which zeros are written and synced. A sync of the log waits for one chunk
 /// at most.
 const ZERO_CHUNK_BYTES: u64 = 1 << 20;
-/// Size of one write of zeros. Linux caches a file in units as large as the write that created them,
-/// and each later write and sync visits all blocks of its unit.
+/// Size of one write of zeros into a new file. Linux caches a file in units as large as the write
+/// that created them, and each later write and sync visits all blocks of its unit.
 const ZERO_WRITE_BYTES: u64 = 64 << 10;
 
 /// Returns the path of a segment file in `dir`.
@@ -202,7 +202,33 @@ impl SegmentFile {
 
     /// Overwrites all non-zero bytes from `offset` on with zeros, and syncs.
     pub(crate) fn zero_from(&self, mut offset: u64) -> Result<(), LogError> {
-        let zeros = vec![0; ZERO_WRITE_BYTES as usize];
+        let zeros = vec![0; ZERO_CHUNK_BYTES as usize];
+        loop {
+            let chunk = self.read_at(offset, zeros.len())?;
+            if chunk.is_empty() {
+                return self.sync();
+            }
+            let zeros = &zeros[..chunk.len()];
+            if chunk != zeros {
+                self.write_at(zeros, offset)?;
+            }
+            offset += chunk.len() as u64;
+        }
+    }
+}
+
+fn create_zeroed(path: &Path, bytes: u64, mut pause: impl FnMut()) -> Result<File, LogError> {
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(path)
+        .map_err(LogError::io("create", path))?;
+    // Sets the length first. XFS otherwise reserves additional space of the same size when a file
+    // grows.
+    file.set_len(bytes).map_err(LogError::io("resize", path))?;
+    let zeros = vec![0; ZERO_WRITE_BYTES as usize];
     let mut offset = 0;
     while offset < bytes {
         let length = ZERO_WRITE_BYTES.min(bytes - offset);
