@@ -14,7 +14,7 @@ pub struct LogConfig {
     /// Size of a preallocated segment file, in bytes. Default: 67108864.
     pub segment_bytes: u64,
     /// Maximum size of the entries in memory, in bytes, for all shards together. Default:
-    /// 268435456.
+    /// 33554432.
     pub memory_bytes_max: usize,
     /// The node flushes the state and purges the log after this many appended bytes. Default:
     /// 134217728.
@@ -51,7 +51,7 @@ impl Default for LogConfig {
     fn default() -> Self {
         Self {
             segment_bytes: 64 << 20,
-            memory_bytes_max: 256 << 20,
+            memory_bytes_max: 32 << 20,
             flush_after_bytes: 128 << 20,
             flush_after: Duration::from_secs(300),
             retained_entries_max: 65_536,
