@@ -1,25 +1,17 @@
 //! Functions that write the parts of a binary form.
 
-use bytes::{BufMut, BytesMut};
-
-use crate::reader::VARINT_BYTES_MAX;
+use bytes::BytesMut;
 
 /// Writes an unsigned varint.
 #[inline]
 pub fn put_varint(out: &mut BytesMut, mut value: u64) {
-    if value < 0x80 {
-        out.put_u8(value as u8);
-        return;
-    }
-    let mut buffer = [0u8; VARINT_BYTES_MAX];
-    let mut length = 0;
+    // `extend_from_slice` is inlined, so one byte costs one store. `put_u8` is a call, which calls
+    // `memcpy` in turn.
     while value >= 0x80 {
-        buffer[length] = (value as u8) | 0x80;
+        out.extend_from_slice(&[(value as u8) | 0x80]);
         value >>= 7;
-        length += 1;
     }
-    buffer[length] = value as u8;
-    out.put_slice(&buffer[..=length]);
+    out.extend_from_slice(&[value as u8]);
 }
 
 /// The length of a value as a varint, in bytes.
@@ -32,7 +24,7 @@ pub fn varint_length(value: u64) -> usize {
 #[inline]
 pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
-    out.put_slice(bytes);
+    out.extend_from_slice(bytes);
 }
 
 /// Writes the flags of a struct as a varint. The first one is the lowest bit.
