@@ -166,6 +166,12 @@ fn prune_dedup(view: &mut impl View, keys: &ConversationKeys<'_>, head: &mut Con
     let window_ms = head.rules.retention.dedup_window_ms();
     let retained_from = TimestampMs(head.last_at.0.saturating_sub(window_ms));
     let first = head.dedup_pruned_seq.next();
+    // Mostly nothing is old enough, and a point read finds that out. A scan would search all
+    // pending writes, and read a block of each table file.
+    let oldest = keys.messages().get(view, first);
+    if oldest.is_some_and(|message| message.at >= retained_from) {
+        return;
+    }
     let range = keys.messages().between(first, head.last_seq.previous());
     let mut stale = Vec::new();
     let (mut looked_at, mut pruned_seq) = (0, head.dedup_pruned_seq);
