@@ -105,8 +105,9 @@ impl Engine {
                 reason: "Corruption: the file CURRENT is missing".to_owned(),
             });
         }
+        let state = options.state().map_err(failed)?;
         let families = [
-            ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, options.state()),
+            ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, state),
             ColumnFamilyDescriptor::new(META, StoreOptions::meta()),
         ];
         let database = options.database().map_err(failed)?;

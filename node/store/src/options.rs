@@ -34,6 +34,9 @@ const PENDING_PARTS: usize = 8;
 /// filter, a read of an absent key searches all memtables. Every send has such a read: the check
 /// for a duplicate.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.05;
+/// Makes an insert into the memtable search from the previous one with the same first byte, not from
+/// the top. A write is almost sorted, so the two are close. The Rust API has no setter for this.
+const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=fixed:1";
 /// Number of older versions of a key that a scan skips before it seeks the next key. Records that
 /// change with every message, such as the rows of a conversation list, have dozens of versions in
 /// the memtables. Skipping many of them costs as much as one seek.
@@ -190,8 +193,13 @@ impl StoreOptions {
     }
 
     /// Options of the column family for the shards' state.
-    pub(crate) fn state(&self) -> Options {
-        let mut options = table_options(Some(&Cache::new_lru_cache(self.block_cache_bytes)));
+    ///
+    /// # Errors
+    /// If RocksDB does not know an option.
+    pub(crate) fn state(&self) -> Result<Options, rocksdb::Error> {
+        let hinted = Options::default().get_options_from_string(INSERT_HINTS)?;
+        let cache = Cache::new_lru_cache(self.block_cache_bytes);
+        let mut options = with_tables(hinted, Some(&cache));
         let less_at_most = self.memtable_bytes as u64 / 4;
         let less = RandomState::new().hash_one(0_u8) % less_at_most.max(1);
         let flushed_bytes = self.memtable_bytes - less as usize;
@@ -213,17 +221,17 @@ impl StoreOptions {
         if let Some(warm) = &self.warm {
             options.set_periodic_compaction_seconds(warm.rewritten_after.as_secs());
         }
-        options
+        Ok(options)
     }
 
     /// Options of the column family for the node's own records.
     pub(crate) fn meta() -> Options {
-        table_options(None)
+        with_tables(Options::default(), None)
     }
 
     /// Options of the table files of a snapshot.
     pub(crate) fn snapshot_file() -> Options {
-        table_options(None)
+        with_tables(Options::default(), None)
     }
 }
 
@@ -244,9 +252,9 @@ impl fmt::Debug for StoreOptions {
     }
 }
 
-/// Options of the table files. They are the same everywhere, because a snapshot's files become
-/// files of the database.
-fn table_options(cache: Option<&Cache>) -> Options {
+/// Adds the options of the table files. They are the same everywhere, because a snapshot's files
+/// become files of the database.
+fn with_tables(mut options: Options, cache: Option<&Cache>) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_size(BLOCK_BYTES);
     table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
@@ -265,7 +273,6 @@ fn table_options(cache: Option<&Cache>) -> Options {
         table.set_cache_index_and_filter_blocks_with_high_priority(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     }
-    let mut options = Options::default();
     options.set_block_based_table_factory(&table);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_bottommost_compression_type(DBCompressionType::Zstd);
