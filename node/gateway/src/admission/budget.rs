@@ -300,8 +300,10 @@ impl Charge {
     /// Charges the new size of the buffer, also if that exceeds the budget.
     pub fn resize(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        // Later charges fail instead.
-        let _ = self.permit.resize(before, bytes);
+        if before.max(bytes) > UNCHARGED_BYTES {
+            // Later charges fail instead.
+            let _ = self.permit.resize(before, bytes);
+        }
     }
 }
 
