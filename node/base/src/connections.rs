@@ -33,6 +33,9 @@ pub const CONNECTIONS_PER_USER_MAX: usize = 64;
 const ANONYMOUS_PARTS: usize = 8;
 /// Maximum number of connections that one search for an idle connection looks at.
 const IDLE_SEARCH_MAX: usize = 256;
+/// Maximum number of connections that a port accepts before the other tasks run. Their handshakes
+/// then run in a row.
+const ACCEPT_BATCH_MAX: u64 = 8;
 /// Number of allowances. Groups share one by chance, but it outlasts their connections.
 const ALLOWANCES: usize = 1 << 14;
 /// Values of [`Connection::client`] that are no hash of a user id.
@@ -181,6 +184,15 @@ impl Connections {
     /// The limits.
     pub fn limits(&self) -> ConnectionLimits {
         self.limits
+    }
+
+    /// Whether the next connection may open before the other tasks have run. Near a limit it may
+    /// not: an evicted connection must close first, and a new one needs time for its first call.
+    pub(crate) fn may_open_at_once(&self) -> bool {
+        let table = self.table.lock();
+        !table.next_number.is_multiple_of(ACCEPT_BATCH_MAX)
+            && table.anonymous < self.limits.anonymous_max / 2
+            && table.open.len() < self.limits.connections_max / 2
     }
 
     /// Adds an anonymous connection, and evicts another one if necessary. Returns `None` if the

@@ -133,8 +133,10 @@ impl GuardedListener {
 
     /// Waits for the next connection.
     pub async fn next(&self) -> GuardedStream {
-        // Lets an evicted connection close before the next one opens.
-        tokio::task::yield_now().await;
+        // Connections that open together also share their queries and log entries.
+        if !self.connections.may_open_at_once() {
+            tokio::task::yield_now().await;
+        }
         loop {
             let (stream, from) = match self.listener.accept().await {
                 Ok(accepted) => accepted,
