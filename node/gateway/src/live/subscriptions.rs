@@ -16,7 +16,7 @@
 //!
 //! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -45,6 +45,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay after a failed query.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Delay before the leader of a broadcast learns its new number of participants. Without it, each
+/// stream that opens or ends would cost a query.
+const PARTICIPANTS_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of users in a query for their large groups. Each may have 1,000.
 const LARGE_GROUPS_USERS_MAX: usize = 100;
 
@@ -127,6 +130,8 @@ pub(crate) struct Subscriptions {
     watchers: Arc<Watchers>,
     /// The marked topics of each running task.
     tasks: Mutex<HashMap<Task, PendingChanges>>,
+    /// The broadcasts that are marked after [`PARTICIPANTS_DELAY`]. A task waits while there are any.
+    delayed: Mutex<BTreeSet<ConversationId>>,
     myself: Weak<Subscriptions>,
 }
 
@@ -189,6 +194,7 @@ impl Subscriptions {
             watches,
             watchers,
             tasks: Mutex::default(),
+            delayed: Mutex::default(),
             myself: myself.clone(),
         })
     }
@@ -240,14 +246,21 @@ impl Subscriptions {
 
     /// Adds a user's stream that has entered a room.
     pub fn enter_room(&self, user: &UserId, room: ConversationId) {
-        self.timelines.enter(user, &room);
-        self.mark(Topic::Timeline(room));
+        if self.timelines.enter(user, &room) {
+            self.mark_later(room);
+        } else {
+            self.mark(Topic::Timeline(room));
+        }
     }
 
     /// Removes a user's stream that has left a room.
     pub fn leave_room(&self, user: &UserId, room: ConversationId) {
         self.timelines.leave(user, &room);
-        self.mark(Topic::Timeline(room));
+        if room.is_broadcast() {
+            self.mark_later(room);
+        } else {
+            self.mark(Topic::Timeline(room));
+        }
     }
 
     /// Adds a stream that watches a conversation. With `is_live` it gets live messages.
@@ -335,6 +348,23 @@ impl Subscriptions {
 
     fn mark(&self, topic: Topic) {
         self.enqueue(topic, PendingChange::default());
+    }
+
+    /// Marks a broadcast whose number of participants has changed.
+    fn mark_later(&self, broadcast: ConversationId) {
+        let is_first = {
+            let mut delayed = self.delayed.lock();
+            delayed.insert(broadcast) && delayed.len() == 1
+        };
+        if is_first && let Some(myself) = self.myself.upgrade() {
+            tokio::spawn(async move {
+                tokio::time::sleep(PARTICIPANTS_DELAY).await;
+                let delayed = std::mem::take(&mut *myself.delayed.lock());
+                for id in delayed {
+                    myself.mark(Topic::Timeline(id));
+                }
+            });
+        }
     }
 
     fn enqueue(&self, topic: Topic, change: PendingChange) {

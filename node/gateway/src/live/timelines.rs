@@ -215,10 +215,30 @@ impl Timelines {
         }
     }
 
-    /// Adds a user's stream that has entered a room. The room must be refreshed.
-    pub fn enter(&self, user: &UserId, room: &ConversationId) {
+    /// Adds a user's stream that has entered a room. The room must be refreshed. Returns true if
+    /// the stream already gets its entries, so that the leader only lacks the number of participants.
+    pub fn enter(&self, user: &UserId, room: &ConversationId) -> bool {
         let mut state = self.state.lock();
-        state.groups.entry(room.clone()).or_default().enter(user);
+        let group = state.groups.entry(room.clone()).or_default();
+        let from = group.users.get(user).and_then(|known| known.from);
+        group.enter(user);
+        // The leader admits every user to a broadcast, and this node knows where it ends.
+        if !room.is_broadcast() || !group.is_subscribed {
+            return false;
+        }
+        let end = from.unwrap_or(group.last_seq);
+        self.admit(room, group, end, vec![user.clone()]);
+        true
+    }
+
+    /// Starts the entries of these members, and tells their streams where.
+    fn admit(&self, id: &ConversationId, group: &mut Group, end: Seq, members: Vec<UserId>) {
+        for (user, from, is_member) in group.admit(end, members) {
+            // A broadcast without messages needs no `TimelineHead`.
+            if from > Seq(0) {
+                self.registry.timeline_head(&user, id, from, is_member);
+            }
+        }
     }
 
     /// Removes a user's stream that has left a room. The room must be refreshed.
@@ -402,12 +422,7 @@ impl Timelines {
         }
         let members = answer.members.iter();
         let members = members.filter_map(|index| request.users.get(*index as usize).cloned());
-        for (user, from, is_member) in group.admit(Seq(answer.last_entry), members.collect()) {
-            // A broadcast without messages needs no `TimelineHead`.
-            if from > Seq(0) {
-                self.registry.timeline_head(&user, id, from, is_member);
-            }
-        }
+        self.admit(id, group, Seq(answer.last_entry), members.collect());
         // Users who are not members get nothing. If they join again, their inbox reports it. Those
         // who were removed and joined again during the query are asked about again.
         for user in &request.users {
@@ -418,9 +433,10 @@ impl Timelines {
                 group.remove(user);
             }
         }
+        // The participants of a broadcast change with each stream, and are reported after a delay.
         group.users.is_empty()
             || !group.unknown.is_empty()
-            || group.participant_count != request.participant_count
+            || (group.participant_count != request.participant_count && !id.is_broadcast())
     }
 }
 

@@ -198,3 +198,18 @@ fn user_who_joins_again_during_query_is_in_next_request() {
     let request = timelines.request(&team(), 10).expect("al is in the group");
     assert_eq!(request.users, [al]);
 }
+
+#[test]
+fn only_subscribed_broadcast_admits_without_query() {
+    for id in [ConversationId::broadcast(None), team()] {
+        let timelines = timelines();
+        assert!(!timelines.enter(&user("al"), &id));
+        let request = timelines.request(&id, 10).expect("a request");
+        assert!(!timelines.apply_answer(&id, &request, &answer(7, &[0])));
+        assert_eq!(timelines.enter(&user("bo"), &id), id.is_broadcast());
+        let from = timelines.state.lock().groups[&id].users[&user("bo")].from;
+        assert_eq!(from, id.is_broadcast().then_some(Seq(7)));
+        timelines.reset(|_| true);
+        assert!(!timelines.enter(&user("cy"), &id), "after a new leader");
+    }
+}
