@@ -43,7 +43,7 @@ pub use self::users::{
     UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
-use crate::devices::DeviceEvent;
+use crate::devices::{ConcurrentDevices, DeviceEvent};
 use crate::ids::{Slot, SlotRange};
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
@@ -182,7 +182,7 @@ macro_rules! commands {
         /// Whether an encoded command is deferrable: see [`TypedCommand::IS_DEFERRABLE`].
         pub fn is_deferrable(command: &[u8]) -> bool {
             match command.first() {
-                $($(Some(&$tag) => $command::IS_DEFERRABLE && !is_device_connect(command),)+)+
+                $($(Some(&$tag) => $command::IS_DEFERRABLE && !may_end_streams(command),)+)+
                 _ => false,
             }
         }
@@ -253,16 +253,16 @@ commands! {
     }
 }
 
-/// Whether an encoded command reports a new stream. Unlike the other reports of a device, it is
-/// urgent: it may end the streams of the user's other devices.
-fn is_device_connect(command: &[u8]) -> bool {
+/// Whether an encoded command reports a new stream that may end the streams of the user's other
+/// devices. Unlike the other reports of a device, it is urgent.
+fn may_end_streams(command: &[u8]) -> bool {
     command.first() == Some(&UpdateDevice::TAG)
         && matches!(
             Command::decode(&Bytes::copy_from_slice(command)),
             Ok(Command::UpdateDevice(UpdateDevice {
-                device_event: DeviceEvent::Connected { .. },
+                device_event: DeviceEvent::Connected { concurrent_devices, .. },
                 ..
-            }))
+            })) if concurrent_devices != ConcurrentDevices::Unlimited
         )
 }
 

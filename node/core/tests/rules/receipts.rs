@@ -133,7 +133,7 @@ fn delivered_position_follows_the_most_advanced_device() {
 }
 
 #[test]
-fn receipts_and_device_reports_are_deferrable_except_a_connect() {
+fn receipts_and_device_reports_are_deferrable_unless_they_end_streams() {
     let report = |device_event| {
         let command = Command::from(UpdateDevice {
             user: user("bo"),
@@ -144,12 +144,14 @@ fn receipts_and_device_reports_are_deferrable_except_a_connect() {
     };
     let node = NodeId(1);
     assert!(report(DeviceEvent::StillConnected { node }));
-    assert!(!report(DeviceEvent::Connected {
+    let connected = |concurrent_devices| DeviceEvent::Connected {
         platform: Default::default(),
         node,
-        concurrent_devices: ConcurrentDevices::One,
+        concurrent_devices,
         client: Default::default(),
-    }));
+    };
+    assert!(!report(connected(ConcurrentDevices::One)));
+    assert!(report(connected(ConcurrentDevices::Unlimited)));
     assert!(is_deferrable(&Command::from(receipt(1, false)).encoded()));
     assert!(!is_deferrable(&[]));
 }

@@ -143,6 +143,8 @@ pub(super) fn run(
     let task = tokio::spawn(async move {
         loop {
             reads.wake.notified().await;
+            // The reads that arrived in the same packet share this round.
+            tokio::task::yield_now().await;
             let readers = std::mem::take(&mut reads.waiting.lock().readers);
             if readers.is_empty() {
                 continue;
