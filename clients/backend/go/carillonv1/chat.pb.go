@@ -1034,7 +1034,7 @@ func (x Resync_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Resync_Reason.Descriptor instead.
 func (Resync_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75, 0}
 }
 
 type Disconnect_Reason int32
@@ -1109,7 +1109,7 @@ func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Disconnect_Reason.Descriptor instead.
 func (Disconnect_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76, 0}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -5846,6 +5846,7 @@ type ClientFrame struct {
 	//	*ClientFrame_CursorAck
 	//	*ClientFrame_Heartbeat
 	//	*ClientFrame_RoundTrips
+	//	*ClientFrame_MarkRead
 	Frame         isClientFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5958,6 +5959,15 @@ func (x *ClientFrame) GetRoundTrips() *RoundTrips {
 	return nil
 }
 
+func (x *ClientFrame) GetMarkRead() *MarkReadRequest {
+	if x != nil {
+		if x, ok := x.Frame.(*ClientFrame_MarkRead); ok {
+			return x.MarkRead
+		}
+	}
+	return nil
+}
+
 type isClientFrame_Frame interface {
 	isClientFrame_Frame()
 }
@@ -6002,6 +6012,13 @@ type ClientFrame_RoundTrips struct {
 	RoundTrips *RoundTrips `protobuf:"bytes,10,opt,name=round_trips,json=roundTrips,proto3,oneof"`
 }
 
+type ClientFrame_MarkRead struct {
+	// Like the call MarkRead, with its errors. The response is MarkReadAck or a RequestError. Needs
+	// the feature `mark_read_frame`. At most 64 may be unanswered; the next one fails
+	// (RESOURCE_EXHAUSTED, reason RATE_LIMITED, limit read_marks_in_flight_max).
+	MarkRead *MarkReadRequest `protobuf:"bytes,11,opt,name=mark_read,json=markRead,proto3,oneof"`
+}
+
 func (*ClientFrame_Hello) isClientFrame_Frame() {}
 
 func (*ClientFrame_Send) isClientFrame_Frame() {}
@@ -6016,6 +6033,8 @@ func (*ClientFrame_Heartbeat) isClientFrame_Frame() {}
 
 func (*ClientFrame_RoundTrips) isClientFrame_Frame() {}
 
+func (*ClientFrame_MarkRead) isClientFrame_Frame() {}
+
 // What a stream watches. Each frame replaces both lists. Send it again after a reconnect.
 type Watch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6025,7 +6044,11 @@ type Watch struct {
 	ConversationIds []string `protobuf:"bytes,1,rep,name=conversation_ids,json=conversationIds,proto3" json:"conversation_ids,omitempty"`
 	// At most 200 users (INVALID_ARGUMENT, reason TOO_LARGE, limit watched_users_max). The stream
 	// gets the Presence of each, and then each change.
-	UserIds       []string `protobuf:"bytes,2,rep,name=user_ids,json=userIds,proto3" json:"user_ids,omitempty"`
+	UserIds []string `protobuf:"bytes,2,rep,name=user_ids,json=userIds,proto3" json:"user_ids,omitempty"`
+	// The stream also gets the new messages of these conversations as `live_message`, before they are
+	// in the inbox. They start after a conversation's first MessagesUpdated, and pause while over 100
+	// users watch it. Needs the feature `live_messages`.
+	LiveMessages  bool `protobuf:"varint,3,opt,name=live_messages,json=liveMessages,proto3" json:"live_messages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6072,6 +6095,13 @@ func (x *Watch) GetUserIds() []string {
 		return x.UserIds
 	}
 	return nil
+}
+
+func (x *Watch) GetLiveMessages() bool {
+	if x != nil {
+		return x.LiveMessages
+	}
+	return false
 }
 
 type Hello struct {
@@ -6305,6 +6335,71 @@ func (x *CursorAck) GetInboxSeq() uint64 {
 	return 0
 }
 
+// Confirms a `mark_read` frame: the caller's read position is stored, and messages that expire
+// after reading have started to expire. The receipt for the other members follows.
+type MarkReadAck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The `request_id` of the frame.
+	RequestId uint64 `protobuf:"varint,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// As in MarkReadResponse.
+	ReadSeq uint64 `protobuf:"varint,2,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
+	// As in MarkReadResponse.
+	Unread        uint32 `protobuf:"varint,3,opt,name=unread,proto3" json:"unread,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MarkReadAck) Reset() {
+	*x = MarkReadAck{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MarkReadAck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MarkReadAck) ProtoMessage() {}
+
+func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MarkReadAck.ProtoReflect.Descriptor instead.
+func (*MarkReadAck) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *MarkReadAck) GetRequestId() uint64 {
+	if x != nil {
+		return x.RequestId
+	}
+	return 0
+}
+
+func (x *MarkReadAck) GetReadSeq() uint64 {
+	if x != nil {
+		return x.ReadSeq
+	}
+	return 0
+}
+
+func (x *MarkReadAck) GetUnread() uint32 {
+	if x != nil {
+		return x.Unread
+	}
+	return 0
+}
+
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Any number. The node returns it, so that the client can measure the round trip.
@@ -6315,7 +6410,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6422,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6435,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Heartbeat) GetNonce() uint64 {
@@ -6369,6 +6464,8 @@ type ServerFrame struct {
 	//	*ServerFrame_RoomMessagesSkipped
 	//	*ServerFrame_Presence
 	//	*ServerFrame_MessagesUpdated
+	//	*ServerFrame_LiveMessage
+	//	*ServerFrame_MarkReadAck
 	Frame         isServerFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6376,7 +6473,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6388,7 +6485,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6401,7 +6498,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ServerFrame) GetFrame() isServerFrame_Frame {
@@ -6537,6 +6634,24 @@ func (x *ServerFrame) GetMessagesUpdated() *MessagesUpdated {
 	return nil
 }
 
+func (x *ServerFrame) GetLiveMessage() *Message {
+	if x != nil {
+		if x, ok := x.Frame.(*ServerFrame_LiveMessage); ok {
+			return x.LiveMessage
+		}
+	}
+	return nil
+}
+
+func (x *ServerFrame) GetMarkReadAck() *MarkReadAck {
+	if x != nil {
+		if x, ok := x.Frame.(*ServerFrame_MarkReadAck); ok {
+			return x.MarkReadAck
+		}
+	}
+	return nil
+}
+
 type isServerFrame_Frame interface {
 	isServerFrame_Frame()
 }
@@ -6613,6 +6728,18 @@ type ServerFrame_MessagesUpdated struct {
 	MessagesUpdated *MessagesUpdated `protobuf:"bytes,14,opt,name=messages_updated,json=messagesUpdated,proto3,oneof"`
 }
 
+type ServerFrame_LiveMessage struct {
+	// A new message of a watched conversation, sent as soon as a majority of replicas has stored it.
+	// The same message comes in an `inbox_entry`, usually later. Merge both by `seq`: live messages
+	// may be missing, and system messages are never live. See `Watch.live_messages`.
+	LiveMessage *Message `protobuf:"bytes,15,opt,name=live_message,json=liveMessage,proto3,oneof"`
+}
+
+type ServerFrame_MarkReadAck struct {
+	// The response to a `mark_read`.
+	MarkReadAck *MarkReadAck `protobuf:"bytes,16,opt,name=mark_read_ack,json=markReadAck,proto3,oneof"`
+}
+
 func (*ServerFrame_Welcome) isServerFrame_Frame() {}
 
 func (*ServerFrame_SendAck) isServerFrame_Frame() {}
@@ -6641,6 +6768,10 @@ func (*ServerFrame_Presence) isServerFrame_Frame() {}
 
 func (*ServerFrame_MessagesUpdated) isServerFrame_Frame() {}
 
+func (*ServerFrame_LiveMessage) isServerFrame_Frame() {}
+
+func (*ServerFrame_MarkReadAck) isServerFrame_Frame() {}
+
 type WatchAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The `request_id` of the frame with `Watch`.
@@ -6656,7 +6787,7 @@ type WatchAck struct {
 
 func (x *WatchAck) Reset() {
 	*x = WatchAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6668,7 +6799,7 @@ func (x *WatchAck) String() string {
 func (*WatchAck) ProtoMessage() {}
 
 func (x *WatchAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6681,7 +6812,7 @@ func (x *WatchAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchAck.ProtoReflect.Descriptor instead.
 func (*WatchAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WatchAck) GetRequestId() uint64 {
@@ -6725,7 +6856,7 @@ type MessagesUpdated struct {
 
 func (x *MessagesUpdated) Reset() {
 	*x = MessagesUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +6868,7 @@ func (x *MessagesUpdated) String() string {
 func (*MessagesUpdated) ProtoMessage() {}
 
 func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +6881,7 @@ func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesUpdated.ProtoReflect.Descriptor instead.
 func (*MessagesUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MessagesUpdated) GetConversationId() string {
@@ -6794,7 +6925,7 @@ type RoomMessagesSkipped struct {
 
 func (x *RoomMessagesSkipped) Reset() {
 	*x = RoomMessagesSkipped{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6806,7 +6937,7 @@ func (x *RoomMessagesSkipped) String() string {
 func (*RoomMessagesSkipped) ProtoMessage() {}
 
 func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6819,7 +6950,7 @@ func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomMessagesSkipped.ProtoReflect.Descriptor instead.
 func (*RoomMessagesSkipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RoomMessagesSkipped) GetConversationId() string {
@@ -6851,7 +6982,7 @@ type TimelineHead struct {
 
 func (x *TimelineHead) Reset() {
 	*x = TimelineHead{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6863,7 +6994,7 @@ func (x *TimelineHead) String() string {
 func (*TimelineHead) ProtoMessage() {}
 
 func (x *TimelineHead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6876,7 +7007,7 @@ func (x *TimelineHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimelineHead.ProtoReflect.Descriptor instead.
 func (*TimelineHead) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TimelineHead) GetConversationId() string {
@@ -6914,7 +7045,7 @@ type EphemeralEvent struct {
 
 func (x *EphemeralEvent) Reset() {
 	*x = EphemeralEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6926,7 +7057,7 @@ func (x *EphemeralEvent) String() string {
 func (*EphemeralEvent) ProtoMessage() {}
 
 func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6939,7 +7070,7 @@ func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EphemeralEvent.ProtoReflect.Descriptor instead.
 func (*EphemeralEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *EphemeralEvent) GetConversationId() string {
@@ -7043,7 +7174,7 @@ type Typing struct {
 
 func (x *Typing) Reset() {
 	*x = Typing{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7055,7 +7186,7 @@ func (x *Typing) String() string {
 func (*Typing) ProtoMessage() {}
 
 func (x *Typing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7068,7 +7199,7 @@ func (x *Typing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Typing.ProtoReflect.Descriptor instead.
 func (*Typing) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Typing) GetStopped() bool {
@@ -7109,7 +7240,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7121,7 +7252,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7134,7 +7265,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -7217,7 +7348,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7229,7 +7360,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7242,7 +7373,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NodeAddress) GetClientAddress() string {
@@ -7285,7 +7416,7 @@ type RoundTrips struct {
 
 func (x *RoundTrips) Reset() {
 	*x = RoundTrips{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7297,7 +7428,7 @@ func (x *RoundTrips) String() string {
 func (*RoundTrips) ProtoMessage() {}
 
 func (x *RoundTrips) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7310,7 +7441,7 @@ func (x *RoundTrips) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
 func (*RoundTrips) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RoundTrips) GetZones() []*RoundTrip {
@@ -7333,7 +7464,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7476,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7489,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RoundTrip) GetZone() string {
@@ -7399,7 +7530,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7411,7 +7542,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7424,7 +7555,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Limits) GetSendsInFlightMax() uint32 {
@@ -7499,7 +7630,7 @@ type SendAck struct {
 
 func (x *SendAck) Reset() {
 	*x = SendAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7511,7 +7642,7 @@ func (x *SendAck) String() string {
 func (*SendAck) ProtoMessage() {}
 
 func (x *SendAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7524,7 +7655,7 @@ func (x *SendAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendAck.ProtoReflect.Descriptor instead.
 func (*SendAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SendAck) GetRequestId() uint64 {
@@ -7570,7 +7701,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7582,7 +7713,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7595,7 +7726,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *HeartbeatAck) GetNonce() uint64 {
@@ -7633,7 +7764,7 @@ type Resync struct {
 
 func (x *Resync) Reset() {
 	*x = Resync{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7645,7 +7776,7 @@ func (x *Resync) String() string {
 func (*Resync) ProtoMessage() {}
 
 func (x *Resync) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7658,7 +7789,7 @@ func (x *Resync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resync.ProtoReflect.Descriptor instead.
 func (*Resync) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Resync) GetAfterInboxSeq() uint64 {
@@ -7699,7 +7830,7 @@ type Disconnect struct {
 
 func (x *Disconnect) Reset() {
 	*x = Disconnect{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7711,7 +7842,7 @@ func (x *Disconnect) String() string {
 func (*Disconnect) ProtoMessage() {}
 
 func (x *Disconnect) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7724,7 +7855,7 @@ func (x *Disconnect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disconnect.ProtoReflect.Descriptor instead.
 func (*Disconnect) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Disconnect) GetReason() Disconnect_Reason {
@@ -7776,7 +7907,7 @@ type RequestError struct {
 
 func (x *RequestError) Reset() {
 	*x = RequestError{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7788,7 +7919,7 @@ func (x *RequestError) String() string {
 func (*RequestError) ProtoMessage() {}
 
 func (x *RequestError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7801,7 +7932,7 @@ func (x *RequestError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestError.ProtoReflect.Descriptor instead.
 func (*RequestError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RequestError) GetRequestId() uint64 {
@@ -7867,7 +7998,7 @@ type SendMessageRequest struct {
 
 func (x *SendMessageRequest) Reset() {
 	*x = SendMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7879,7 +8010,7 @@ func (x *SendMessageRequest) String() string {
 func (*SendMessageRequest) ProtoMessage() {}
 
 func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7892,7 +8023,7 @@ func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SendMessageRequest) GetConversationId() string {
@@ -7944,7 +8075,7 @@ type SendMessageResponse struct {
 
 func (x *SendMessageResponse) Reset() {
 	*x = SendMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7956,7 +8087,7 @@ func (x *SendMessageResponse) String() string {
 func (*SendMessageResponse) ProtoMessage() {}
 
 func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7969,7 +8100,7 @@ func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SendMessageResponse) GetSeq() uint64 {
@@ -8012,7 +8143,7 @@ type EditMessageRequest struct {
 
 func (x *EditMessageRequest) Reset() {
 	*x = EditMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8024,7 +8155,7 @@ func (x *EditMessageRequest) String() string {
 func (*EditMessageRequest) ProtoMessage() {}
 
 func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8037,7 +8168,7 @@ func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageRequest.ProtoReflect.Descriptor instead.
 func (*EditMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *EditMessageRequest) GetConversationId() string {
@@ -8071,7 +8202,7 @@ type EditMessageResponse struct {
 
 func (x *EditMessageResponse) Reset() {
 	*x = EditMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8083,7 +8214,7 @@ func (x *EditMessageResponse) String() string {
 func (*EditMessageResponse) ProtoMessage() {}
 
 func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8096,7 +8227,7 @@ func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageResponse.ProtoReflect.Descriptor instead.
 func (*EditMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *EditMessageResponse) GetRevision() uint64 {
@@ -8120,7 +8251,7 @@ type DeleteMessageRequest struct {
 
 func (x *DeleteMessageRequest) Reset() {
 	*x = DeleteMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8132,7 +8263,7 @@ func (x *DeleteMessageRequest) String() string {
 func (*DeleteMessageRequest) ProtoMessage() {}
 
 func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8145,7 +8276,7 @@ func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DeleteMessageRequest) GetConversationId() string {
@@ -8172,7 +8303,7 @@ type DeleteMessageResponse struct {
 
 func (x *DeleteMessageResponse) Reset() {
 	*x = DeleteMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8184,7 +8315,7 @@ func (x *DeleteMessageResponse) String() string {
 func (*DeleteMessageResponse) ProtoMessage() {}
 
 func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8197,7 +8328,7 @@ func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeleteMessageResponse) GetRevision() uint64 {
@@ -8219,7 +8350,7 @@ type ListEditsRequest struct {
 
 func (x *ListEditsRequest) Reset() {
 	*x = ListEditsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8231,7 +8362,7 @@ func (x *ListEditsRequest) String() string {
 func (*ListEditsRequest) ProtoMessage() {}
 
 func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8244,7 +8375,7 @@ func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsRequest.ProtoReflect.Descriptor instead.
 func (*ListEditsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListEditsRequest) GetConversationId() string {
@@ -8271,7 +8402,7 @@ type ListEditsResponse struct {
 
 func (x *ListEditsResponse) Reset() {
 	*x = ListEditsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8283,7 +8414,7 @@ func (x *ListEditsResponse) String() string {
 func (*ListEditsResponse) ProtoMessage() {}
 
 func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8296,7 +8427,7 @@ func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsResponse.ProtoReflect.Descriptor instead.
 func (*ListEditsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListEditsResponse) GetEdits() []*Edit {
@@ -8319,7 +8450,7 @@ type Edit struct {
 
 func (x *Edit) Reset() {
 	*x = Edit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8331,7 +8462,7 @@ func (x *Edit) String() string {
 func (*Edit) ProtoMessage() {}
 
 func (x *Edit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8344,7 +8475,7 @@ func (x *Edit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Edit.ProtoReflect.Descriptor instead.
 func (*Edit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Edit) GetContent() *Content {
@@ -8381,7 +8512,7 @@ type AddReactionRequest struct {
 
 func (x *AddReactionRequest) Reset() {
 	*x = AddReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8393,7 +8524,7 @@ func (x *AddReactionRequest) String() string {
 func (*AddReactionRequest) ProtoMessage() {}
 
 func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8406,7 +8537,7 @@ func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionRequest.ProtoReflect.Descriptor instead.
 func (*AddReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AddReactionRequest) GetConversationId() string {
@@ -8440,7 +8571,7 @@ type AddReactionResponse struct {
 
 func (x *AddReactionResponse) Reset() {
 	*x = AddReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8452,7 +8583,7 @@ func (x *AddReactionResponse) String() string {
 func (*AddReactionResponse) ProtoMessage() {}
 
 func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8465,7 +8596,7 @@ func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionResponse.ProtoReflect.Descriptor instead.
 func (*AddReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AddReactionResponse) GetRevision() uint64 {
@@ -8492,7 +8623,7 @@ type DeleteReactionRequest struct {
 
 func (x *DeleteReactionRequest) Reset() {
 	*x = DeleteReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8504,7 +8635,7 @@ func (x *DeleteReactionRequest) String() string {
 func (*DeleteReactionRequest) ProtoMessage() {}
 
 func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8517,7 +8648,7 @@ func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeleteReactionRequest) GetConversationId() string {
@@ -8558,7 +8689,7 @@ type DeleteReactionResponse struct {
 
 func (x *DeleteReactionResponse) Reset() {
 	*x = DeleteReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8570,7 +8701,7 @@ func (x *DeleteReactionResponse) String() string {
 func (*DeleteReactionResponse) ProtoMessage() {}
 
 func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8583,7 +8714,7 @@ func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteReactionResponse) GetRevision() uint64 {
@@ -8612,7 +8743,7 @@ type ListReactionsRequest struct {
 
 func (x *ListReactionsRequest) Reset() {
 	*x = ListReactionsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8624,7 +8755,7 @@ func (x *ListReactionsRequest) String() string {
 func (*ListReactionsRequest) ProtoMessage() {}
 
 func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8637,7 +8768,7 @@ func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListReactionsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListReactionsRequest) GetConversationId() string {
@@ -8687,7 +8818,7 @@ type ListReactionsResponse struct {
 
 func (x *ListReactionsResponse) Reset() {
 	*x = ListReactionsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8699,7 +8830,7 @@ func (x *ListReactionsResponse) String() string {
 func (*ListReactionsResponse) ProtoMessage() {}
 
 func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8712,7 +8843,7 @@ func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListReactionsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListReactionsResponse) GetUsers() []*ReactionUser {
@@ -8742,7 +8873,7 @@ type ReactionUser struct {
 
 func (x *ReactionUser) Reset() {
 	*x = ReactionUser{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8754,7 +8885,7 @@ func (x *ReactionUser) String() string {
 func (*ReactionUser) ProtoMessage() {}
 
 func (x *ReactionUser) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8767,7 +8898,7 @@ func (x *ReactionUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactionUser.ProtoReflect.Descriptor instead.
 func (*ReactionUser) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReactionUser) GetUserId() string {
@@ -8800,7 +8931,7 @@ type PinMessageRequest struct {
 
 func (x *PinMessageRequest) Reset() {
 	*x = PinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8812,7 +8943,7 @@ func (x *PinMessageRequest) String() string {
 func (*PinMessageRequest) ProtoMessage() {}
 
 func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8825,7 +8956,7 @@ func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageRequest.ProtoReflect.Descriptor instead.
 func (*PinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PinMessageRequest) GetConversationId() string {
@@ -8852,7 +8983,7 @@ type PinMessageResponse struct {
 
 func (x *PinMessageResponse) Reset() {
 	*x = PinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8864,7 +8995,7 @@ func (x *PinMessageResponse) String() string {
 func (*PinMessageResponse) ProtoMessage() {}
 
 func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8877,7 +9008,7 @@ func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageResponse.ProtoReflect.Descriptor instead.
 func (*PinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PinMessageResponse) GetRevision() uint64 {
@@ -8899,7 +9030,7 @@ type UnpinMessageRequest struct {
 
 func (x *UnpinMessageRequest) Reset() {
 	*x = UnpinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8911,7 +9042,7 @@ func (x *UnpinMessageRequest) String() string {
 func (*UnpinMessageRequest) ProtoMessage() {}
 
 func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8924,7 +9055,7 @@ func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageRequest.ProtoReflect.Descriptor instead.
 func (*UnpinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *UnpinMessageRequest) GetConversationId() string {
@@ -8951,7 +9082,7 @@ type UnpinMessageResponse struct {
 
 func (x *UnpinMessageResponse) Reset() {
 	*x = UnpinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8963,7 +9094,7 @@ func (x *UnpinMessageResponse) String() string {
 func (*UnpinMessageResponse) ProtoMessage() {}
 
 func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8976,7 +9107,7 @@ func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageResponse.ProtoReflect.Descriptor instead.
 func (*UnpinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *UnpinMessageResponse) GetRevision() uint64 {
@@ -9001,7 +9132,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9013,7 +9144,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9026,7 +9157,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListPinsRequest) GetConversationId() string {
@@ -9062,7 +9193,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9074,7 +9205,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9087,7 +9218,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListPinsResponse) GetPins() []*Pin {
@@ -9118,7 +9249,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9130,7 +9261,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9143,7 +9274,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Pin) GetMessage() *Message {
@@ -9184,7 +9315,7 @@ type HideMessagesRequest struct {
 
 func (x *HideMessagesRequest) Reset() {
 	*x = HideMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9196,7 +9327,7 @@ func (x *HideMessagesRequest) String() string {
 func (*HideMessagesRequest) ProtoMessage() {}
 
 func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9209,7 +9340,7 @@ func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesRequest.ProtoReflect.Descriptor instead.
 func (*HideMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *HideMessagesRequest) GetConversationId() string {
@@ -9243,7 +9374,7 @@ type HideMessagesResponse struct {
 
 func (x *HideMessagesResponse) Reset() {
 	*x = HideMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9255,7 +9386,7 @@ func (x *HideMessagesResponse) String() string {
 func (*HideMessagesResponse) ProtoMessage() {}
 
 func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9268,7 +9399,7 @@ func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesResponse.ProtoReflect.Descriptor instead.
 func (*HideMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *HideMessagesResponse) GetState() *ConversationState {
@@ -9288,7 +9419,7 @@ type HideConversationRequest struct {
 
 func (x *HideConversationRequest) Reset() {
 	*x = HideConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9300,7 +9431,7 @@ func (x *HideConversationRequest) String() string {
 func (*HideConversationRequest) ProtoMessage() {}
 
 func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9313,7 +9444,7 @@ func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationRequest.ProtoReflect.Descriptor instead.
 func (*HideConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *HideConversationRequest) GetConversationId() string {
@@ -9333,7 +9464,7 @@ type HideConversationResponse struct {
 
 func (x *HideConversationResponse) Reset() {
 	*x = HideConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9345,7 +9476,7 @@ func (x *HideConversationResponse) String() string {
 func (*HideConversationResponse) ProtoMessage() {}
 
 func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9358,7 +9489,7 @@ func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationResponse.ProtoReflect.Descriptor instead.
 func (*HideConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *HideConversationResponse) GetState() *ConversationState {
@@ -9385,7 +9516,7 @@ type ListReceiptsRequest struct {
 
 func (x *ListReceiptsRequest) Reset() {
 	*x = ListReceiptsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9397,7 +9528,7 @@ func (x *ListReceiptsRequest) String() string {
 func (*ListReceiptsRequest) ProtoMessage() {}
 
 func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9410,7 +9541,7 @@ func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsRequest.ProtoReflect.Descriptor instead.
 func (*ListReceiptsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ListReceiptsRequest) GetConversationId() string {
@@ -9457,7 +9588,7 @@ type ListReceiptsResponse struct {
 
 func (x *ListReceiptsResponse) Reset() {
 	*x = ListReceiptsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9469,7 +9600,7 @@ func (x *ListReceiptsResponse) String() string {
 func (*ListReceiptsResponse) ProtoMessage() {}
 
 func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9482,7 +9613,7 @@ func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ListReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListReceiptsResponse) GetReceipts() []*Receipt {
@@ -9530,7 +9661,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9542,7 +9673,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9555,7 +9686,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Receipt) GetUserId() string {
@@ -9612,7 +9743,7 @@ type ListMessagesRequest struct {
 
 func (x *ListMessagesRequest) Reset() {
 	*x = ListMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9624,7 +9755,7 @@ func (x *ListMessagesRequest) String() string {
 func (*ListMessagesRequest) ProtoMessage() {}
 
 func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9637,7 +9768,7 @@ func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListMessagesRequest) GetConversationId() string {
@@ -9778,7 +9909,7 @@ type Seqs struct {
 
 func (x *Seqs) Reset() {
 	*x = Seqs{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9790,7 +9921,7 @@ func (x *Seqs) String() string {
 func (*Seqs) ProtoMessage() {}
 
 func (x *Seqs) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9803,7 +9934,7 @@ func (x *Seqs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seqs.ProtoReflect.Descriptor instead.
 func (*Seqs) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Seqs) GetSeqs() []uint64 {
@@ -9844,7 +9975,7 @@ type ListMessagesResponse struct {
 
 func (x *ListMessagesResponse) Reset() {
 	*x = ListMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9856,7 +9987,7 @@ func (x *ListMessagesResponse) String() string {
 func (*ListMessagesResponse) ProtoMessage() {}
 
 func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9869,7 +10000,7 @@ func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListMessagesResponse) GetMessages() []*Message {
@@ -9963,7 +10094,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9975,7 +10106,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9988,7 +10119,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SyncRequest) GetInboxCursor() uint64 {
@@ -10049,7 +10180,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10061,7 +10192,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10074,7 +10205,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SyncResponse) GetEntries() []*InboxEntry {
@@ -10139,7 +10270,7 @@ type ListConversationsRequest struct {
 
 func (x *ListConversationsRequest) Reset() {
 	*x = ListConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10151,7 +10282,7 @@ func (x *ListConversationsRequest) String() string {
 func (*ListConversationsRequest) ProtoMessage() {}
 
 func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10164,7 +10295,7 @@ func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ListConversationsRequest) GetPageSize() uint32 {
@@ -10260,7 +10391,7 @@ type ConversationSummary struct {
 
 func (x *ConversationSummary) Reset() {
 	*x = ConversationSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10272,7 +10403,7 @@ func (x *ConversationSummary) String() string {
 func (*ConversationSummary) ProtoMessage() {}
 
 func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10285,7 +10416,7 @@ func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationSummary.ProtoReflect.Descriptor instead.
 func (*ConversationSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ConversationSummary) GetConversationId() string {
@@ -10383,7 +10514,7 @@ type ListConversationsResponse struct {
 
 func (x *ListConversationsResponse) Reset() {
 	*x = ListConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10395,7 +10526,7 @@ func (x *ListConversationsResponse) String() string {
 func (*ListConversationsResponse) ProtoMessage() {}
 
 func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10408,7 +10539,7 @@ func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListConversationsResponse) GetConversations() []*ConversationSummary {
@@ -10477,7 +10608,7 @@ type SearchConversationsRequest struct {
 
 func (x *SearchConversationsRequest) Reset() {
 	*x = SearchConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10489,7 +10620,7 @@ func (x *SearchConversationsRequest) String() string {
 func (*SearchConversationsRequest) ProtoMessage() {}
 
 func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10502,7 +10633,7 @@ func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsRequest.ProtoReflect.Descriptor instead.
 func (*SearchConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SearchConversationsRequest) GetQuery() string {
@@ -10538,7 +10669,7 @@ type SearchConversationsResponse struct {
 
 func (x *SearchConversationsResponse) Reset() {
 	*x = SearchConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10550,7 +10681,7 @@ func (x *SearchConversationsResponse) String() string {
 func (*SearchConversationsResponse) ProtoMessage() {}
 
 func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10563,7 +10694,7 @@ func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsResponse.ProtoReflect.Descriptor instead.
 func (*SearchConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SearchConversationsResponse) GetConversations() []*ConversationMatch {
@@ -10593,7 +10724,7 @@ type ConversationMatch struct {
 
 func (x *ConversationMatch) Reset() {
 	*x = ConversationMatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10605,7 +10736,7 @@ func (x *ConversationMatch) String() string {
 func (*ConversationMatch) ProtoMessage() {}
 
 func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10618,7 +10749,7 @@ func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationMatch.ProtoReflect.Descriptor instead.
 func (*ConversationMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ConversationMatch) GetConversation() *Conversation {
@@ -10663,7 +10794,7 @@ type SearchRequest struct {
 
 func (x *SearchRequest) Reset() {
 	*x = SearchRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10675,7 +10806,7 @@ func (x *SearchRequest) String() string {
 func (*SearchRequest) ProtoMessage() {}
 
 func (x *SearchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10688,7 +10819,7 @@ func (x *SearchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
 func (*SearchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SearchRequest) GetQuery() string {
@@ -10751,7 +10882,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10763,7 +10894,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10776,7 +10907,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -10828,7 +10959,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10840,7 +10971,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10853,7 +10984,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SearchHit) GetMessage() *Message {
@@ -10890,7 +11021,7 @@ type TextRange struct {
 
 func (x *TextRange) Reset() {
 	*x = TextRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10902,7 +11033,7 @@ func (x *TextRange) String() string {
 func (*TextRange) ProtoMessage() {}
 
 func (x *TextRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10915,7 +11046,7 @@ func (x *TextRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextRange.ProtoReflect.Descriptor instead.
 func (*TextRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TextRange) GetStart() uint32 {
@@ -10944,7 +11075,7 @@ type ConversationHits struct {
 
 func (x *ConversationHits) Reset() {
 	*x = ConversationHits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10956,7 +11087,7 @@ func (x *ConversationHits) String() string {
 func (*ConversationHits) ProtoMessage() {}
 
 func (x *ConversationHits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10969,7 +11100,7 @@ func (x *ConversationHits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationHits.ProtoReflect.Descriptor instead.
 func (*ConversationHits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ConversationHits) GetConversationId() string {
@@ -11002,7 +11133,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11014,7 +11145,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11027,7 +11158,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MarkReadRequest) GetConversationId() string {
@@ -11064,7 +11195,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11076,7 +11207,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11089,7 +11220,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -11127,7 +11258,7 @@ type UpdateConversationStateRequest struct {
 
 func (x *UpdateConversationStateRequest) Reset() {
 	*x = UpdateConversationStateRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11139,7 +11270,7 @@ func (x *UpdateConversationStateRequest) String() string {
 func (*UpdateConversationStateRequest) ProtoMessage() {}
 
 func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11152,7 +11283,7 @@ func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *UpdateConversationStateRequest) GetConversationId() string {
@@ -11207,7 +11338,7 @@ type UpdateConversationStateResponse struct {
 
 func (x *UpdateConversationStateResponse) Reset() {
 	*x = UpdateConversationStateResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11219,7 +11350,7 @@ func (x *UpdateConversationStateResponse) String() string {
 func (*UpdateConversationStateResponse) ProtoMessage() {}
 
 func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11232,7 +11363,7 @@ func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *UpdateConversationStateResponse) GetState() *ConversationState {
@@ -11270,7 +11401,7 @@ type CreateConversationRequest struct {
 
 func (x *CreateConversationRequest) Reset() {
 	*x = CreateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11282,7 +11413,7 @@ func (x *CreateConversationRequest) String() string {
 func (*CreateConversationRequest) ProtoMessage() {}
 
 func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11295,7 +11426,7 @@ func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationRequest.ProtoReflect.Descriptor instead.
 func (*CreateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CreateConversationRequest) GetConversationId() string {
@@ -11352,7 +11483,7 @@ type CreateConversationResponse struct {
 
 func (x *CreateConversationResponse) Reset() {
 	*x = CreateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11364,7 +11495,7 @@ func (x *CreateConversationResponse) String() string {
 func (*CreateConversationResponse) ProtoMessage() {}
 
 func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11377,7 +11508,7 @@ func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationResponse.ProtoReflect.Descriptor instead.
 func (*CreateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CreateConversationResponse) GetConversation() *Conversation {
@@ -11404,7 +11535,7 @@ type GetConversationRequest struct {
 
 func (x *GetConversationRequest) Reset() {
 	*x = GetConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11416,7 +11547,7 @@ func (x *GetConversationRequest) String() string {
 func (*GetConversationRequest) ProtoMessage() {}
 
 func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11429,7 +11560,7 @@ func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationRequest.ProtoReflect.Descriptor instead.
 func (*GetConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *GetConversationRequest) GetConversationId() string {
@@ -11449,7 +11580,7 @@ type GetConversationResponse struct {
 
 func (x *GetConversationResponse) Reset() {
 	*x = GetConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11461,7 +11592,7 @@ func (x *GetConversationResponse) String() string {
 func (*GetConversationResponse) ProtoMessage() {}
 
 func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11474,7 +11605,7 @@ func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationResponse.ProtoReflect.Descriptor instead.
 func (*GetConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *GetConversationResponse) GetConversation() *Conversation {
@@ -11497,7 +11628,7 @@ type UpdateConversationRequest struct {
 
 func (x *UpdateConversationRequest) Reset() {
 	*x = UpdateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11509,7 +11640,7 @@ func (x *UpdateConversationRequest) String() string {
 func (*UpdateConversationRequest) ProtoMessage() {}
 
 func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11522,7 +11653,7 @@ func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *UpdateConversationRequest) GetConversationId() string {
@@ -11549,7 +11680,7 @@ type UpdateConversationResponse struct {
 
 func (x *UpdateConversationResponse) Reset() {
 	*x = UpdateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11561,7 +11692,7 @@ func (x *UpdateConversationResponse) String() string {
 func (*UpdateConversationResponse) ProtoMessage() {}
 
 func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11574,7 +11705,7 @@ func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *UpdateConversationResponse) GetConversation() *Conversation {
@@ -11595,7 +11726,7 @@ type DeleteConversationRequest struct {
 
 func (x *DeleteConversationRequest) Reset() {
 	*x = DeleteConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11607,7 +11738,7 @@ func (x *DeleteConversationRequest) String() string {
 func (*DeleteConversationRequest) ProtoMessage() {}
 
 func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11620,7 +11751,7 @@ func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *DeleteConversationRequest) GetConversationId() string {
@@ -11640,7 +11771,7 @@ type DeleteConversationResponse struct {
 
 func (x *DeleteConversationResponse) Reset() {
 	*x = DeleteConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11652,7 +11783,7 @@ func (x *DeleteConversationResponse) String() string {
 func (*DeleteConversationResponse) ProtoMessage() {}
 
 func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11665,7 +11796,7 @@ func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *DeleteConversationResponse) GetLastSeq() uint64 {
@@ -11695,7 +11826,7 @@ type UpdateMemberRequest struct {
 
 func (x *UpdateMemberRequest) Reset() {
 	*x = UpdateMemberRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11707,7 +11838,7 @@ func (x *UpdateMemberRequest) String() string {
 func (*UpdateMemberRequest) ProtoMessage() {}
 
 func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11720,7 +11851,7 @@ func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberRequest.ProtoReflect.Descriptor instead.
 func (*UpdateMemberRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *UpdateMemberRequest) GetConversationId() string {
@@ -11794,7 +11925,7 @@ type UpdateMemberResponse struct {
 
 func (x *UpdateMemberResponse) Reset() {
 	*x = UpdateMemberResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11806,7 +11937,7 @@ func (x *UpdateMemberResponse) String() string {
 func (*UpdateMemberResponse) ProtoMessage() {}
 
 func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11819,7 +11950,7 @@ func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberResponse.ProtoReflect.Descriptor instead.
 func (*UpdateMemberResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *UpdateMemberResponse) GetConversation() *Conversation {
@@ -11847,7 +11978,7 @@ type AddMembersRequest struct {
 
 func (x *AddMembersRequest) Reset() {
 	*x = AddMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11859,7 +11990,7 @@ func (x *AddMembersRequest) String() string {
 func (*AddMembersRequest) ProtoMessage() {}
 
 func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11872,7 +12003,7 @@ func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersRequest.ProtoReflect.Descriptor instead.
 func (*AddMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *AddMembersRequest) GetConversationId() string {
@@ -11903,7 +12034,7 @@ type AddMembersResponse struct {
 
 func (x *AddMembersResponse) Reset() {
 	*x = AddMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11915,7 +12046,7 @@ func (x *AddMembersResponse) String() string {
 func (*AddMembersResponse) ProtoMessage() {}
 
 func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11928,7 +12059,7 @@ func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersResponse.ProtoReflect.Descriptor instead.
 func (*AddMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *AddMembersResponse) GetAddedIds() []string {
@@ -11967,7 +12098,7 @@ type RemoveMembersRequest struct {
 
 func (x *RemoveMembersRequest) Reset() {
 	*x = RemoveMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11979,7 +12110,7 @@ func (x *RemoveMembersRequest) String() string {
 func (*RemoveMembersRequest) ProtoMessage() {}
 
 func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11992,7 +12123,7 @@ func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RemoveMembersRequest) GetConversationId() string {
@@ -12021,7 +12152,7 @@ type RemoveMembersResponse struct {
 
 func (x *RemoveMembersResponse) Reset() {
 	*x = RemoveMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12033,7 +12164,7 @@ func (x *RemoveMembersResponse) String() string {
 func (*RemoveMembersResponse) ProtoMessage() {}
 
 func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12046,7 +12177,7 @@ func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RemoveMembersResponse) GetRemovedIds() []string {
@@ -12078,7 +12209,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12090,7 +12221,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12103,7 +12234,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ListMembersRequest) GetConversationId() string {
@@ -12139,7 +12270,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12151,7 +12282,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12164,7 +12295,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -12196,7 +12327,7 @@ type AddContactRequest struct {
 
 func (x *AddContactRequest) Reset() {
 	*x = AddContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12208,7 +12339,7 @@ func (x *AddContactRequest) String() string {
 func (*AddContactRequest) ProtoMessage() {}
 
 func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12221,7 +12352,7 @@ func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactRequest.ProtoReflect.Descriptor instead.
 func (*AddContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *AddContactRequest) GetUserId() string {
@@ -12250,7 +12381,7 @@ type AddContactResponse struct {
 
 func (x *AddContactResponse) Reset() {
 	*x = AddContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12262,7 +12393,7 @@ func (x *AddContactResponse) String() string {
 func (*AddContactResponse) ProtoMessage() {}
 
 func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12275,7 +12406,7 @@ func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactResponse.ProtoReflect.Descriptor instead.
 func (*AddContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *AddContactResponse) GetContact() *Contact {
@@ -12302,7 +12433,7 @@ type DeleteContactRequest struct {
 
 func (x *DeleteContactRequest) Reset() {
 	*x = DeleteContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12314,7 +12445,7 @@ func (x *DeleteContactRequest) String() string {
 func (*DeleteContactRequest) ProtoMessage() {}
 
 func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12327,7 +12458,7 @@ func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactRequest.ProtoReflect.Descriptor instead.
 func (*DeleteContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *DeleteContactRequest) GetUserId() string {
@@ -12347,7 +12478,7 @@ type DeleteContactResponse struct {
 
 func (x *DeleteContactResponse) Reset() {
 	*x = DeleteContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12359,7 +12490,7 @@ func (x *DeleteContactResponse) String() string {
 func (*DeleteContactResponse) ProtoMessage() {}
 
 func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12372,7 +12503,7 @@ func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactResponse.ProtoReflect.Descriptor instead.
 func (*DeleteContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *DeleteContactResponse) GetContact() *Contact {
@@ -12397,7 +12528,7 @@ type UpdateContactRequest struct {
 
 func (x *UpdateContactRequest) Reset() {
 	*x = UpdateContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12409,7 +12540,7 @@ func (x *UpdateContactRequest) String() string {
 func (*UpdateContactRequest) ProtoMessage() {}
 
 func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12422,7 +12553,7 @@ func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactRequest.ProtoReflect.Descriptor instead.
 func (*UpdateContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *UpdateContactRequest) GetUserId() string {
@@ -12458,7 +12589,7 @@ type Tags struct {
 
 func (x *Tags) Reset() {
 	*x = Tags{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12470,7 +12601,7 @@ func (x *Tags) String() string {
 func (*Tags) ProtoMessage() {}
 
 func (x *Tags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12483,7 +12614,7 @@ func (x *Tags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tags.ProtoReflect.Descriptor instead.
 func (*Tags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Tags) GetTags() []string {
@@ -12503,7 +12634,7 @@ type UpdateContactResponse struct {
 
 func (x *UpdateContactResponse) Reset() {
 	*x = UpdateContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12515,7 +12646,7 @@ func (x *UpdateContactResponse) String() string {
 func (*UpdateContactResponse) ProtoMessage() {}
 
 func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12528,7 +12659,7 @@ func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactResponse.ProtoReflect.Descriptor instead.
 func (*UpdateContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *UpdateContactResponse) GetContact() *Contact {
@@ -12551,7 +12682,7 @@ type BlockUserRequest struct {
 
 func (x *BlockUserRequest) Reset() {
 	*x = BlockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12563,7 +12694,7 @@ func (x *BlockUserRequest) String() string {
 func (*BlockUserRequest) ProtoMessage() {}
 
 func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12576,7 +12707,7 @@ func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserRequest.ProtoReflect.Descriptor instead.
 func (*BlockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *BlockUserRequest) GetUserId() string {
@@ -12603,7 +12734,7 @@ type BlockUserResponse struct {
 
 func (x *BlockUserResponse) Reset() {
 	*x = BlockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12615,7 +12746,7 @@ func (x *BlockUserResponse) String() string {
 func (*BlockUserResponse) ProtoMessage() {}
 
 func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12628,7 +12759,7 @@ func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserResponse.ProtoReflect.Descriptor instead.
 func (*BlockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *BlockUserResponse) GetContact() *Contact {
@@ -12648,7 +12779,7 @@ type UnblockUserRequest struct {
 
 func (x *UnblockUserRequest) Reset() {
 	*x = UnblockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12660,7 +12791,7 @@ func (x *UnblockUserRequest) String() string {
 func (*UnblockUserRequest) ProtoMessage() {}
 
 func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12673,7 +12804,7 @@ func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserRequest.ProtoReflect.Descriptor instead.
 func (*UnblockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *UnblockUserRequest) GetUserId() string {
@@ -12693,7 +12824,7 @@ type UnblockUserResponse struct {
 
 func (x *UnblockUserResponse) Reset() {
 	*x = UnblockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12705,7 +12836,7 @@ func (x *UnblockUserResponse) String() string {
 func (*UnblockUserResponse) ProtoMessage() {}
 
 func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12718,7 +12849,7 @@ func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserResponse.ProtoReflect.Descriptor instead.
 func (*UnblockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *UnblockUserResponse) GetContact() *Contact {
@@ -12743,7 +12874,7 @@ type ListContactsRequest struct {
 
 func (x *ListContactsRequest) Reset() {
 	*x = ListContactsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12755,7 +12886,7 @@ func (x *ListContactsRequest) String() string {
 func (*ListContactsRequest) ProtoMessage() {}
 
 func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12768,7 +12899,7 @@ func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsRequest.ProtoReflect.Descriptor instead.
 func (*ListContactsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ListContactsRequest) GetFilter() ContactFilter {
@@ -12804,7 +12935,7 @@ type ListContactsResponse struct {
 
 func (x *ListContactsResponse) Reset() {
 	*x = ListContactsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12816,7 +12947,7 @@ func (x *ListContactsResponse) String() string {
 func (*ListContactsResponse) ProtoMessage() {}
 
 func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12829,7 +12960,7 @@ func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsResponse.ProtoReflect.Descriptor instead.
 func (*ListContactsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ListContactsResponse) GetContacts() []*Contact {
@@ -12854,7 +12985,7 @@ type ListDevicesRequest struct {
 
 func (x *ListDevicesRequest) Reset() {
 	*x = ListDevicesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12866,7 +12997,7 @@ func (x *ListDevicesRequest) String() string {
 func (*ListDevicesRequest) ProtoMessage() {}
 
 func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12879,7 +13010,7 @@ func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ListDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
 }
 
 type ListDevicesResponse struct {
@@ -12892,7 +13023,7 @@ type ListDevicesResponse struct {
 
 func (x *ListDevicesResponse) Reset() {
 	*x = ListDevicesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12904,7 +13035,7 @@ func (x *ListDevicesResponse) String() string {
 func (*ListDevicesResponse) ProtoMessage() {}
 
 func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12917,7 +13048,7 @@ func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ListDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ListDevicesResponse) GetDevices() []*Device {
@@ -12949,7 +13080,7 @@ type Device struct {
 
 func (x *Device) Reset() {
 	*x = Device{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12961,7 +13092,7 @@ func (x *Device) String() string {
 func (*Device) ProtoMessage() {}
 
 func (x *Device) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12974,7 +13105,7 @@ func (x *Device) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Device.ProtoReflect.Descriptor instead.
 func (*Device) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Device) GetDeviceId() string {
@@ -13029,7 +13160,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13041,7 +13172,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13054,7 +13185,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *DeleteDeviceRequest) GetDeviceId() string {
@@ -13072,7 +13203,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13084,7 +13215,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13097,7 +13228,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
 type GetPresenceRequest struct {
@@ -13110,7 +13241,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13122,7 +13253,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13135,7 +13266,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -13155,7 +13286,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13167,7 +13298,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13180,7 +13311,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -13210,7 +13341,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13222,7 +13353,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13235,7 +13366,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Presence) GetUserId() string {
@@ -13283,7 +13414,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13295,7 +13426,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13308,7 +13439,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -13328,7 +13459,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13340,7 +13471,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13353,7 +13484,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -13373,7 +13504,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13385,7 +13516,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13398,7 +13529,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -13418,7 +13549,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13430,7 +13561,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13443,7 +13574,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -13476,7 +13607,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13488,7 +13619,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13501,7 +13632,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Profile) GetUserId() string {
@@ -13573,7 +13704,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13585,7 +13716,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13598,7 +13729,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -13642,7 +13773,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13654,7 +13785,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13667,7 +13798,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *UserStatus) GetText() string {
@@ -13698,7 +13829,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13710,7 +13841,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13723,7 +13854,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -13767,7 +13898,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13779,7 +13910,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13792,7 +13923,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -13852,7 +13983,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13864,7 +13995,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13877,7 +14008,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 type GetSettingsResponse struct {
@@ -13890,7 +14021,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13902,7 +14033,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13915,7 +14046,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -13935,7 +14066,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13947,7 +14078,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13960,7 +14091,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -13980,7 +14111,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13992,7 +14123,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14005,7 +14136,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -14034,7 +14165,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14046,7 +14177,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14059,7 +14190,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -14095,7 +14226,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14107,7 +14238,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14120,7 +14251,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -14146,7 +14277,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14158,7 +14289,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14171,7 +14302,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -14207,7 +14338,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14219,7 +14350,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14232,7 +14363,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -14264,7 +14395,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14276,7 +14407,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14289,7 +14420,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -14327,7 +14458,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14339,7 +14470,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14352,7 +14483,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -14379,7 +14510,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14391,7 +14522,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14404,7 +14535,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -14429,7 +14560,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14441,7 +14572,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14454,7 +14585,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -14490,7 +14621,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14502,7 +14633,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14515,7 +14646,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -14547,7 +14678,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14559,7 +14690,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14572,7 +14703,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -14606,7 +14737,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14618,7 +14749,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14631,7 +14762,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -14651,7 +14782,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14663,7 +14794,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14676,7 +14807,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -14696,7 +14827,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14708,7 +14839,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14721,7 +14852,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -14739,7 +14870,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14751,7 +14882,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14764,7 +14895,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 type AssignSupportConversationRequest struct {
@@ -14781,7 +14912,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14793,7 +14924,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14806,7 +14937,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -14833,7 +14964,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14845,7 +14976,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14858,7 +14989,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -14878,7 +15009,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14890,7 +15021,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14903,7 +15034,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -14923,7 +15054,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14935,7 +15066,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14948,7 +15079,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -14974,7 +15105,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14986,7 +15117,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14999,7 +15130,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -15033,7 +15164,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15045,7 +15176,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15058,7 +15189,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -15085,7 +15216,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15097,7 +15228,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15110,7 +15241,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -15153,7 +15284,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15165,7 +15296,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15178,7 +15309,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -15210,7 +15341,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15222,7 +15353,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15235,7 +15366,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -15275,7 +15406,7 @@ type ListFeedRequest struct {
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15287,7 +15418,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15300,7 +15431,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -15339,7 +15470,7 @@ type ListFeedResponse struct {
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15351,7 +15482,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15364,7 +15495,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -15402,7 +15533,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15414,7 +15545,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15427,7 +15558,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -15473,7 +15604,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15485,7 +15616,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15498,7 +15629,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -15514,7 +15645,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15526,7 +15657,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15539,7 +15670,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -15568,7 +15699,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15580,7 +15711,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15593,7 +15724,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -15631,7 +15762,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15643,7 +15774,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15656,7 +15787,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -15711,7 +15842,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15723,7 +15854,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15736,7 +15867,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -15754,7 +15885,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15766,7 +15897,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15779,7 +15910,7 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 type CreateUploadRequest struct {
@@ -15797,7 +15928,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15809,7 +15940,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15822,7 +15953,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -15858,7 +15989,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15870,7 +16001,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15883,7 +16014,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -15932,7 +16063,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15944,7 +16075,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15957,7 +16088,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -15979,7 +16110,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15991,7 +16122,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16004,7 +16135,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -16029,7 +16160,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16041,7 +16172,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16054,7 +16185,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 type GetServerInfoResponse struct {
@@ -16072,7 +16203,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16084,7 +16215,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16097,7 +16228,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -16500,7 +16631,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"edited_seq\x18\x05 \x01(\x04R\teditedSeq\"k\n" +
 	"\x0eReviewResponse\x12)\n" +
 	"\x10rejection_reason\x18\x01 \x01(\tR\x0frejectionReason\x12.\n" +
-	"\acontent\x18\x02 \x01(\v2\x14.carillon.v1.ContentR\acontent\"\xb9\x03\n" +
+	"\acontent\x18\x02 \x01(\v2\x14.carillon.v1.ContentR\acontent\"\xf6\x03\n" +
 	"\vClientFrame\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x12*\n" +
@@ -16513,11 +16644,13 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\theartbeat\x18\t \x01(\v2\x16.carillon.v1.HeartbeatH\x00R\theartbeat\x12:\n" +
 	"\vround_trips\x18\n" +
 	" \x01(\v2\x17.carillon.v1.RoundTripsH\x00R\n" +
-	"roundTripsB\a\n" +
-	"\x05frame\"M\n" +
+	"roundTrips\x12;\n" +
+	"\tmark_read\x18\v \x01(\v2\x1c.carillon.v1.MarkReadRequestH\x00R\bmarkReadB\a\n" +
+	"\x05frame\"r\n" +
 	"\x05Watch\x12)\n" +
 	"\x10conversation_ids\x18\x01 \x03(\tR\x0fconversationIds\x12\x19\n" +
-	"\buser_ids\x18\x02 \x03(\tR\auserIds\"\xa1\x02\n" +
+	"\buser_ids\x18\x02 \x03(\tR\auserIds\x12#\n" +
+	"\rlive_messages\x18\x03 \x01(\bR\fliveMessages\"\xa1\x02\n" +
 	"\x05Hello\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x1a\n" +
@@ -16533,9 +16666,14 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\rafter_seconds\x18\x01 \x01(\rR\fafterSeconds\x12$\n" +
 	"\x0estarts_on_read\x18\x02 \x01(\bR\fstartsOnRead\"(\n" +
 	"\tCursorAck\x12\x1b\n" +
-	"\tinbox_seq\x18\x01 \x01(\x04R\binboxSeq\"!\n" +
+	"\tinbox_seq\x18\x01 \x01(\x04R\binboxSeq\"_\n" +
+	"\vMarkReadAck\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\x04R\trequestId\x12\x19\n" +
+	"\bread_seq\x18\x02 \x01(\x04R\areadSeq\x12\x16\n" +
+	"\x06unread\x18\x03 \x01(\rR\x06unread\"!\n" +
 	"\tHeartbeat\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\xf1\x06\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\xec\a\n" +
 	"\vServerFrame\x120\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.carillon.v1.WelcomeH\x00R\awelcome\x121\n" +
 	"\bsend_ack\x18\x02 \x01(\v2\x14.carillon.v1.SendAckH\x00R\asendAck\x12:\n" +
@@ -16554,7 +16692,9 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\twatch_ack\x18\v \x01(\v2\x15.carillon.v1.WatchAckH\x00R\bwatchAck\x12V\n" +
 	"\x15room_messages_skipped\x18\f \x01(\v2 .carillon.v1.RoomMessagesSkippedH\x00R\x13roomMessagesSkipped\x123\n" +
 	"\bpresence\x18\r \x01(\v2\x15.carillon.v1.PresenceH\x00R\bpresence\x12I\n" +
-	"\x10messages_updated\x18\x0e \x01(\v2\x1c.carillon.v1.MessagesUpdatedH\x00R\x0fmessagesUpdatedB\a\n" +
+	"\x10messages_updated\x18\x0e \x01(\v2\x1c.carillon.v1.MessagesUpdatedH\x00R\x0fmessagesUpdated\x129\n" +
+	"\flive_message\x18\x0f \x01(\v2\x14.carillon.v1.MessageH\x00R\vliveMessage\x12>\n" +
+	"\rmark_read_ack\x18\x10 \x01(\v2\x18.carillon.v1.MarkReadAckH\x00R\vmarkReadAckB\a\n" +
 	"\x05frame\"\x8e\x01\n" +
 	"\bWatchAck\x12\x1d\n" +
 	"\n" +
@@ -17384,7 +17524,7 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 18)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 222)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 223)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -17463,174 +17603,175 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(*Hello)(nil),                             // 74: carillon.v1.Hello
 	(*Expiry)(nil),                            // 75: carillon.v1.Expiry
 	(*CursorAck)(nil),                         // 76: carillon.v1.CursorAck
-	(*Heartbeat)(nil),                         // 77: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 78: carillon.v1.ServerFrame
-	(*WatchAck)(nil),                          // 79: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 80: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 81: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 82: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 83: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 84: carillon.v1.Typing
-	(*Welcome)(nil),                           // 85: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 86: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 87: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 88: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 89: carillon.v1.Limits
-	(*SendAck)(nil),                           // 90: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 91: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 92: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 93: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 94: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 95: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 96: carillon.v1.SendMessageResponse
-	(*EditMessageRequest)(nil),                // 97: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 98: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 99: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 100: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 101: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 102: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 103: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 104: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 105: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 106: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 107: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 108: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 109: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 110: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 111: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 112: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 113: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 114: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 115: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 116: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 117: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 118: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 119: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 120: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 121: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 122: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 123: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 124: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 125: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 126: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 127: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 128: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 129: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 130: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 131: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 132: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 133: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 134: carillon.v1.SearchConversationsResponse
-	(*ConversationMatch)(nil),                 // 135: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 136: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),                    // 137: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 138: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 139: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 140: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 141: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 142: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 143: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 144: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 145: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 146: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 147: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 148: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 149: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 150: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 151: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 152: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 153: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 154: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 155: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 156: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 157: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 158: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 159: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 160: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 161: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 162: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 163: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 164: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 165: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 166: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 167: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 168: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 169: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 170: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 171: carillon.v1.UnblockUserResponse
-	(*ListContactsRequest)(nil),               // 172: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 173: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 174: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 175: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 176: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 177: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 178: carillon.v1.DeleteDeviceResponse
-	(*GetPresenceRequest)(nil),                // 179: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 180: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 181: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 182: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 183: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 184: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 185: carillon.v1.GetProfilesResponse
-	(*Profile)(nil),                           // 186: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 187: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 188: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 189: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 190: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 191: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 192: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 193: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 194: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 195: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 196: carillon.v1.JoinConversationResponse
-	(*ListJoinRequestsRequest)(nil),           // 197: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 198: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 199: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 200: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 201: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 202: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 203: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 204: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 205: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 206: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 207: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 208: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 209: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 210: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 211: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 212: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 213: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 214: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 215: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 216: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 217: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 218: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 219: carillon.v1.ListFeedResponse
-	(*ScheduleMessageRequest)(nil),            // 220: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 221: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 222: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 223: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 224: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 225: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 226: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 227: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 228: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 229: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 230: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 231: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 232: carillon.v1.GetServerInfoResponse
-	nil,                                       // 233: carillon.v1.Content.AttributesEntry
-	nil,                                       // 234: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 235: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 236: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 237: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 238: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 239: carillon.v1.CreateUploadResponse.HeadersEntry
+	(*MarkReadAck)(nil),                       // 77: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 78: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 79: carillon.v1.ServerFrame
+	(*WatchAck)(nil),                          // 80: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 81: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 82: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 83: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 84: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 85: carillon.v1.Typing
+	(*Welcome)(nil),                           // 86: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 87: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 88: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 89: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 90: carillon.v1.Limits
+	(*SendAck)(nil),                           // 91: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 92: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 93: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 94: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 95: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 96: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 97: carillon.v1.SendMessageResponse
+	(*EditMessageRequest)(nil),                // 98: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 99: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 100: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 101: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 102: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 103: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 104: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 105: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 106: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 107: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 108: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 109: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 110: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 111: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 112: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 113: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 114: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 115: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 116: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 117: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 118: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 119: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 120: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 121: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 122: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 123: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 124: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 125: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 126: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 127: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 128: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 129: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 130: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 131: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 132: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 133: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 134: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 135: carillon.v1.SearchConversationsResponse
+	(*ConversationMatch)(nil),                 // 136: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 137: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),                    // 138: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 139: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 140: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 141: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 142: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 143: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 144: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 145: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 146: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 147: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 148: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 149: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 150: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 151: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 152: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 153: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 154: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 155: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 156: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 157: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 158: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 159: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 160: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 161: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 162: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 163: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 164: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 165: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 166: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 167: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 168: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 169: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 170: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 171: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 172: carillon.v1.UnblockUserResponse
+	(*ListContactsRequest)(nil),               // 173: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 174: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 175: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 176: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 177: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 178: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 179: carillon.v1.DeleteDeviceResponse
+	(*GetPresenceRequest)(nil),                // 180: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 181: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 182: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 183: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 184: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 185: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 186: carillon.v1.GetProfilesResponse
+	(*Profile)(nil),                           // 187: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 188: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 189: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 190: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 191: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 192: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 193: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 194: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 195: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 196: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 197: carillon.v1.JoinConversationResponse
+	(*ListJoinRequestsRequest)(nil),           // 198: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 199: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 200: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 201: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 202: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 203: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 204: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 205: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 206: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 207: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 208: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 209: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 210: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 211: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 212: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 213: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 214: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 215: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 216: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 217: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 218: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 219: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 220: carillon.v1.ListFeedResponse
+	(*ScheduleMessageRequest)(nil),            // 221: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 222: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 223: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 224: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 225: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 226: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 227: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 228: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 229: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 230: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 231: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 232: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 233: carillon.v1.GetServerInfoResponse
+	nil,                                       // 234: carillon.v1.Content.AttributesEntry
+	nil,                                       // 235: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 236: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 237: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 238: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 239: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 240: carillon.v1.CreateUploadResponse.HeadersEntry
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
 	19,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
 	20,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	233, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	234, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
 	23,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
 	26,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
@@ -17672,7 +17813,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	52,  // 41: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
 	52,  // 42: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
 	1,   // 43: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	234, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	235, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
 	3,   // 45: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 46: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 47: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -17692,7 +17833,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	60,  // 61: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
 	10,  // 62: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
 	0,   // 63: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	235, // 64: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	236, // 64: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
 	3,   // 65: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 66: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 67: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -17711,248 +17852,251 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	18,  // 80: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
 	18,  // 81: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
 	74,  // 82: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	95,  // 83: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	96,  // 83: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
 	73,  // 84: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	83,  // 85: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	84,  // 85: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
 	76,  // 86: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	77,  // 87: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	87,  // 88: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	85,  // 89: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	90,  // 90: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	56,  // 91: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	91,  // 92: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	92,  // 93: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	93,  // 94: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	94,  // 95: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	83,  // 96: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	52,  // 97: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	82,  // 98: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	79,  // 99: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	81,  // 100: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	181, // 101: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	80,  // 102: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	61,  // 103: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	52,  // 104: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	84,  // 105: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	33,  // 106: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	89,  // 107: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	86,  // 108: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	88,  // 109: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	16,  // 110: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	17,  // 111: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	86,  // 112: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	236, // 113: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	18,  // 114: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	75,  // 115: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	18,  // 116: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	103, // 117: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	18,  // 118: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	110, // 119: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	117, // 120: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	52,  // 121: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	58,  // 122: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	58,  // 123: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	124, // 124: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	126, // 125: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	52,  // 126: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	186, // 127: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	56,  // 128: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	58,  // 129: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	11,  // 130: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 131: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	186, // 132: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	52,  // 133: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	186, // 134: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	58,  // 135: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	186, // 136: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	131, // 137: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	135, // 138: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	61,  // 139: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	186, // 140: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	12,  // 141: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	138, // 142: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	140, // 143: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	52,  // 144: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	139, // 145: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	59,  // 146: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	60,  // 147: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	58,  // 148: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 149: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	51,  // 150: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	61,  // 151: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	61,  // 152: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	51,  // 153: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	61,  // 154: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 155: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	61,  // 156: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	61,  // 157: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	61,  // 158: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	63,  // 159: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	57,  // 160: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	57,  // 161: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	166, // 162: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	57,  // 163: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 164: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	57,  // 165: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	57,  // 166: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	13,  // 167: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	57,  // 168: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	176, // 169: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	181, // 170: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	187, // 171: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	186, // 172: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	186, // 173: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	188, // 174: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	237, // 175: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	188, // 176: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	238, // 177: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	14,  // 178: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	14,  // 179: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	59,  // 180: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	189, // 181: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	190, // 182: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	190, // 183: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	190, // 184: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	61,  // 185: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	199, // 186: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	204, // 187: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	62,  // 188: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	62,  // 189: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	62,  // 190: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 191: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	217, // 192: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	62,  // 193: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	52,  // 194: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	18,  // 195: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	75,  // 196: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	224, // 197: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	18,  // 198: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	75,  // 199: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	239, // 200: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	89,  // 201: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	72,  // 202: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	95,  // 203: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	97,  // 204: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	99,  // 205: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	101, // 206: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	104, // 207: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	106, // 208: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	108, // 209: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	111, // 210: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	113, // 211: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	115, // 212: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	118, // 213: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	120, // 214: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	122, // 215: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	125, // 216: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	136, // 217: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	133, // 218: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	128, // 219: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	130, // 220: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	141, // 221: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	143, // 222: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	145, // 223: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	147, // 224: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	149, // 225: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	151, // 226: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	155, // 227: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	157, // 228: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	153, // 229: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	159, // 230: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	195, // 231: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	197, // 232: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	200, // 233: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	202, // 234: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	205, // 235: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	207, // 236: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	209, // 237: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	211, // 238: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	213, // 239: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	215, // 240: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	218, // 241: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	220, // 242: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	222, // 243: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	225, // 244: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	161, // 245: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	163, // 246: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	165, // 247: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	168, // 248: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	170, // 249: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	172, // 250: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	174, // 251: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	177, // 252: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	179, // 253: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	182, // 254: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	191, // 255: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	193, // 256: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	184, // 257: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	227, // 258: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	229, // 259: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	231, // 260: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	78,  // 261: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	96,  // 262: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	98,  // 263: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	100, // 264: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	102, // 265: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	105, // 266: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	107, // 267: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	109, // 268: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	112, // 269: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	114, // 270: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	116, // 271: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	119, // 272: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	121, // 273: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	123, // 274: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	127, // 275: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	137, // 276: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	134, // 277: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	129, // 278: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	132, // 279: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	142, // 280: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	144, // 281: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	146, // 282: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	148, // 283: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	150, // 284: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	152, // 285: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	156, // 286: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	158, // 287: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	154, // 288: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	160, // 289: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	196, // 290: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	198, // 291: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	201, // 292: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	203, // 293: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	206, // 294: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	208, // 295: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	210, // 296: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	212, // 297: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	214, // 298: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	216, // 299: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	219, // 300: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	221, // 301: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	223, // 302: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	226, // 303: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	162, // 304: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	164, // 305: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	167, // 306: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	169, // 307: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	171, // 308: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	173, // 309: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	175, // 310: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	178, // 311: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	180, // 312: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	183, // 313: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	192, // 314: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	194, // 315: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	185, // 316: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	228, // 317: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	230, // 318: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	232, // 319: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	261, // [261:320] is the sub-list for method output_type
-	202, // [202:261] is the sub-list for method input_type
-	202, // [202:202] is the sub-list for extension type_name
-	202, // [202:202] is the sub-list for extension extendee
-	0,   // [0:202] is the sub-list for field type_name
+	78,  // 87: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	88,  // 88: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	142, // 89: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	86,  // 90: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	91,  // 91: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	56,  // 92: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	92,  // 93: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	93,  // 94: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	94,  // 95: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	95,  // 96: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	84,  // 97: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	52,  // 98: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	83,  // 99: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	80,  // 100: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	82,  // 101: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	182, // 102: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	81,  // 103: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	52,  // 104: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	77,  // 105: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	61,  // 106: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	52,  // 107: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	85,  // 108: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	33,  // 109: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	90,  // 110: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	87,  // 111: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	89,  // 112: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	16,  // 113: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	17,  // 114: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	87,  // 115: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	237, // 116: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	18,  // 117: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	75,  // 118: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	18,  // 119: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	104, // 120: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	18,  // 121: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	111, // 122: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	118, // 123: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	52,  // 124: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	58,  // 125: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	58,  // 126: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	125, // 127: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	127, // 128: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	52,  // 129: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	187, // 130: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	56,  // 131: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	58,  // 132: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	11,  // 133: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 134: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	187, // 135: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	52,  // 136: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	187, // 137: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	58,  // 138: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	187, // 139: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	132, // 140: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	136, // 141: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	61,  // 142: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	187, // 143: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	12,  // 144: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	139, // 145: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	141, // 146: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	52,  // 147: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	140, // 148: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	59,  // 149: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	60,  // 150: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	58,  // 151: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 152: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	51,  // 153: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	61,  // 154: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	61,  // 155: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	51,  // 156: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	61,  // 157: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 158: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	61,  // 159: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	61,  // 160: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	61,  // 161: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	63,  // 162: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	57,  // 163: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	57,  // 164: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	167, // 165: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	57,  // 166: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 167: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	57,  // 168: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	57,  // 169: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	13,  // 170: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	57,  // 171: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	177, // 172: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	182, // 173: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	188, // 174: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	187, // 175: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	187, // 176: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	189, // 177: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	238, // 178: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	189, // 179: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	239, // 180: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	14,  // 181: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	14,  // 182: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	59,  // 183: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	190, // 184: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	191, // 185: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	191, // 186: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	191, // 187: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	61,  // 188: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	200, // 189: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	205, // 190: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	62,  // 191: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	62,  // 192: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	62,  // 193: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 194: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	218, // 195: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	62,  // 196: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	52,  // 197: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	18,  // 198: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	75,  // 199: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	225, // 200: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	18,  // 201: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	75,  // 202: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	240, // 203: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	90,  // 204: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	72,  // 205: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	96,  // 206: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	98,  // 207: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	100, // 208: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	102, // 209: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	105, // 210: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	107, // 211: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	109, // 212: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	112, // 213: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	114, // 214: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	116, // 215: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	119, // 216: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	121, // 217: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	123, // 218: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	126, // 219: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	137, // 220: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	134, // 221: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	129, // 222: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	131, // 223: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	142, // 224: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	144, // 225: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	146, // 226: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	148, // 227: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	150, // 228: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	152, // 229: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	156, // 230: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	158, // 231: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	154, // 232: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	160, // 233: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	196, // 234: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	198, // 235: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	201, // 236: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	203, // 237: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	206, // 238: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	208, // 239: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	210, // 240: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	212, // 241: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	214, // 242: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	216, // 243: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	219, // 244: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	221, // 245: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	223, // 246: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	226, // 247: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	162, // 248: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	164, // 249: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	166, // 250: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	169, // 251: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	171, // 252: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	173, // 253: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	175, // 254: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	178, // 255: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	180, // 256: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	183, // 257: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	192, // 258: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	194, // 259: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	185, // 260: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	228, // 261: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	230, // 262: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	232, // 263: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	79,  // 264: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	97,  // 265: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	99,  // 266: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	101, // 267: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	103, // 268: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	106, // 269: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	108, // 270: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	110, // 271: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	113, // 272: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	115, // 273: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	117, // 274: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	120, // 275: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	122, // 276: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	124, // 277: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	128, // 278: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	138, // 279: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	135, // 280: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	130, // 281: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	133, // 282: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	143, // 283: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	145, // 284: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	147, // 285: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	149, // 286: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	151, // 287: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	153, // 288: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	157, // 289: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	159, // 290: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	155, // 291: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	161, // 292: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	197, // 293: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	199, // 294: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	202, // 295: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	204, // 296: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	207, // 297: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	209, // 298: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	211, // 299: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	213, // 300: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	215, // 301: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	217, // 302: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	220, // 303: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	222, // 304: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	224, // 305: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	227, // 306: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	163, // 307: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	165, // 308: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	168, // 309: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	170, // 310: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	172, // 311: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	174, // 312: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	176, // 313: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	179, // 314: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	181, // 315: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	184, // 316: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	193, // 317: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	195, // 318: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	186, // 319: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	229, // 320: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	231, // 321: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	233, // 322: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	264, // [264:323] is the sub-list for method output_type
+	205, // [205:264] is the sub-list for method input_type
+	205, // [205:205] is the sub-list for extension type_name
+	205, // [205:205] is the sub-list for extension extendee
+	0,   // [0:205] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -18024,9 +18168,10 @@ func file_carillon_v1_chat_proto_init() {
 		(*ClientFrame_CursorAck)(nil),
 		(*ClientFrame_Heartbeat)(nil),
 		(*ClientFrame_RoundTrips)(nil),
+		(*ClientFrame_MarkRead)(nil),
 	}
 	file_carillon_v1_chat_proto_msgTypes[56].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[60].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[61].OneofWrappers = []any{
 		(*ServerFrame_Welcome)(nil),
 		(*ServerFrame_SendAck)(nil),
 		(*ServerFrame_InboxEntry)(nil),
@@ -18041,40 +18186,42 @@ func file_carillon_v1_chat_proto_init() {
 		(*ServerFrame_RoomMessagesSkipped)(nil),
 		(*ServerFrame_Presence)(nil),
 		(*ServerFrame_MessagesUpdated)(nil),
+		(*ServerFrame_LiveMessage)(nil),
+		(*ServerFrame_MarkReadAck)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[65].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[66].OneofWrappers = []any{
 		(*EphemeralEvent_Typing)(nil),
 		(*EphemeralEvent_ReadSeq)(nil),
 		(*EphemeralEvent_Custom)(nil),
 		(*EphemeralEvent_DeliveredSeq)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[76].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[107].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[77].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[108].OneofWrappers = []any{
 		(*ListMessagesRequest_BeforeSeq)(nil),
 		(*ListMessagesRequest_AfterSeq)(nil),
 		(*ListMessagesRequest_AroundSeq)(nil),
 		(*ListMessagesRequest_ChangedAfterRevision)(nil),
 		(*ListMessagesRequest_Seqs)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[112].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[113].OneofWrappers = []any{
 		(*ListConversationsRequest_Filter)(nil),
 		(*ListConversationsRequest_ChangedAfter)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[125].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[135].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[126].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[136].OneofWrappers = []any{
 		(*UpdateMemberRequest_Role)(nil),
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[147].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[169].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[172].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[148].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[170].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[173].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
 			NumEnums:      18,
-			NumMessages:   222,
+			NumMessages:   223,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
