@@ -189,10 +189,10 @@ async fn count(cluster: &Cluster, devices: &mut [Device], sends_per_s: u32) -> R
 async fn work_of_a_send_stays_bounded_when_nodes_double() -> Result<()> {
     const USERS: usize = 48;
     const MAX: Counts = Counts {
-        entries: 2.0,
-        syncs: 6.0,
-        frames: 50.0,
-        packets: 35.0,
+        entries: 1.6,
+        syncs: 4.0,
+        frames: 25.0,
+        packets: 14.0,
     };
     if !require_simulation() {
         return Ok(());
