@@ -282,10 +282,11 @@ def setup(results):
         values = sorted({run["setup"][key] for run in runs})
         return " and ".join(value if isinstance(value, str) else number(value) for value in values)
 
+    rounds = max(run["round"] for run in results.runs)
+    source = f"the median of {rounds} rounds" if rounds > 1 else "from a single round"
     text = (
-        f"Measured on {all_of('machine')}, with {all_of('users')} devices. A figure is the median of "
-        f"{max(run['round'] for run in results.runs)} rounds. Each rate ran for {all_of('duration_s')} s "
-        f"after {all_of('warmup_s')} s of warm-up."
+        f"Measured on {all_of('machine')}, with {all_of('users')} devices. A figure is {source}. "
+        f"Each rate ran for {all_of('duration_s')} s after {all_of('warmup_s')} s of warm-up."
     )
     if brokers := [run for run in results.runs if run["system"] == NATS]:
         text += f" The version of NATS is {all_of('build', brokers)}."

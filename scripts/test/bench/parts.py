@@ -42,7 +42,8 @@ SIMULATED_NODES = [3, 6, 9, 15, 30]
 SMALL_CACHES = {"block_cache_bytes": 8 << 20, "shard_cache_bytes": 8 << 20, "memtable_bytes": 4 << 20}
 STORE_TO_CACHES = 10
 FILL = ["--payload", 4000]
-FILL_RATE, FILL_S, FILLS_MAX = 2000, 20, 15
+# A higher rate overloads the small memtables.
+FILL_RATE, FILL_S, FILLS_MAX = 500, 30, 15
 
 # Time limits of the load generator beyond its measurements: to connect, and to wait for late messages.
 SETUP_LIMIT_S, STEP_LIMIT_S = 180, 60
