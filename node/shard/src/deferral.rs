@@ -13,6 +13,9 @@ use carillon_core::TimestampMs;
 
 /// Number of rounds that may run without a delay after a quiet time.
 const BURST_ROUNDS: i64 = 20;
+/// The allowance of this many nodes is that of a whole cluster. In a large cluster each node is
+/// quiet, but their rounds together would make a log entry for each delivery.
+const NODES_WITH_ALLOWANCE: usize = 3;
 
 /// The pace of one kind of deferred work.
 #[derive(Debug)]
@@ -33,11 +36,17 @@ impl Deferral {
 
     /// Schedules a round. Returns its delay, or `None` if it may run at once.
     pub(crate) fn schedule(&mut self, now: TimestampMs) -> Option<Duration> {
+        self.schedule_among(now, 1)
+    }
+
+    /// Like [`Deferral::schedule`], for work that this many nodes send to the same shards.
+    pub(crate) fn schedule_among(&mut self, now: TimestampMs, nodes: usize) -> Option<Duration> {
         let (interval_ms, burst_ms) = (self.interval_ms, self.interval_ms * BURST_ROUNDS);
         // The upper bound is for a clock that was set back.
         let spent_ms = (self.spent_until.0 - now.0).clamp(0, burst_ms + interval_ms);
-        if interval_ms == 0 || spent_ms + interval_ms <= burst_ms {
-            self.spent_until = TimestampMs(now.0 + spent_ms + interval_ms);
+        let cost_ms = interval_ms * nodes.div_ceil(NODES_WITH_ALLOWANCE) as i64;
+        if interval_ms == 0 || spent_ms + cost_ms <= burst_ms {
+            self.spent_until = TimestampMs(now.0 + spent_ms + cost_ms);
             return None;
         }
         let delay_ms = interval_ms - now.0.rem_euclid(interval_ms);
@@ -86,6 +95,16 @@ mod tests {
         rounds(&mut deferral, 1_000_000, 1);
         let rounds = rounds(&mut deferral, 0, 100);
         assert_eq!(rounds.last().map(|(_, delay_ms)| *delay_ms), Some(0));
+    }
+
+    #[test]
+    fn large_cluster_has_fewer_rounds_without_a_delay() {
+        let at_once = |nodes| {
+            let mut deferral = Deferral::new(INTERVAL);
+            let is_at_once = |_: &u32| deferral.schedule_among(TimestampMs(5), nodes).is_none();
+            (0..100).filter(is_at_once).count()
+        };
+        assert_eq!([1, 3, 9, 30, 90].map(at_once), [20, 20, 6, 2, 0]);
     }
 
     #[test]

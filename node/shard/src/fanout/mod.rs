@@ -189,7 +189,8 @@ impl Fanout {
             let mut deferral = Deferral::new(self.deferral_interval);
             loop {
                 self.wake.notified().await;
-                match deferral.schedule(clock::now()) {
+                let nodes = self.cluster.meta().map.nodes.len();
+                match deferral.schedule_among(clock::now(), nodes) {
                     Some(delay) => tokio::time::sleep(delay).await,
                     // The acknowledgements and live messages of the same commit go first.
                     None => tokio::task::yield_now().await,
