@@ -117,7 +117,7 @@ def measured_rows(results, system):
     rows["overload: offered sends/s at the capacity / at twice that"] = by_step("overload", (0, 1), "offered_per_s")
     rows["overload: acknowledged sends/s"] = by_step("overload", (0, 1), "acked_per_s")
     rows["overload: rejected sends/s"] = by_step("overload", (0, 1), "rejected_per_s")
-    rows["overload: ack p99 ms, and afterwards at 1,000 sends/s"] = by_step("overload", (0, 1, 2), "ack", "p99_ms")
+    rows["overload: ack p99 ms at the capacity / at twice that / afterwards"] = by_step("overload", (0, 1, 2), "ack", "p99_ms")
     large = f"empty store / {parts.STORE_TO_CACHES} times the caches"
     rows[f"{large}: arrival p99 ms"] = by_step("large-store", (0, 1), arrival, "p99_ms")
     rows[f"{large}: cores"] = by_step("large-store", (0, 1), "server_cores")
