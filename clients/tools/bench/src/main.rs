@@ -95,7 +95,7 @@ struct BenchArguments {
     /// may follow.
     #[arg(long, value_name = "PID", value_delimiter = ',', global = true)]
     pids: Vec<u32>,
-    /// Directory for the results, as JSON and SVG
+    /// Directory for the results as JSON, and for the plot of --standard
     #[arg(long, value_name = "DIR", global = true)]
     out: Option<PathBuf>,
 }
@@ -181,6 +181,11 @@ async fn measure(
     targets: &Targets,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    // A wrong directory must not fail only after a long measurement.
+    if let Some(dir) = &arguments.out {
+        std::fs::create_dir_all(dir)
+            .with_context(|| format!("cannot create the directory {}", dir.display()))?;
+    }
     let sink = Sink {
         dir: arguments.out.as_deref(),
         output,
@@ -290,7 +295,6 @@ impl Sink<'_> {
 fn write_json(report: &impl Serialize, dir: &Path, name: &str) -> anyhow::Result<()> {
     let path = dir.join(name);
     let write = || {
-        std::fs::create_dir_all(dir)?;
         let text = serde_json::to_string_pretty(report)?;
         std::fs::write(&path, text + "\n")
     };
