@@ -176,6 +176,10 @@ def goals(results):
     against(BASELINE, "idle gRPC device", functools.partial(device_kib, results, "grpc"), "≤", 0.5)
     acked = [results.value("overload", CARILLON, "steps", index, "acked_per_s") for index in (1, 0)]
     goal("throughput in overload, × capacity", ratio(*acked), "≥", 0.9)
+    # A cluster that only queues its sends keeps its throughput, too.
+    slowest_ms = results.value("overload", CARILLON, "steps", 1, "ack", "p99_ms")
+    goal("ack p99 in overload, ms", slowest_ms, "≤", parts.INBOX_P99_MS_MAX)
+    goal("endurance: minutes", results.value("endurance", CARILLON, "minutes"), "≥", 30)
     first, _, last = endurance(results, CARILLON, "ack", "p99_ms")
     goal("endurance: ack p99 at the end, × start", ratio(last, first), "≤", 1.5)
     _, middle, last = endurance(results, CARILLON, "server_memory_mib")
