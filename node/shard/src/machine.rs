@@ -227,7 +227,7 @@ impl Machine for ShardMachine {
                     _ => {}
                 }
                 for stored in &self.stored[stored_before..] {
-                    // A read outside the batch would first write the pending changes to the engine.
+                    // Later commands of the batch may change the members.
                     let subscribers = &self.shared.subscribers;
                     subscribers.add_live_messages(&batch, stored, &mut self.live);
                 }
