@@ -95,7 +95,7 @@ struct BenchArguments {
     /// may follow.
     #[arg(long, value_name = "PID", value_delimiter = ',', global = true)]
     pids: Vec<u32>,
-    /// Directory for the results as JSON, and for the plot of --standard
+    /// Directory for the result files
     #[arg(long, value_name = "DIR", global = true)]
     out: Option<PathBuf>,
 }
