@@ -18,6 +18,7 @@
 mod breaker;
 mod handover;
 mod lane;
+mod send_limit;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -49,6 +50,7 @@ use crate::router::lane::{
     CompletedOperations, Lane, LaneState, Operation, OperationScope, RETRY_INTERVAL, Sink,
     acquire_share, expire_all, finish, retract, settle_one,
 };
+pub use crate::router::send_limit::{SEND_LIMIT, SendPriority};
 
 /// Maximum number of operations in a lane, both waiting and in flight.
 pub const LANE_OPERATIONS_MAX: usize = 100_000;
@@ -59,6 +61,7 @@ const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Routes operations of this node to the leaders of the shards.
 pub struct Router {
     cluster: Arc<Cluster>,
+    send_latency_target: Duration,
     lanes: parking_lot::RwLock<Vec<Arc<Lane>>>,
     wake: Notify,
     /// Notified after an operation has entered a lane.
@@ -71,6 +74,7 @@ pub struct Router {
 carillon_base::shareable! {
     Router {
         cluster,
+        send_latency_target,
         lanes,
         wake,
         entered,
@@ -81,9 +85,13 @@ carillon_base::shareable! {
 
 impl Router {
     /// Creates a router. [`Router::run`] must run for retries and deadlines.
-    pub fn new(cluster: Arc<Cluster>) -> Arc<Self> {
+    ///
+    /// [`Router::admit_send`] keeps the sends to an overloaded shard near `send_latency_target`.
+    /// With zero, it admits all sends.
+    pub fn new(cluster: Arc<Cluster>, send_latency_target: Duration) -> Arc<Self> {
         Arc::new(Self {
             cluster,
+            send_latency_target,
             lanes: parking_lot::RwLock::new(Vec::new()),
             wake: Notify::new(),
             entered: Notify::new(),
@@ -95,6 +103,24 @@ impl Router {
     /// The shard that owns a slot.
     pub fn shard_of(&self, slot: Slot) -> ShardId {
         self.cluster.shard_of(slot)
+    }
+
+    /// Decides whether a client may send a message to the shard of `slot` now. Ask before the
+    /// message costs anything. A send that is submitted without asking is never rejected.
+    ///
+    /// # Errors
+    /// [`OperationError::Overloaded`] with [`SEND_LIMIT`] while the shard cannot keep up.
+    pub fn admit_send(&self, slot: Slot, priority: SendPriority) -> Result<(), OperationError> {
+        let lane = self.lane(self.shard_of(slot));
+        let admitted = lane
+            .state
+            .lock()
+            .breaker
+            .admit_send(priority, Instant::now());
+        admitted.map_err(|max| OperationError::Overloaded {
+            limit: SEND_LIMIT,
+            max: max as u64,
+        })
     }
 
     /// Submits a command. The reply goes to `sink`, together with `context`. The commands of one
@@ -112,7 +138,7 @@ impl Router {
             deadline: Some(deadline),
             sink: Sink::Command { sink, context },
             scope: OperationScope::Slot(slot),
-            _lane_share: None,
+            lane_share: None,
             waiters: Vec::new(),
         };
         self.enter(self.shard_of(slot), operation);
@@ -126,7 +152,7 @@ impl Router {
             deadline: None,
             sink: Sink::Deliver(sink),
             scope: self.several_slots(),
-            _lane_share: None,
+            lane_share: None,
             waiters: Vec::new(),
         };
         self.enter(to, operation);
@@ -293,7 +319,7 @@ impl Router {
                 deadline: Some(deadline),
                 sink: Sink::Call(sender),
                 scope,
-                _lane_share: None,
+                lane_share: None,
                 waiters: Vec::new(),
             },
         );
@@ -310,7 +336,7 @@ impl Router {
             let shard = ShardId(lanes.len() as u32);
             lanes.push(Arc::new(Lane {
                 shard,
-                state: Mutex::new(LaneState::new()),
+                state: Mutex::new(LaneState::new(self.send_latency_target)),
             }));
         }
         lanes[index].clone()
@@ -348,7 +374,7 @@ impl Router {
             } else {
                 match acquire_share(&mut state.breaker, shard, &operation) {
                     Ok(lane_share) => {
-                        operation._lane_share = lane_share;
+                        operation.lane_share = lane_share;
                         state.waiting.push_back(operation);
                         self.entered.notify_one();
                         self.flow(&lane, &mut state, &mut completed);

@@ -37,6 +37,7 @@ use crate::connect::device::DiscardReplies;
 use crate::connect::identity::Identity;
 use crate::features::Features;
 use crate::intake::direct_sends::DirectSends;
+use crate::intake::retry_order::RetryOrder;
 use crate::intake::{Intake, direct};
 use crate::live::Live;
 use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
@@ -127,6 +128,7 @@ pub(super) fn connect(
         gets_live_messages: false,
         has_broadcasts: false,
         direct_sends: None,
+        retry_order: RetryOrder::default(),
         discard: Arc::new(DiscardReplies),
     };
     tokio::spawn(reader.run());
@@ -168,6 +170,7 @@ struct Reader {
     has_broadcasts: bool,
     /// Created by the first send to a direct conversation.
     direct_sends: Option<Arc<DirectSends>>,
+    retry_order: RetryOrder,
     discard: Arc<DiscardReplies>,
 }
 

@@ -8,6 +8,7 @@ use carillon_core::command::TypedCommand as _;
 use carillon_core::{ConversationId, Reply};
 use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
+use carillon_routing::router::SendPriority;
 
 use crate::admission::rate_limiter::RateLimiter;
 use crate::connect::{Identity, Reader};
@@ -24,7 +25,20 @@ impl Reader {
             caller,
             user: &identity.user,
         };
-        let accepted = match self.check_send(actor, identity, send) {
+        let checked = self.draft(actor, identity, send).and_then(|draft| {
+            let (conversation, id) = draft.ids();
+            let priority = if self.session.has_sends_in_flight() {
+                SendPriority::Low
+            } else {
+                SendPriority::Normal
+            };
+            let router = &streams.shards.router;
+            let admit = || router.admit_send(conversation.slot(), priority);
+            self.retry_order
+                .admit(conversation, id, self.heard_at, admit)?;
+            streams.intake.check(draft)
+        });
+        let accepted = match checked {
             Ok(Checked::Accepted(accepted)) => Ok(accepted),
             // Boxed: otherwise each idle stream would hold the memory of a review.
             Ok(checked) => Box::pin(streams.intake.review(checked)).await,
@@ -60,17 +74,17 @@ impl Reader {
         direct_sends.submit(message.conversation, send);
     }
 
-    /// Charges a message to the rate limits of the user and the device, and checks it.
-    fn check_send<'a>(
+    /// Charges a message to the rate limits of the user and the device, and parses it.
+    fn draft<'a>(
         &self,
         actor: Actor<'a>,
         identity: &Identity,
         send: frames::Send,
-    ) -> Result<Checked<'a, NewMessage>, Failure> {
+    ) -> Result<Draft<'a, NewMessage>, Failure> {
         let (user, device) = (actor.user.as_bytes(), Some(&*identity.share_key));
         let rate_limiter = &self.streams.admission.rate_limiter;
         rate_limiter.acquire_send(actor.caller, user, device, self.heard_at)?;
-        self.streams.intake.check(Draft::from_frame(actor, send)?)
+        Draft::from_frame(actor, send)
     }
 
     fn reject_send(&self, request_id: u64, failure: Failure) {

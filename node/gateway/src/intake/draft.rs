@@ -78,6 +78,10 @@ impl<'a> Draft<'a, NewMessage> {
         };
         Self::from_frame(actor, send)
     }
+
+    pub fn ids(&self) -> (&ConversationId, &ClientMessageId) {
+        (&self.conversation, &self.purpose.id)
+    }
 }
 
 impl Accepted<'_, NewMessage> {

@@ -17,7 +17,8 @@
 //! replaces takes steps 2 and 5 again. Add a rule for all content to `check` if it needs no I/O,
 //! and else to `review`.
 //!
-//! The sender's own rate limits come before all steps: see [`crate::admission`].
+//! The sender's own rate limits come before all steps: see [`crate::admission`]. An overloaded shard
+//! rejects a new message after step 1, and [`retry_order`] then keeps a stream's sends in order.
 //!
 //! Other checks of requests:
 //! - [`request_size`]: counts the fields of a request before it is decoded.
@@ -36,6 +37,7 @@ mod draft;
 pub(crate) mod emoji;
 mod media;
 pub(crate) mod request_size;
+pub(crate) mod retry_order;
 mod reviews;
 
 use std::sync::Arc;

@@ -226,6 +226,10 @@ impl Session {
         self.inner.lock().queue.begin_send()
     }
 
+    pub fn has_sends_in_flight(&self) -> bool {
+        self.inner.lock().queue.has_sends_in_flight()
+    }
+
     /// Queues the answer to a send that was counted.
     pub fn finish_send(&self, request_id: u64, result: Result<SendAck, Failure>) {
         let frame = match result {

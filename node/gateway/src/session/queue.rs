@@ -292,6 +292,10 @@ impl SessionQueue {
         fits
     }
 
+    pub fn has_sends_in_flight(&self) -> bool {
+        self.in_flight > 0
+    }
+
     /// Queues the answer to a send that was counted.
     pub fn finish_send(&mut self, answer: Frame) {
         self.in_flight = self

@@ -4,6 +4,7 @@ use carillon_core::ConversationId;
 use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
+use carillon_routing::router::SendPriority;
 use tokio::time::Instant;
 
 use super::page_token::MessageOrder;
@@ -20,14 +21,15 @@ impl Call {
         request: v1::SendMessageRequest,
     ) -> Result<v1::SendMessageResponse, Failure> {
         let asked_at = Instant::now();
-        let accepted = self.accept(Draft::send(self.actor(), request)?).await?;
+        let draft = Draft::send(self.actor(), request)?;
+        let (conversation, _) = draft.ids();
+        let router = &self.gateway.router;
+        router.admit_send(conversation.slot(), SendPriority::Normal)?;
+        let accepted = self.accept(draft).await?;
         let message = accepted.command();
         let conversation = message.conversation;
         let rules = self.gateway.intake.first_message_rules(&self.caller);
-        let result = self
-            .gateway
-            .router
-            .send_message(message, rules, self.deadline);
+        let result = router.send_message(message, rules, self.deadline);
         let sent = sent(result.await);
         if let Some(tracer) = &self.gateway.tracer {
             trace_send(tracer, asked_at, &sent);

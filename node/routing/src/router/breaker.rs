@@ -8,6 +8,8 @@
 //! others are rejected at once, so that they do not use up the send limit of a stream or the call
 //! limit of a connection.
 //!
+//! A shard that answers, but too slowly, gets fewer sends: see [`SendLimit`].
+//!
 //! Deliveries and commands of the meta group are neither limited nor counted.
 //!
 //! Owner of the state: the lane's mutex. An operation returns its share when it is dropped.
@@ -20,6 +22,7 @@ use carillon_core::ids::ShardId;
 use tokio::time::Instant;
 
 use crate::operation::OperationError;
+use crate::router::send_limit::{SendLimit, SendPriority, SendStart};
 
 /// Maximum time without an answer while operations wait. An election takes about twice
 /// `raft.election_timeout_max`, which is at most 2 s.
@@ -34,6 +37,7 @@ pub const LANE_BYTES_MAX: usize = 64 << 20;
 struct LaneUsage {
     operations: AtomicUsize,
     bytes: AtomicUsize,
+    sends: AtomicUsize,
 }
 
 /// The share of one operation. It counts for the lane that the operation entered first.
@@ -41,12 +45,17 @@ struct LaneUsage {
 pub(super) struct LaneShare {
     usage: Arc<LaneUsage>,
     bytes: usize,
+    /// `None` for other operations than sends.
+    send: Option<SendStart>,
 }
 
 impl Drop for LaneShare {
     fn drop(&mut self) {
         self.usage.operations.fetch_sub(1, Ordering::Relaxed);
         self.usage.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        if self.send.is_some() {
+            self.usage.sends.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 
@@ -56,18 +65,19 @@ pub(super) struct Breaker {
     usage: Arc<LaneUsage>,
     /// When the shard last answered, or when no operation was waiting.
     heard_at: Instant,
-}
-
-impl Default for Breaker {
-    fn default() -> Self {
-        Self {
-            usage: Arc::default(),
-            heard_at: Instant::now(),
-        }
-    }
+    send_limit: SendLimit,
 }
 
 impl Breaker {
+    pub fn new(send_latency_target: Duration) -> Self {
+        let now = Instant::now();
+        Self {
+            usage: Arc::default(),
+            heard_at: now,
+            send_limit: SendLimit::new(send_latency_target, now),
+        }
+    }
+
     /// Accepts an operation of this size, or returns why it is rejected.
     pub fn acquire(
         &mut self,
@@ -97,7 +107,27 @@ impl Breaker {
         Ok(LaneShare {
             usage: self.usage.clone(),
             bytes,
+            send: None,
         })
+    }
+
+    /// Admits a client's send, or returns the limit that rejects it.
+    pub fn admit_send(&mut self, priority: SendPriority, now: Instant) -> Result<(), usize> {
+        let in_flight = self.usage.sends.load(Ordering::Relaxed);
+        self.send_limit.admit(in_flight, priority, now)
+    }
+
+    /// Counts the operation of this share as a send.
+    pub fn begin_send(&mut self, share: &mut LaneShare, now: Instant) {
+        let in_flight = self.usage.sends.fetch_add(1, Ordering::Relaxed);
+        share.send = Some(self.send_limit.entered(in_flight, now));
+    }
+
+    /// Records the latency of an answered operation, if it is a send.
+    pub fn end_send(&mut self, share: &LaneShare) {
+        if let Some(start) = share.send {
+            self.send_limit.answered(start, Instant::now());
+        }
     }
 
     /// Records an answer of the shard, even if its caller no longer waits.
@@ -122,7 +152,7 @@ mod tests {
 
     #[test]
     fn breaker_allows_trial_operations_until_shard_answers() {
-        let (mut breaker, start) = (Breaker::default(), Instant::now());
+        let (mut breaker, start) = (Breaker::new(Duration::ZERO), Instant::now());
         let mut waiting: Vec<LaneShare> = Vec::new();
         // During the time that an election may take, all operations wait.
         for ms in 0..UNANSWERED_MAX.as_millis() as u64 {
@@ -149,7 +179,7 @@ mod tests {
 
     #[test]
     fn idle_shard_does_not_open_breaker() {
-        let (mut breaker, start) = (Breaker::default(), Instant::now());
+        let (mut breaker, start) = (Breaker::new(Duration::ZERO), Instant::now());
         // The operation is cancelled without an answer, and an hour passes.
         drop(take(&mut breaker, start));
         let later = start + Duration::from_secs(3_600);
@@ -159,7 +189,7 @@ mod tests {
 
     #[test]
     fn operations_share_size_limit_of_lane() {
-        let (mut breaker, now) = (Breaker::default(), Instant::now());
+        let (mut breaker, now) = (Breaker::new(Duration::ZERO), Instant::now());
         let part = LANE_BYTES_MAX / 4;
         let mut usage: Vec<_> = (0..4)
             .map(|_| breaker.acquire(SHARD, part, now).expect("below the limit"))

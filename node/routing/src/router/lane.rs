@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_control::map::VersionedRequest;
+use carillon_core::command::{SendMessage, TypedCommand as _};
 use carillon_core::ids::{ShardId, Slot};
 use carillon_core::reply::Reply;
 use parking_lot::Mutex;
@@ -43,7 +44,7 @@ pub(super) struct Operation {
     pub(super) sink: Sink,
     pub(super) scope: OperationScope,
     /// Its share of the lane's limits, if it counts against them.
-    pub(super) _lane_share: Option<LaneShare>,
+    pub(super) lane_share: Option<LaneShare>,
     /// The channels that [`Router::settled`](crate::router::Router::settled) closes with the end of
     /// the operation.
     pub(super) waiters: Vec<mpsc::Sender<Infallible>>,
@@ -86,7 +87,6 @@ pub(super) enum OperationScope {
     Meta,
 }
 
-#[derive(Default)]
 pub(super) struct LaneState {
     /// The route for new operations; `None` while the lane recovers.
     pub(super) route: Option<Route>,
@@ -119,10 +119,22 @@ impl LaneState {
     /// The sequence numbers start at a random value. After a restart of this node, a leader may
     /// still answer operations of the previous process, and these answers must not match new
     /// operations.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(send_latency_target: Duration) -> Self {
         Self {
+            route: None,
+            sent_to: None,
+            hint: None,
+            not_leader: None,
             first: rand::random::<u64>() >> 1,
-            ..Self::default()
+            in_flight: VecDeque::new(),
+            unsettled: 0,
+            undone: Vec::new(),
+            waiting: VecDeque::new(),
+            attempts: 0,
+            retry_at: None,
+            handover_targets: Vec::new(),
+            awaited_handovers: 0,
+            breaker: Breaker::new(send_latency_target),
         }
     }
 
@@ -183,7 +195,12 @@ pub(super) fn acquire_share(
     if operation.deadline.is_none() || matches!(operation.scope, OperationScope::Meta) {
         return Ok(None);
     }
-    let lane_share = breaker.acquire(shard, operation.payload.size(), Instant::now())?;
+    let now = Instant::now();
+    let mut lane_share = breaker.acquire(shard, operation.payload.size(), now)?;
+    if matches!(&operation.payload, Payload::Command(command) if command.starts_with(&[SendMessage::TAG]))
+    {
+        breaker.begin_send(&mut lane_share, now);
+    }
     Ok(Some(lane_share))
 }
 
@@ -210,7 +227,12 @@ pub(super) fn settle_one(
             };
             completed.push((operation.sink, Err(error)));
         }
-        Ok(response) => completed.push((operation.sink, Ok(response))),
+        Ok(response) => {
+            if let Some(lane_share) = &operation.lane_share {
+                state.breaker.end_send(lane_share);
+            }
+            completed.push((operation.sink, Ok(response)));
+        }
         Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {
             completed.push((
                 operation.sink,

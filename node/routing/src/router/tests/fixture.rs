@@ -194,7 +194,7 @@ impl Fixture {
         };
         let (second, third) = (node(NodeId(2)), node(NodeId(3)));
         Self {
-            router: Router::new(cluster),
+            router: Router::new(cluster, Duration::ZERO),
             outcomes: Arc::default(),
             second,
             third,

@@ -1,0 +1,304 @@
+//! Limits the sends in flight to a shard that cannot keep up. So the sends that a node accepts stay
+//! fast, and the others are rejected before they cost anything.
+//!
+//! A lane has no limit until *all* of its sends are slow for [`SLOW_PERIODS_MIN`] periods: as in
+//! CoDel, the minimum latency tells a standing queue from a burst or an election. Then Little's law
+//! gives the limit: the rate of answers, times the latency that the lane allows.
+//!
+//! A distant leader or a slow disk makes all sends slow, too, and rejections would not help. So the
+//! lane also allows a multiple of the latency of sends that found no queue, as TCP Vegas does.
+//!
+//! Owner of the state: the lane's mutex.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The name of the limit in errors.
+pub const SEND_LIMIT: &str = "shard_sends_in_flight_max";
+/// The lowest limit. Fewer sends in flight are no queue.
+const SENDS_IN_FLIGHT_MIN: usize = 8;
+/// Minimum time between two changes of the limit.
+const PERIOD: Duration = Duration::from_millis(250);
+/// Number of slow periods in a row from which the lane has a limit. The sends that waited for an
+/// election can fill one.
+const SLOW_PERIODS_MIN: u32 = 2;
+/// Time without a rejection after which the limit ends.
+const CALM_TIME: Duration = Duration::from_secs(2);
+/// The lane allows this multiple of the latency without a queue. From about 2, the fastest sends of
+/// a full queue would raise the limit again and again.
+const UNQUEUED_LATENCY_TIMES: f64 = 1.5;
+/// The part of the limit that is open to [`SendPriority::Low`].
+const LOW_PRIORITY_SHARE: f64 = 0.75;
+
+/// Decides which sends an overloaded shard rejects first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SendPriority {
+    /// The sender has another send in flight. So a few fast senders cannot fill the limit.
+    Low,
+    /// All other sends.
+    Normal,
+}
+
+/// A send at the time when it entered its lane.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SendStart {
+    at: Instant,
+    found_queue: bool,
+}
+
+/// The answers since the last change of the limit.
+#[derive(Debug)]
+struct Period {
+    began_at: Instant,
+    answers: u32,
+    latency_min: Duration,
+}
+
+impl Period {
+    fn new(now: Instant) -> Self {
+        Self {
+            began_at: now,
+            answers: 0,
+            latency_min: Duration::MAX,
+        }
+    }
+}
+
+/// A limit that is in force.
+#[derive(Debug)]
+struct Limit {
+    sends_max: f64,
+    ends_at: Instant,
+}
+
+/// The adaptive limit of one lane.
+#[derive(Debug)]
+pub(super) struct SendLimit {
+    /// Zero: never a limit.
+    latency_target: Duration,
+    /// The lowest latency since the last send that found no queue.
+    unqueued_latency: Duration,
+    period: Period,
+    slow_periods: u32,
+    limit: Option<Limit>,
+}
+
+impl SendLimit {
+    pub fn new(latency_target: Duration, now: Instant) -> Self {
+        Self {
+            latency_target,
+            unqueued_latency: Duration::ZERO,
+            period: Period::new(now),
+            slow_periods: 0,
+            limit: None,
+        }
+    }
+
+    /// Admits a send beside `in_flight` others, or returns the limit that rejects it.
+    pub fn admit(
+        &mut self,
+        in_flight: usize,
+        priority: SendPriority,
+        now: Instant,
+    ) -> Result<(), usize> {
+        self.limit.take_if(|limit| limit.ends_at <= now);
+        let Some(limit) = &mut self.limit else {
+            return Ok(());
+        };
+        let sends_max = limit.sends_max.max(SENDS_IN_FLIGHT_MIN as f64);
+        let sends_max = match priority {
+            SendPriority::Low => sends_max * LOW_PRIORITY_SHARE,
+            SendPriority::Normal => sends_max,
+        } as usize;
+        if in_flight < sends_max {
+            return Ok(());
+        }
+        limit.ends_at = now + CALM_TIME;
+        Err(sends_max)
+    }
+
+    /// Records a send that enters the lane beside `in_flight` others.
+    pub fn entered(&mut self, in_flight: usize, now: Instant) -> SendStart {
+        // The time without sends says nothing about the shard.
+        if in_flight == 0 && now >= self.period.began_at + 2 * PERIOD {
+            self.period = Period::new(now);
+            self.slow_periods = 0;
+        }
+        SendStart {
+            at: now,
+            found_queue: in_flight >= SENDS_IN_FLIGHT_MIN,
+        }
+    }
+
+    /// Records the shard's answer to a send.
+    pub fn answered(&mut self, start: SendStart, now: Instant) {
+        let latency = now.saturating_duration_since(start.at);
+        if !start.found_queue || latency < self.unqueued_latency {
+            self.unqueued_latency = latency;
+        }
+        self.period.answers += 1;
+        self.period.latency_min = self.period.latency_min.min(latency);
+        if now >= self.period.began_at + PERIOD && !self.latency_target.is_zero() {
+            self.end_period(now);
+        }
+    }
+
+    fn end_period(&mut self, now: Instant) {
+        let period = std::mem::replace(&mut self.period, Period::new(now));
+        let allowed = self.unqueued_latency.mul_f64(UNQUEUED_LATENCY_TIMES);
+        let allowed = allowed.max(self.latency_target);
+        let is_slow = period.latency_min > allowed;
+        self.slow_periods = if is_slow {
+            self.slow_periods.saturating_add(1)
+        } else {
+            0
+        };
+        let sends_max = f64::from(period.answers) * allowed.div_duration_f64(now - period.began_at);
+        if let Some(limit) = &mut self.limit {
+            // Answers come in batches, so the rate of one period is noisy.
+            limit.sends_max = limit.sends_max.midpoint(sends_max);
+            if is_slow {
+                limit.ends_at = now + CALM_TIME;
+            }
+        } else if self.slow_periods >= SLOW_PERIODS_MIN {
+            let ends_at = now + CALM_TIME;
+            self.limit = Some(Limit { sends_max, ends_at });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    const TARGET: Duration = Duration::from_millis(125);
+    const MS: Duration = Duration::from_millis(1);
+
+    /// A shard that serves one send after the other, in steps of a millisecond.
+    struct Shard {
+        limit: SendLimit,
+        now: Instant,
+        /// The time of the shard for one send.
+        service: Duration,
+        /// The time from the end of the service to the answer. It does not occupy the shard.
+        distance: Duration,
+        busy_until: Instant,
+        /// With the time of the answer.
+        in_flight: VecDeque<(SendStart, Instant)>,
+    }
+
+    #[derive(Debug, Default)]
+    struct Outcome {
+        answered: u32,
+        /// By [`SendPriority`]: low, and normal.
+        rejected: [u32; 2],
+        latency_max: Duration,
+    }
+
+    impl Shard {
+        /// A shard for 2,000 sends/s, after a second at half of that.
+        fn new(latency_target: Duration) -> Self {
+            let now = Instant::now();
+            let mut shard = Self {
+                limit: SendLimit::new(latency_target, now),
+                now,
+                service: MS / 2,
+                distance: 5 * MS,
+                busy_until: now,
+                in_flight: VecDeque::new(),
+            };
+            shard.offer(1, 1_000);
+            shard
+        }
+
+        fn offer(&mut self, sends_per_ms: usize, ms: u32) -> Outcome {
+            self.offer_each_ms(&vec![SendPriority::Normal; sends_per_ms], ms)
+        }
+
+        fn offer_each_ms(&mut self, sends: &[SendPriority], ms: u32) -> Outcome {
+            let mut outcome = Outcome::default();
+            for _ in 0..ms {
+                self.now += MS;
+                let now = self.now;
+                while let Some(&(start, _)) = self.in_flight.front().filter(|(_, at)| *at <= now) {
+                    self.in_flight.pop_front();
+                    self.limit.answered(start, now);
+                    outcome.answered += 1;
+                    outcome.latency_max = outcome.latency_max.max(now - start.at);
+                }
+                for &priority in sends {
+                    let in_flight = self.in_flight.len();
+                    if self.limit.admit(in_flight, priority, now).is_err() {
+                        outcome.rejected[priority as usize] += 1;
+                        continue;
+                    }
+                    let start = self.limit.entered(in_flight, now);
+                    self.busy_until = self.busy_until.max(now) + self.service;
+                    let answer_at = self.busy_until + self.distance;
+                    self.in_flight.push_back((start, answer_at));
+                }
+            }
+            outcome
+        }
+    }
+
+    #[test]
+    fn overloaded_shard_keeps_its_throughput_and_latency() {
+        for times in [2, 3] {
+            let mut shard = Shard::new(TARGET);
+            shard.offer(2 * times, 3_000);
+            let outcome = shard.offer(2 * times, 600_000);
+            assert!(outcome.answered >= 600 * 1_990, "{outcome:?}");
+            assert!(outcome.latency_max <= TARGET + 10 * MS, "{outcome:?}");
+            // The load ends.
+            shard.offer(1, 300);
+            assert_eq!(shard.offer(1, 5_000).rejected, [0, 0]);
+            assert!(shard.limit.limit.is_none());
+        }
+    }
+
+    #[test]
+    fn burst_is_not_rejected() {
+        let mut shard = Shard::new(TARGET);
+        assert_eq!(shard.offer(300, 1).rejected, [0, 0]);
+        assert_eq!(shard.offer(1, 5_000).rejected, [0, 0]);
+    }
+
+    #[test]
+    fn election_rejects_nothing() {
+        for election_ms in [300, 1_000, 4_000] {
+            let mut shard = Shard::new(TARGET);
+            // The new leader commits what has waited in a few large entries.
+            shard.service = MS / 50;
+            shard.busy_until = shard.now + election_ms * MS;
+            assert_eq!(shard.offer(1, 10_000).rejected, [0, 0]);
+        }
+    }
+
+    #[test]
+    fn slow_shard_with_capacity_gets_all_sends_again() {
+        let mut shard = Shard::new(TARGET);
+        shard.distance = 600 * MS;
+        shard.offer(1, 30_000);
+        assert_eq!(shard.offer(1, 60_000).rejected, [0, 0]);
+    }
+
+    #[test]
+    fn fast_sender_is_rejected_before_others() {
+        use SendPriority::{Low, Normal};
+        let mut shard = Shard::new(TARGET);
+        shard.offer_each_ms(&[Low, Low, Low, Normal], 3_000);
+        let outcome = shard.offer_each_ms(&[Low, Low, Low, Normal], 10_000);
+        assert!(outcome.answered >= 10 * 1_990, "{outcome:?}");
+        assert_eq!(outcome.rejected[Normal as usize], 0, "{outcome:?}");
+    }
+
+    #[test]
+    fn target_of_zero_rejects_nothing() {
+        let outcome = Shard::new(Duration::ZERO).offer(4, 10_000);
+        assert_eq!(outcome.rejected, [0, 0]);
+    }
+}
