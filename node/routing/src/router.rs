@@ -123,6 +123,14 @@ impl Router {
         })
     }
 
+    /// The shards for which [`Router::admit_send`] has just rejected a send.
+    pub fn overloaded_shards(&self) -> Vec<ShardId> {
+        let (lanes, now) = (self.lanes.read().clone(), Instant::now());
+        let is_overloaded = |lane: &&Arc<Lane>| lane.state.lock().breaker.is_rejecting_sends(now);
+        let overloaded = lanes.iter().filter(is_overloaded);
+        overloaded.map(|lane| lane.shard).collect()
+    }
+
     /// Submits a command. The reply goes to `sink`, together with `context`. The commands of one
     /// caller to one shard are proposed in the order of their submission. Never blocks.
     pub fn submit(

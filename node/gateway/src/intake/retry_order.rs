@@ -72,7 +72,8 @@ mod tests {
 
     /// Whether a send is accepted, while its shard has room or not.
     fn send(order: &mut RetryOrder, group: usize, id: &str, now: Instant, has_room: bool) -> bool {
-        let conversation = ConversationId::parse(Bytes::from(format!("g:{group}"))).expect("an id");
+        let conversation =
+            ConversationId::parse(Bytes::from(format!("group-{group}"))).expect("an id");
         let message = ClientMessageId::parse(Bytes::from(id.to_owned())).expect("an id");
         let full = OperationError::Overloaded { limit: "", max: 0 };
         let admit = || has_room.then_some(()).ok_or(full);

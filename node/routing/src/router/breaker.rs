@@ -117,6 +117,10 @@ impl Breaker {
         self.send_limit.admit(in_flight, priority, now)
     }
 
+    pub fn is_rejecting_sends(&self, now: Instant) -> bool {
+        self.send_limit.is_rejecting(now)
+    }
+
     /// Counts the operation of this share as a send.
     pub fn begin_send(&mut self, share: &mut LaneShare, now: Instant) {
         let in_flight = self.usage.sends.fetch_add(1, Ordering::Relaxed);

@@ -82,6 +82,7 @@ pub(super) struct SendLimit {
     period: Period,
     slow_periods: u32,
     limit: Option<Limit>,
+    rejected_at: Option<Instant>,
 }
 
 impl SendLimit {
@@ -92,6 +93,7 @@ impl SendLimit {
             period: Period::new(now),
             slow_periods: 0,
             limit: None,
+            rejected_at: None,
         }
     }
 
@@ -115,7 +117,13 @@ impl SendLimit {
             return Ok(());
         }
         limit.ends_at = now + CALM_TIME;
+        self.rejected_at = Some(now);
         Err(sends_max)
+    }
+
+    /// Whether the lane has rejected a send within [`CALM_TIME`].
+    pub fn is_rejecting(&self, now: Instant) -> bool {
+        self.rejected_at.is_some_and(|at| now < at + CALM_TIME)
     }
 
     /// Records a send that enters the lane beside `in_flight` others.
@@ -125,9 +133,14 @@ impl SendLimit {
             self.period = Period::new(now);
             self.slow_periods = 0;
         }
+        // One batch of answers can empty a limited lane, while the queue of the shard remains.
+        let queue = self
+            .limit
+            .as_ref()
+            .map_or(0, |limit| limit.sends_max as usize);
         SendStart {
             at: now,
-            found_queue: in_flight >= SENDS_IN_FLIGHT_MIN,
+            found_queue: in_flight.max(queue) >= SENDS_IN_FLIGHT_MIN,
         }
     }
 
@@ -253,11 +266,38 @@ mod tests {
             let outcome = shard.offer(2 * times, 600_000);
             assert!(outcome.answered >= 600 * 1_990, "{outcome:?}");
             assert!(outcome.latency_max <= TARGET + 10 * MS, "{outcome:?}");
+            assert!(shard.limit.is_rejecting(shard.now));
             // The load ends.
             shard.offer(1, 300);
             assert_eq!(shard.offer(1, 5_000).rejected, [0, 0]);
-            assert!(shard.limit.limit.is_none());
+            assert!(!shard.limit.is_rejecting(shard.now));
         }
+    }
+
+    #[test]
+    fn batches_of_answers_do_not_raise_the_limit() {
+        // The shard answers all sends at once, and other nodes load it as much as this one.
+        let (mut now, mut latency) = (Instant::now(), 5 * MS);
+        let mut limit = SendLimit::new(TARGET, now);
+        let unqueued = limit.entered(0, now);
+        limit.answered(unqueued, now + latency);
+        limit.limit = Some(Limit {
+            sends_max: 1_000.0,
+            ends_at: now + CALM_TIME,
+        });
+        for _ in 0..200 {
+            let mut starts = Vec::new();
+            while limit.admit(starts.len(), SendPriority::Normal, now).is_ok() {
+                starts.push(limit.entered(starts.len(), now));
+                assert!(starts.len() <= 10_000, "the limit has grown or ended");
+            }
+            latency = MS * starts.len() as u32;
+            now += latency;
+            for start in starts {
+                limit.answered(start, now);
+            }
+        }
+        assert!(latency <= 2 * TARGET, "{latency:?}");
     }
 
     #[test]

@@ -401,7 +401,7 @@ impl Node {
         let replicas = Replicas::new();
         cluster.set_local(replicas.clone());
         let calls = Arc::new(PeerCalls::new(cluster.clone(), identity.clone()));
-        let router = Router::new(cluster.clone(), config.clients.load_shedding_delay / 2);
+        let router = Router::new(cluster.clone(), config.clients.load_shedding_delay);
         let review = Review::new(config.webhooks.as_ref(), &mut metrics)
             .context("configuration section [webhooks.review]")?;
         let transient_events = TransientEvents::start(config.webhooks.as_ref(), &mut metrics)

@@ -58,6 +58,7 @@ pub(super) struct ProblemState {
     pub restore: FailureStreak,
     state_writes: FailureStreak,
     admissions: FailureStreak,
+    sends: FailureStreak,
     /// The leaders with entries to apply: their applied index, and since when they have had it.
     waiting: Mutex<BTreeMap<ShardId, (Option<u64>, Instant)>>,
     counts: Family<ProblemLabels, Gauge>,
@@ -117,6 +118,13 @@ impl Node {
                 (&state.admissions, self.gateway.overload().is_shedding()),
             ] {
                 streak.record(&if is_failing { Err("") } else { Ok(()) });
+            }
+            let overloaded = self.services.router.overloaded_shards();
+            let shards: Vec<String> = overloaded.iter().map(|shard| shard.0.to_string()).collect();
+            if shards.is_empty() {
+                state.sends.end();
+            } else {
+                state.sends.failed(shards.join(", "));
             }
         }
     }
@@ -203,6 +211,12 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 Warning,
                 format!("node {node} is overloaded, and rejects new connections"),
                 "give it more CPU, or add nodes",
+            )),
+            state.sends.error().map(|shards| Problem::new(
+                Kind::NodeOverloaded,
+                Warning,
+                format!("node {node} rejects some messages, because these shards cannot keep up: {shards}"),
+                "find the load with carillon admin top; give the shards' nodes more CPU or faster disks, or add nodes",
             )),
             lifetime_s.filter(|left_s| *left_s < CERTIFICATE_LIFETIME_S_MIN).map(|left_s| Problem::new(
                 Kind::CertificateExpiring,
