@@ -8,7 +8,7 @@
 //!
 //! The node first rejects new connections and streams, which cost most and can go to another node.
 //! Next it rejects reads, which can wait. It never rejects writes, and it leaves existing streams,
-//! operators, probes and other nodes alone.
+//! operators, probes and other nodes alone. The router limits sends, by the latency of each shard.
 //!
 //! Owner of the state: [`OverloadMonitor::run`] owns the `Gauge`; all others read one atomic.
 //!

@@ -30,8 +30,8 @@ const LARGE_CACHE_PARTS: u64 = 8;
 const SMALL_CACHE_PARTS: u64 = 32;
 /// Streams get half of the memory, less this many bytes for the program and its work.
 const PROGRAM_BYTES: u64 = 128 << 20;
-/// The memory of a connection with a stream, from docs/operate/sizing.md.
-const STREAM_BYTES: u64 = 27 << 10;
+/// The memory of the largest kind of device in docs/operate/sizing.md: gRPC with TLS.
+const STREAM_BYTES: u64 = 38 << 10;
 /// No memory limit reduces the number of connections or streams below this.
 const STREAMS_MIN: u64 = 1_024;
 

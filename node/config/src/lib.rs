@@ -392,8 +392,8 @@ pub struct ClientConfig {
     #[serde(with = "humantime_serde")]
     pub inbox_ttl: Duration,
     /// Task delay, for a whole second, from which the node rejects new connections and streams;
-    /// from twice this delay it also rejects reads (see `carillon_base::overload`). 0s: never.
-    /// Default: 250ms.
+    /// from twice this delay it also rejects reads (see `carillon_base::overload`). Also the latency
+    /// of all sends to a shard from which the node rejects some of them. 0s: never. Default: 250ms.
     #[serde(with = "humantime_serde")]
     pub load_shedding_delay: Duration,
     /// Devices of a user that may be connected at the same time: `unlimited`, `one_per_platform` or
