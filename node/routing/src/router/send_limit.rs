@@ -23,6 +23,8 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// Number of slow periods in a row from which the lane has a limit. The sends that waited for an
 /// election can fill one.
 const SLOW_PERIODS_MIN: u32 = 2;
+/// A queue drains by itself if its latency falls by this much in a period. It starts no limit.
+const DRAIN_MIN: Duration = Duration::from_millis(25);
 /// Time without a rejection after which the limit ends.
 const CALM_TIME: Duration = Duration::from_secs(2);
 /// The lane allows this multiple of the latency without a queue. From about 2, the fastest sends of
@@ -77,9 +79,13 @@ struct Limit {
 pub(super) struct SendLimit {
     /// Zero: never a limit.
     latency_target: Duration,
-    /// The lowest latency since the last send that found no queue.
+    /// The lowest latency since the last two round trips that found no queue. One alone may have
+    /// waited for an election.
     unqueued_latency: Duration,
+    /// The end and the latency of the last of these round trips.
+    last_unqueued: (Instant, Duration),
     period: Period,
+    previous_latency_min: Duration,
     slow_periods: u32,
     limit: Option<Limit>,
     rejected_at: Option<Instant>,
@@ -90,7 +96,9 @@ impl SendLimit {
         Self {
             latency_target,
             unqueued_latency: Duration::ZERO,
+            last_unqueued: (now, Duration::MAX),
             period: Period::new(now),
+            previous_latency_min: Duration::ZERO,
             slow_periods: 0,
             limit: None,
             rejected_at: None,
@@ -147,10 +155,13 @@ impl SendLimit {
     /// Records the shard's answer to a send.
     pub fn answered(&mut self, start: SendStart, now: Instant) {
         let latency = now.saturating_duration_since(start.at);
-        if !start.found_queue || latency < self.unqueued_latency {
-            self.unqueued_latency = latency;
+        let (last_ended_at, last_latency) = self.last_unqueued;
+        if !start.found_queue && start.at >= last_ended_at {
+            self.unqueued_latency = last_latency;
+            self.last_unqueued = (now, latency);
         }
-        self.period.answers += 1;
+        self.unqueued_latency = self.unqueued_latency.min(latency);
+        self.period.answers = self.period.answers.saturating_add(1);
         self.period.latency_min = self.period.latency_min.min(latency);
         if now >= self.period.began_at + PERIOD && !self.latency_target.is_zero() {
             self.end_period(now);
@@ -162,7 +173,9 @@ impl SendLimit {
         let allowed = self.unqueued_latency.mul_f64(UNQUEUED_LATENCY_TIMES);
         let allowed = allowed.max(self.latency_target);
         let is_slow = period.latency_min > allowed;
-        self.slow_periods = if is_slow {
+        let is_draining = period.latency_min + DRAIN_MIN <= self.previous_latency_min;
+        self.previous_latency_min = period.latency_min;
+        self.slow_periods = if is_slow && !is_draining {
             self.slow_periods.saturating_add(1)
         } else {
             0
@@ -316,6 +329,25 @@ mod tests {
             shard.busy_until = shard.now + election_ms * MS;
             assert_eq!(shard.offer(1, 10_000).rejected, [0, 0]);
         }
+    }
+
+    #[test]
+    fn queue_that_drains_after_an_election_rejects_nothing() {
+        let mut shard = Shard::new(TARGET);
+        // Each send finds others in flight.
+        shard.distance = 20 * MS;
+        shard.offer(1, 1_000);
+        shard.busy_until = shard.now + 2_000 * MS;
+        assert_eq!(shard.offer(1, 10_000).rejected, [0, 0]);
+    }
+
+    #[test]
+    fn overload_after_an_election_is_limited() {
+        let mut shard = Shard::new(TARGET);
+        shard.busy_until = shard.now + 3_000 * MS;
+        shard.offer(3, 20_000);
+        let outcome = shard.offer(3, 10_000);
+        assert!(outcome.latency_max <= TARGET + 10 * MS, "{outcome:?}");
     }
 
     #[test]
