@@ -15,7 +15,7 @@ use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::transport::Channel;
 
-use super::population::{channel, direct, request_as};
+use super::population::{channel, direct, request_as, send_as};
 use super::report::latency_row;
 use super::{Targets, say};
 use crate::load::fleet::Clock;
@@ -126,18 +126,13 @@ async fn fill(channel: &Channel, room: &str, arguments: &HistoryArguments) -> an
 
 async fn send(channel: Channel, room: &str, n: u64, text: &str) -> anyhow::Result<()> {
     let body = text.to_owned();
-    let mut request = request_as(
-        READER,
-        v1::SendMessageRequest {
-            conversation_id: room.to_owned(),
-            client_message_id: format!("fill-{n}"),
-            content: Some(v1::Content::plain(body)),
-            ..Default::default()
-        },
-    )?;
-    request.set_timeout(CALL_LIMIT);
-    ChatClient::new(channel).send_message(request).await?;
-    Ok(())
+    let request = v1::SendMessageRequest {
+        conversation_id: room.to_owned(),
+        client_message_id: format!("fill-{n}"),
+        content: Some(v1::Content::plain(body)),
+        ..Default::default()
+    };
+    send_as(channel, READER, request).await
 }
 
 async fn newest(

@@ -23,6 +23,8 @@ use tonic::{Code, Request};
 const CREATING_MAX: usize = 32;
 /// Timeout of the creation of a group.
 const CREATE_LIMIT: Duration = Duration::from_secs(10);
+/// Timeout of a send, and the time for which a rejected one is repeated.
+const SEND_LIMIT: Duration = Duration::from_secs(10);
 /// Timeout until all users have entered a room, and the interval between two queries.
 const GATHER_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -219,6 +221,28 @@ pub fn request_as<T>(user: &str, message: T) -> anyhow::Result<Request<T>> {
         .metadata_mut()
         .insert(carillon_proto::USER_METADATA_KEY, user);
     Ok(request)
+}
+
+/// Sends a message that a benchmark needs before it measures. Repeats it while the cluster is
+/// overloaded.
+pub async fn send_as(
+    channel: Channel,
+    user: &str,
+    message: v1::SendMessageRequest,
+) -> anyhow::Result<()> {
+    let deadline = Instant::now() + SEND_LIMIT;
+    let mut chat = ChatClient::new(channel);
+    loop {
+        let mut request = request_as(user, message.clone())?;
+        request.set_timeout(SEND_LIMIT);
+        match chat.send_message(request).await {
+            Ok(_) => return Ok(()),
+            Err(status)
+                if status.code() == Code::ResourceExhausted && Instant::now() < deadline => {}
+            Err(status) => return Err(status.into()),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 fn names(users: usize) -> Vec<String> {

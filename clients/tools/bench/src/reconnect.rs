@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tonic::transport::Channel;
 
-use super::population::{channel, direct, request_as};
+use super::population::{channel, direct, request_as, send_as};
 use super::report::latency_row;
 use super::{Targets, say};
 use crate::load::fleet::Clock;
@@ -159,19 +159,14 @@ async fn send(channel: Channel, room: u32, message: u32) -> anyhow::Result<()> {
     let writer = format!("bench-friend{room}");
     let id = direct(RETURNER, &writer);
     let body = format!("message {message}");
-    let mut request = request_as(
-        &writer,
-        v1::SendMessageRequest {
-            conversation_id: String::from_utf8_lossy(&id).into_owned(),
-            client_message_id: format!("missed-{message}"),
-            content: Some(v1::Content::plain(body)),
-            ..Default::default()
-        },
-    )?;
-    request.set_timeout(CALL_LIMIT);
-    let sent = ChatClient::new(channel).send_message(request).await;
-    sent.with_context(|| format!("{writer} cannot send"))?;
-    Ok(())
+    let request = v1::SendMessageRequest {
+        conversation_id: String::from_utf8_lossy(&id).into_owned(),
+        client_message_id: format!("missed-{message}"),
+        content: Some(v1::Content::plain(body)),
+        ..Default::default()
+    };
+    let sent = send_as(channel, &writer, request).await;
+    sent.with_context(|| format!("{writer} cannot send"))
 }
 
 async fn conversations(
