@@ -375,6 +375,22 @@ test("rate-limited send delays only later sends of its conversation", async () =
   chat.close();
 });
 
+test("later send waits for the answer to a repeated one", async () => {
+  const [chat, stream] = await begin();
+  stream.welcome(0, 0);
+  const first = chat.send("a", text("first"));
+  const order = () => stream.sends.map(send => send.request_id);
+  stream.receive({ error: { request_id: 1, code: 8, reason: "RATE_LIMITED", retry_delay_ms: 10 } });
+  await until(() => order().length === 2);
+  const second = chat.send("a", text("second"));
+  assert.deepEqual(order(), [1, 1]);
+  stream.receive({ send_ack: { request_id: 1 } });
+  assert.deepEqual(order(), [1, 1, 2]);
+  stream.receive({ send_ack: { request_id: 2 } });
+  await Promise.all([first, second]);
+  chat.close();
+});
+
 test("invalid message does not affect other sends", async () => {
   const [chat, stream] = await begin();
   stream.welcome(0, 0);

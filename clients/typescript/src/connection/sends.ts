@@ -93,13 +93,15 @@ export class Sends {
     if (!this.#session) return;
     const { stream, inFlightMax, clockOffsetMs } = this.#session;
     let room = inFlightMax - this.inFlight.length;
-    // A delayed message delays the later ones of its conversation.
+    // A rejected message delays the later ones of its conversation until it is answered, because
+    // the node may reject it again.
     const delayed = new Set();
     for (const [request_id, send] of this.pending) {
       const { message, state } = send;
       if (room <= 0) return;
-      if (state === "delayed") delayed.add(message.conversation_id);
-      if (state === "sent" || delayed.has(message.conversation_id)) continue;
+      const mustWait = delayed.has(message.conversation_id);
+      if (send.tried > 0) delayed.add(message.conversation_id);
+      if (state !== "queued" || mustWait) continue;
       room--;
       send.state = "sent";
       const request = { ...message, first_attempt_ms: message.first_attempt_ms! + clockOffsetMs };
