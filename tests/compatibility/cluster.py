@@ -82,6 +82,8 @@ class Node:
             command = [setpriv, "--pdeathsig", "KILL", *command]
         # The tests choose the node of each stream.
         env = {**os.environ, "CARILLON_NODE__CLIENTS__REDIRECTS_PER_S": "0"}
+        # A busy machine must not make a node shed load: the clients of the tests do not retry.
+        env["CARILLON_NODE__CLIENTS__LOAD_SHEDDING_DELAY"] = "0s"
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log

@@ -55,7 +55,11 @@ impl Scenario {
         body: impl AsyncFnOnce(&mut Cluster, &Load) -> Result<()>,
     ) -> (Cluster, History) {
         let started = Instant::now();
-        let mut cluster = Cluster::start(self.cluster).await.expect("no cluster");
+        let options = ClusterOptions {
+            has_retrying_clients: true,
+            ..self.cluster
+        };
+        let mut cluster = Cluster::start(options).await.expect("no cluster");
         let whole = async {
             let load = Load::start(&cluster.client_addresses(), self.load).await?;
             load.wait_acknowledged(WARM_UP_MESSAGES, WARM_UP_LIMIT)

@@ -54,6 +54,8 @@ pub struct ClusterOptions {
     pub secured: Option<Arc<ClusterCredentials>>,
     /// The second cluster of a test. The simulation gives its nodes other machines.
     pub is_second: bool,
+    /// The test's clients repeat rejected requests, so the nodes shed load in real time, too.
+    pub has_retrying_clients: bool,
 }
 
 impl Default for ClusterOptions {
@@ -70,6 +72,7 @@ impl Default for ClusterOptions {
             network: None,
             secured: None,
             is_second: false,
+            has_retrying_clients: false,
         }
     }
 }

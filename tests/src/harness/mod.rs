@@ -59,6 +59,9 @@ pub const FAILPOINTS: &str = "CARILLON_FAILPOINTS";
 /// Environment variable with a node's rate of redirects. It is 0 unless a test sets it, because most
 /// tests choose the node of each stream.
 pub const REDIRECTS_PER_S: &str = "CARILLON_NODE__CLIENTS__REDIRECTS_PER_S";
+/// Environment variable with the delay from which a node sheds load. In real time it is 0s unless a
+/// test sets it or [`ClusterOptions::has_retrying_clients`], because a busy machine would fail tests.
+pub const LOAD_SHEDDING_DELAY: &str = "CARILLON_NODE__CLIENTS__LOAD_SHEDDING_DELAY";
 /// Time limit until a killed node has exited.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 /// Time limit for a single probe.
@@ -321,6 +324,11 @@ impl Cluster {
         all.insert("CARILLON_FAILPOINTS_DIR".to_owned(), armed);
         all.entry(REDIRECTS_PER_S.to_owned())
             .or_insert_with(|| "0".to_owned());
+        let is_configured = self.options.extra_config.contains("load_shedding_delay");
+        if !(is_simulated() || is_configured || self.options.has_retrying_clients) {
+            all.entry(LOAD_SHEDDING_DELAY.to_owned())
+                .or_insert_with(|| "0s".to_owned());
+        }
         all.extend(own.env);
         let all: Vec<(String, String)> = all.into_iter().collect();
         let network = self.options.network.as_ref();
