@@ -1,21 +1,27 @@
 //! Load shedding on one node, and the limit of messages that wait for one shard. An overloaded node
-//! rejects reads first, and an unavailable shard does not affect other shards.
+//! rejects reads first, an overloaded shard rejects sends early, and an unavailable shard does not
+//! affect other shards.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::{Client, Range};
 use carillon_core::{ConversationId, Slot, UserId};
-use carillon_proto::v1;
-use carillon_tests::harness::{Cluster, ClusterOptions, NodeOptions, http_get};
+use carillon_proto::admin::{Problem, ProblemKind};
+use carillon_proto::v1::{self, server_frame};
+use carillon_tests::harness::{
+    Cluster, ClusterOptions, LOAD_SHEDDING_DELAY, NodeOptions, Syncs, http_get, require_simulation,
+};
 use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
-use tokio::time::{Instant, sleep};
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// With this value a node is always overloaded: every task starts later than that.
-const LOAD_SHEDDING_DELAY: (&str, &str) = ("CARILLON_NODE__CLIENTS__LOAD_SHEDDING_DELAY", "1ns");
+const ALWAYS_SHEDDING: (&str, &str) = (LOAD_SHEDDING_DELAY, "1ns");
 /// The overloaded node.
 const SHEDDING: u64 = 1;
 /// Time limit until the node reports the overload.
@@ -36,6 +42,30 @@ const SILENT_WITHIN: Duration = Duration::from_secs(8);
 const PROMPT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The shard syncs one log entry at a time, and a message fills an entry. So it stores about 60
+/// messages a second, whatever the processor.
+const SMALL_ENTRIES: &str = "\n[raft]\nentries_in_flight_max = 1\nentry_bytes_max = 4096\n";
+const SLOW_SYNC: Duration = Duration::from_millis(15);
+const TEXT_BYTES: usize = 3_000;
+const SEND_LIMIT: &str = "shard_sends_in_flight_max";
+/// Streams that overload the shard. With one send each, they stay below the lowest limit.
+const SENDERS: u32 = 4;
+/// Messages of each stream that measure the capacity.
+const MEASURED_SENDS: u32 = 15;
+/// Messages that a client sends at once: more than the limit lets one stream have in flight.
+const PIPELINED_SENDS: u64 = 16;
+/// Calls at the same time: more than the limit.
+const CALLS: u32 = 40;
+/// Time until the limit is in force, and the shard has answered the sends from before.
+const SETTLING_TIME: Duration = Duration::from_secs(4);
+/// Time limit for an accepted send. The target is 250 ms. Without a limit, a send would wait as long
+/// as the overload has lasted.
+const LATENCY_MAX: Duration = Duration::from_secs(1);
+/// The part of its capacity that the overloaded shard must give to the streams.
+const THROUGHPUT_SHARE_MIN: f64 = 0.75;
+/// Time after the load in which the limit ends.
+const CALM_WITHIN: Duration = Duration::from_secs(4);
+
 fn assert_overloaded<T: std::fmt::Debug>(outcome: std::result::Result<T, Status>) {
     let status = rpc::assert_rejected(outcome, Code::Unavailable, "OVERLOADED");
     let retry = status.get_details_retry_info();
@@ -46,7 +76,7 @@ fn assert_overloaded<T: std::fmt::Debug>(outcome: std::result::Result<T, Status>
 #[tokio::test]
 async fn overloaded_node_accepts_sends_and_rejects_reads() -> Result<()> {
     let mut options = ClusterOptions::default();
-    let (name, value) = LOAD_SHEDDING_DELAY;
+    let (name, value) = ALWAYS_SHEDDING;
     let own = NodeOptions {
         env: [(name.to_owned(), value.to_owned())].into(),
     };
@@ -216,4 +246,233 @@ async fn unavailable_shard_does_not_block_other_shards() -> Result<()> {
         "messages are missing or duplicated"
     );
     Ok(())
+}
+
+fn large_text() -> v1::Content {
+    rpc::text("x".repeat(TEXT_BYTES))
+}
+
+/// What became of the sends that began in one second.
+#[derive(Debug, Default)]
+struct Second {
+    accepted: u32,
+    rejected: u32,
+    latency_max: Duration,
+}
+
+/// The time at which a send began, and its latency; `None` if it was rejected.
+type Attempt = (Instant, Option<Duration>);
+
+/// A stream that sends to its own conversation.
+struct Sender {
+    session: Session,
+    conversation: String,
+    attempts: Vec<Attempt>,
+}
+
+impl Sender {
+    async fn connect(address: &str, number: u32) -> Result<Self> {
+        let user = format!("sender{number}");
+        let (mut session, _) = Session::open(address, &user, "phone", None).await?;
+        let conversation = rpc::direct_id(&user, "reader");
+        session.say(&conversation, "first", "first").await?;
+        Ok(Self {
+            session,
+            conversation,
+            attempts: Vec::new(),
+        })
+    }
+
+    /// Sends messages, `at_once` at a time. All must be accepted.
+    async fn send_all(&mut self, name: &str, rounds: u32, at_once: u64) -> Result<()> {
+        for round in 0..rounds {
+            let mut requests = Vec::new();
+            for number in 0..at_once {
+                let id = format!("{name}-{round}-{number}");
+                let send = self.session.send(&self.conversation, &id, large_text());
+                requests.push(send.await?);
+            }
+            for request in requests {
+                self.session.sent(request).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends at a fixed pace, rejected messages first. Returns only with an error.
+    async fn offer(&mut self, mut next: Instant, interval: Duration) -> Result<()> {
+        let mut in_flight = BTreeMap::<u64, (u64, Instant)>::new();
+        let mut rejected = BTreeSet::<u64>::new();
+        let mut messages = 0;
+        loop {
+            // Both branches are cancel-safe.
+            let frame = tokio::select! {
+                () = sleep_until(next) => None,
+                frame = self.session.next() => Some(frame?),
+            };
+            match frame {
+                None => {
+                    next += interval;
+                    messages += 1;
+                    let number = rejected.pop_first().unwrap_or(messages);
+                    let id = number.to_string();
+                    let send = self.session.send(&self.conversation, &id, large_text());
+                    in_flight.insert(send.await?, (number, Instant::now()));
+                }
+                Some(server_frame::Frame::SendAck(ack)) => {
+                    let send = in_flight.remove(&ack.request_id);
+                    let (_, began) = send.with_context(|| format!("unexpected: {ack:?}"))?;
+                    self.attempts.push((began, Some(began.elapsed())));
+                }
+                Some(server_frame::Frame::Error(error)) => {
+                    let limit = error.metadata.get("limit").map(String::as_str);
+                    let is_expected = Code::from_i32(error.code) == Code::ResourceExhausted
+                        && error.reason == "RATE_LIMITED"
+                        && limit == Some(SEND_LIMIT)
+                        && error.retry_delay_ms.is_some_and(|delay_ms| delay_ms > 0);
+                    let send = in_flight.remove(&error.request_id).filter(|_| is_expected);
+                    let (number, began) = send.with_context(|| format!("unexpected: {error:?}"))?;
+                    rejected.insert(number);
+                    self.attempts.push((began, None));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+}
+
+/// Prints the answered sends of each second since `began`, and returns them.
+fn print_seconds(senders: &[Sender], began: Instant) -> Vec<Second> {
+    let mut seconds = Vec::new();
+    seconds.resize_with(began.elapsed().as_secs() as usize + 1, Second::default);
+    for (at, latency) in senders.iter().flat_map(|sender| &sender.attempts) {
+        let second = &mut seconds[(*at - began).as_secs() as usize];
+        second.accepted += u32::from(latency.is_some());
+        second.rejected += u32::from(latency.is_none());
+        second.latency_max = second.latency_max.max(latency.unwrap_or_default());
+    }
+    for (index, second) in seconds.iter().enumerate() {
+        println!("{index} s: {second:?}");
+    }
+    seconds
+}
+
+/// Calls `SendMessage` more often at once than the overloaded shard allows.
+async fn check_calls_are_rejected(address: &str) -> Result<()> {
+    let (chat, conversation) = (rpc::chat(address)?, rpc::direct_id("sender0", "reader"));
+    let calls = (0..CALLS).map(|number| {
+        let send = rpc::send_request(&conversation, &format!("call-{number}"), large_text());
+        let mut chat = chat.clone();
+        async move { chat.send_message(rpc::as_user("sender0", send)).await }
+    });
+    let mut outcomes = join_all(calls).await;
+    outcomes.retain(|outcome| outcome.is_err());
+    ensure!(!outcomes.is_empty(), "all {CALLS} calls were accepted");
+    for outcome in outcomes {
+        let status = rpc::assert_rejected(outcome, Code::ResourceExhausted, "RATE_LIMITED");
+        let retry = status.get_details_retry_info();
+        let retry = retry.and_then(|retry| retry.retry_delay);
+        let is_named = rpc::error_metadata(&status, "limit") == SEND_LIMIT;
+        ensure!(is_named && retry > Some(Duration::ZERO), "{status:?}");
+    }
+    Ok(())
+}
+
+/// Lets the Rust client send several messages at once to a conversation that has one message.
+async fn check_retries_keep_order(client: &Client, conversation: &str) -> Result<()> {
+    let mut pending = Vec::new();
+    for number in 0..PIPELINED_SENDS {
+        let send = client.start_send(conversation, number.to_string(), large_text());
+        pending.push(send.await?);
+    }
+    let sent = try_join_all(pending).await?;
+    let seqs: Vec<u64> = sent.iter().map(|message| message.seq).collect();
+    let page = client.api().list_messages(conversation, Range::default());
+    let last_seq = page.await?.last_seq;
+    ensure!(
+        last_seq == PIPELINED_SENDS + 1 && seqs.iter().copied().eq(2..=last_seq),
+        "the client's messages are at {seqs:?} of {last_seq}"
+    );
+    Ok(())
+}
+
+/// Four streams offer a shard twice as many messages as it can store.
+#[tokio::test]
+async fn overloaded_shard_rejects_sends_early_and_stays_fast() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let options = ClusterOptions {
+        nodes: 1,
+        shards: 1,
+        replication_factor: 1,
+        extra_config: SMALL_ENTRIES.to_owned(),
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(options).await?;
+    let outcome = overload_shard(&cluster).await;
+    outcome.inspect_err(|_| cluster.print_logs())
+}
+
+async fn overload_shard(cluster: &Cluster) -> Result<()> {
+    let address = cluster.node(1).addresses().client.as_str();
+    let senders = (0..SENDERS).map(|number| Sender::connect(address, number));
+    let mut senders = try_join_all(senders).await?;
+    let client = Client::builder([address]).user("ann").connect().await?;
+    let direct = rpc::direct_id("ann", "bob");
+    client.send(direct.as_str(), rpc::text("first")).await?;
+
+    cluster.set_syncs(1, Syncs::Slow(SLOW_SYNC))?;
+    let began = Instant::now();
+    let all = senders.iter_mut();
+    let measured = try_join_all(all.map(|one| one.send_all("before", MEASURED_SENDS, 1)));
+    measured.await.context("before the overload")?;
+    let time_per_send = began.elapsed() / (SENDERS * MEASURED_SENDS);
+    let capacity_per_s = time_per_send.as_secs_f64().recip();
+    println!("the shard stores {capacity_per_s:.0} messages a second");
+    ensure!(time_per_send >= SLOW_SYNC / 2, "syncs do not limit it");
+
+    let is_overload = |problem: &Problem| problem.kind() == ProblemKind::NodeOverloaded;
+    let (began, gap) = (Instant::now(), time_per_send / 2);
+    let offers = senders.iter_mut().zip(0_u32..);
+    let offers = offers.map(|(sender, number)| sender.offer(began + gap * number, gap * SENDERS));
+    let checks = async {
+        sleep(SETTLING_TIME).await;
+        check_calls_are_rejected(address).await?;
+        check_retries_keep_order(&client, &direct).await?;
+        cluster.wait_problem(is_overload).await
+    };
+    let problem = tokio::select! {
+        failure = try_join_all(offers) => failure.and_then(|_| bail!("the load has ended")),
+        problem = checks => problem,
+    };
+    let seconds = print_seconds(&senders, began);
+    let problem = problem?;
+    ensure!(problem.message.contains("cannot keep up"), "{problem:?}");
+    // The sends of the last seconds may lack their answers.
+    let settled = seconds.get(SETTLING_TIME.as_secs() as usize..seconds.len() - 2);
+    let settled = settled.filter(|settled| !settled.is_empty());
+    let settled = settled.context("the problem has appeared too early")?;
+    for second in settled {
+        ensure!(second.rejected > 0, "no send was rejected: {second:?}");
+        ensure!(second.latency_max <= LATENCY_MAX, "too slow: {second:?}");
+    }
+    let accepted: u32 = settled.iter().map(|second| second.accepted).sum();
+    let accepted_per_s = f64::from(accepted) / settled.len() as f64;
+    ensure!(
+        accepted_per_s >= capacity_per_s * THROUGHPUT_SHARE_MIN,
+        "the shard stored {accepted_per_s:.0} messages a second, and can store {capacity_per_s:.0}"
+    );
+
+    // A pause and not `eventually`: each rejected attempt would keep the limit in force.
+    sleep(CALM_WITHIN).await;
+    let all = senders.iter_mut();
+    let burst = try_join_all(all.map(|one| one.send_all("after", 1, PIPELINED_SENDS)));
+    burst.await.context("after the overload")?;
+    eventually(NOTICED_WITHIN, async || {
+        let problems = cluster.problems().await?;
+        ensure!(!problems.iter().any(is_overload), "{problems:#?}");
+        Ok(())
+    })
+    .await
 }
