@@ -282,7 +282,7 @@ fn caches_and_streams_fit_under_memory_limit() {
         // An idle node takes 72 MiB.
         assert!(bytes / MIB + 72 < memory_mib, "{bytes} of {memory_mib} MiB");
     }
-    let (large, default) = (fitted(4_096), load(MINIMAL).expect("valid"));
+    let (large, default) = (fitted(8_192), load(MINIMAL).expect("valid"));
     assert_eq!(
         large.store.block_cache_bytes,
         default.store.block_cache_bytes

@@ -2,7 +2,7 @@
 //! fast, and the others are rejected before they cost anything.
 //!
 //! A lane has no limit until *all* of its sends are slow for [`SLOW_PERIODS_MIN`] periods: as in
-//! CoDel, the minimum latency tells a standing queue from a burst or an election. Then Little's law
+//! CoDel, the minimum latency tells a lasting queue from a burst or an election. Then Little's law
 //! gives the limit: the rate of answers, times the latency that the lane allows.
 //!
 //! A distant leader or a slow disk makes all sends slow, too, and rejections would not help. So the
@@ -23,7 +23,7 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// Number of slow periods in a row from which the lane has a limit. The sends that waited for an
 /// election can fill one.
 const SLOW_PERIODS_MIN: u32 = 2;
-/// A queue drains by itself if its latency falls by this much in a period. It starts no limit.
+/// A queue whose latency falls by this much in a period is draining, and starts no limit.
 const DRAIN_MIN: Duration = Duration::from_millis(25);
 /// Time without a rejection after which the limit ends.
 const CALM_TIME: Duration = Duration::from_secs(2);
