@@ -11,6 +11,8 @@ COUNTS = ["entries", "syncs", "frames", "packets"]
 TRANSPORTS = {"websocket": "WebSocket", "websocket-tls": "WebSocket, TLS", "grpc": "gRPC", "grpc-tls": "gRPC, TLS"}
 # The large cluster. Each of its nodes gets as many sends as one of three nodes at THREE_NODES_RATE.
 MILLION, MILLION_NODES, THREE_NODES_RATE = 1_000_000, 30, 2000
+# Four times the latency that a node aims at in overload.
+OVERLOAD_ACK_P99_MS_MAX = 1000
 
 
 def number(value):
@@ -71,6 +73,12 @@ def endurance(results, system, *path):
     return [results.value("endurance", system, windows, pick, *path) for pick in picks]
 
 
+def overload(results, system, *path):
+    """A value at the capacity, and in the first and the last window at twice that."""
+    places = [(0,), (1, "windows", 0), (1, "windows", -1)]
+    return [results.value("overload", system, "steps", *place, *path) for place in places]
+
+
 def measured_rows(results, system):
     """The titles of the rows, and the values of one system."""
 
@@ -115,9 +123,14 @@ def measured_rows(results, system):
         value("reconnect", "reconnect_all", key) for key in ("seconds_until_all", "server_cpu_s", "missing")
     ]
     rows["overload: offered sends/s at the capacity / at twice that"] = by_step("overload", (0, 1), "offered_per_s")
-    rows["overload: acknowledged sends/s"] = by_step("overload", (0, 1), "acked_per_s")
-    rows["overload: rejected sends/s"] = by_step("overload", (0, 1), "rejected_per_s")
-    rows["overload: ack p99 ms at the capacity / at twice that / afterwards"] = by_step("overload", (0, 1, 2), "ack", "p99_ms")
+    phases = f"at the capacity / first / last {parts.OVERLOAD_WINDOW_S} s at twice that"
+    rows[f"overload: acknowledged sends/s {phases}"] = overload(results, system, "acked_per_s")
+    rows["overload: ack p99 ms at the same times"] = overload(results, system, "ack", "p99_ms")
+    rows["overload: rejected sends/s / missing messages / ack p99 ms afterwards"] = [
+        value("overload", "steps", 1, "rejected_per_s"),
+        value("overload", "steps", 1, "missing"),
+        value("overload", "steps", 2, "ack", "p99_ms"),
+    ]
     large = f"empty store / {parts.STORE_TO_CACHES} times the caches"
     rows[f"{large}: arrival p99 ms"] = by_step("large-store", (0, 1), arrival, "p99_ms")
     rows[f"{large}: cores"] = by_step("large-store", (0, 1), "server_cores")
@@ -174,11 +187,10 @@ def goals(results):
     against(BASELINE, "idle cores", latency(0, "server_cores"), "≤", 0.333)
     goal("idle WebSocket, KiB", device_kib(results, "websocket"), "≤", 10)
     against(BASELINE, "idle gRPC device", functools.partial(device_kib, results, "grpc"), "≤", 0.5)
-    acked = [results.value("overload", CARILLON, "steps", index, "acked_per_s") for index in (1, 0)]
-    goal("throughput in overload, × capacity", ratio(*acked), "≥", 0.9)
+    capacity, _, overloaded = overload(results, CARILLON, "acked_per_s")
+    goal("throughput in overload, × capacity", ratio(overloaded, capacity), "≥", 0.9)
     # A cluster that only queues its sends keeps its throughput, too.
-    slowest_ms = results.value("overload", CARILLON, "steps", 1, "ack", "p99_ms")
-    goal("ack p99 in overload, ms", slowest_ms, "≤", parts.INBOX_P99_MS_MAX)
+    goal("ack p99 in overload, ms", overload(results, CARILLON, "ack", "p99_ms")[-1], "≤", OVERLOAD_ACK_P99_MS_MAX)
     goal("endurance: minutes", results.value("endurance", CARILLON, "minutes"), "≥", 30)
     first, _, last = endurance(results, CARILLON, "ack", "p99_ms")
     goal("endurance: ack p99 at the end, × start", ratio(last, first), "≤", 1.5)

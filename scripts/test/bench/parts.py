@@ -34,6 +34,8 @@ STANDARD_RATES = [4000]
 GENERATOR_CORES_MAX, GENERATOR_LAG_P99_MS_MAX = 0.85, 25
 # The rate of the parts that compare conditions, and not rates.
 STEADY_RATE = 1000
+# The limit of sends needs some seconds to settle, so the first and the last window differ.
+OVERLOAD_S, OVERLOAD_WINDOW_S = 18, 6
 ENDURANCE_RATE = 2500
 # The first one that divides the duration applies, so that the last window is as long as the first.
 ENDURANCE_WINDOWS_S = (45, 20)
@@ -167,7 +169,11 @@ def overload(run):
         raise BenchError("the capacity is not known; run the part `latency` first")
     highest = statistics.median(max(step["acked_per_s"] for step in report["steps"]) for report in ladders)
     capacity = round(highest / 100) * 100
-    return steps(run, [capacity, 2 * capacity, STEADY_RATE], QUIET)
+    with run.cluster() as cluster:
+        report = run.load(cluster, [capacity], QUIET)
+        overloaded = run.load(cluster, [2 * capacity], [*QUIET, "--window", f"{OVERLOAD_WINDOW_S}s"], OVERLOAD_S)
+        report["steps"] += overloaded["steps"] + run.load(cluster, [STEADY_RATE], QUIET)["steps"]
+    return report
 
 
 def large_store(run):
@@ -229,7 +235,7 @@ PARTS = {
     ],
     "reconnect": [series("reconnect", (CARILLON, NATS), steps, rates=[100], workload=[*QUIET, "--reconnect-all"])],
     "overload": [Series("overload", (CARILLON,), overload)],
-    "large-store": [Series("large-store", (CARILLON,), large_store)],
+    "large-store": [Series("large-store", (CARILLON,), large_store, runs_once=True)],
     "counts": [
         Series(f"counts-{nodes}", (CARILLON,), functools.partial(counts, nodes=nodes), runs_once=True)
         for nodes in SIMULATED_NODES
