@@ -45,7 +45,7 @@ SMALL_CACHES = {"block_cache_bytes": 8 << 20, "shard_cache_bytes": 8 << 20, "mem
 STORE_TO_CACHES = 10
 FILL = ["--payload", 4000]
 # A higher rate overloads the small memtables.
-FILL_RATE, FILL_S, FILLS_MAX = 500, 30, 15
+FILL_RATE, FILL_S, FILLS_MAX = 500, 30, 30
 
 # Time limits of the load generator beyond its measurements: to connect, and to wait for late messages.
 SETUP_LIMIT_S, STEP_LIMIT_S = 180, 60

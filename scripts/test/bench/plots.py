@@ -92,7 +92,7 @@ def latency(results):
         ("NATS JetStream", ORANGE, DASHED, NATS, arrival),
         ("older build", GREY, SOLID, BASELINE, arrival),
     ]
-    curves = [curve for curve in curves if over_load(results, "latency", *curve[3:])]
+    curves = [curve for curve in curves if over_load(results, "latency", *curve[3:], "p50_ms")]
     if not curves:
         return None
     shapes = []
