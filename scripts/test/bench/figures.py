@@ -136,6 +136,7 @@ def measured_rows(results, system):
     rows[f"{large}: cores"] = by_step("large-store", (0, 1), "server_cores")
     minutes = number(value("endurance", "minutes"))
     long = f"{minutes} minutes at {parts.ENDURANCE_RATE:,} sends/s, start / middle / end"
+    rows[f"{long}: acknowledged sends/s"] = endurance(results, system, "acked_per_s")
     rows[f"{long}: ack p99 ms"] = endurance(results, system, "ack", "p99_ms")
     rows[f"{long}: memory, MiB"] = endurance(results, system, "server_memory_mib")
     return rows
@@ -192,6 +193,8 @@ def goals(results):
     # A cluster that only queues its sends keeps its throughput, too.
     goal("ack p99 in overload, ms", overload(results, CARILLON, "ack", "p99_ms")[-1], "≤", OVERLOAD_ACK_P99_MS_MAX)
     goal("endurance: minutes", results.value("endurance", CARILLON, "minutes"), "≥", 30)
+    # Rejections keep the latency level, too.
+    goal("endurance: rejected sends/s", results.value("endurance", CARILLON, "steps", 0, "rejected_per_s"), "≤", 0)
     first, _, last = endurance(results, CARILLON, "ack", "p99_ms")
     goal("endurance: ack p99 at the end, × start", ratio(last, first), "≤", 1.5)
     _, middle, last = endurance(results, CARILLON, "server_memory_mib")
