@@ -79,9 +79,9 @@ def image(title, legend, shapes):
 
 
 def over_load(results, series, system, *path):
-    """The median at each rate, of the rounds that have tried it."""
+    """The median at each rate that most rounds have tried. One round alone would show the machine's noise."""
     rounds = [{step["offered_per_s"] for step in report["steps"]} for report in results.reports(series, system)]
-    rates = sorted(set().union(*rounds))
+    rates = sorted(rate for rate in set().union(*rounds) if 2 * sum(rate in of for of in rounds) > len(rounds))
     return [(rate, value) for rate in rates if (value := results.at(series, system, rate, *path))]
 
 
