@@ -11,8 +11,6 @@ COUNTS = ["entries", "syncs", "frames", "packets"]
 TRANSPORTS = {"websocket": "WebSocket", "websocket-tls": "WebSocket, TLS", "grpc": "gRPC", "grpc-tls": "gRPC, TLS"}
 # The large cluster. Each of its nodes gets as many sends as one of three nodes at THREE_NODES_RATE.
 MILLION, MILLION_NODES, THREE_NODES_RATE = 1_000_000, 30, 2000
-# Four times the latency that a node aims at in overload.
-OVERLOAD_ACK_P99_MS_MAX = 1000
 
 
 def number(value):
@@ -191,7 +189,7 @@ def goals(results):
     capacity, _, overloaded = overload(results, CARILLON, "acked_per_s")
     goal("throughput in overload, × capacity", ratio(overloaded, capacity), "≥", 0.9)
     # A cluster that only queues its sends keeps its throughput, too.
-    goal("ack p99 in overload, ms", overload(results, CARILLON, "ack", "p99_ms")[-1], "≤", OVERLOAD_ACK_P99_MS_MAX)
+    goal("ack p99 in overload, ms", overload(results, CARILLON, "ack", "p99_ms")[-1], "≤", parts.INBOX_P99_MS_MAX)
     goal("endurance: minutes", results.value("endurance", CARILLON, "minutes"), "≥", 30)
     # Rejections keep the latency level, too.
     goal("endurance: rejected sends/s", results.value("endurance", CARILLON, "steps", 0, "rejected_per_s"), "≤", 0)
