@@ -93,7 +93,8 @@ pub struct MissedMessage {
 
 /// The next messages that the user has missed, after checking at most `entries_max` inbox entries;
 /// none if all events were sent. Leaves out the user's own messages, messages that were read,
-/// hidden or deleted, and messages below the user's level of notifications.
+/// hidden or deleted, and messages below the user's level of notifications. A banned or deleted user
+/// misses nothing.
 pub fn missed(
     view: &impl ReadView,
     user: &UserId,
@@ -111,6 +112,9 @@ pub fn missed(
         settings: user_settings(view, user),
     };
     missed.is_end = missed.through >= page.head;
+    if super::user(view, user).account.check(now).is_err() {
+        return Some(missed);
+    }
     let mut rows: HashMap<ConversationId, ConversationRow> = HashMap::new();
     for (inbox_seq, entry) in page.entries {
         let InboxEntry::Message(entry) = entry else {

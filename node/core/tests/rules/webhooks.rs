@@ -1,9 +1,10 @@
 //! Webhooks: which entries and missed messages are pending, until the application backend has
 //! accepted them.
 
-use carillon_core::command::{AckCursor, AdvanceWebhooks, ChangeMessage};
+use carillon_core::command::{AckCursor, AdvanceWebhooks, ChangeAccount, ChangeMessage};
 use carillon_core::read::{self, MissedMessagesPage};
 use carillon_core::user_settings::NotificationLevel;
+use carillon_core::users::AccountChange;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
@@ -168,4 +169,22 @@ fn muted_or_deleted_message_is_not_missed() {
         [],
         "a deleted message is not missed"
     );
+}
+
+#[test]
+fn banned_or_deleted_user_misses_nothing() {
+    let ban = AccountChange::Ban {
+        until: None,
+        reason: Default::default(),
+    };
+    for change in [ban, AccountChange::Delete] {
+        let mut chat = chat_with_webhooks();
+        chat.create("team", "ann", &["bob", "cy"]);
+        let user = user("bob");
+        chat.apply(ChangeAccount { user, change });
+        chat.sent("team", "ann", "m1");
+        chat.deliver_all("team");
+        assert_eq!(chat.missed_seqs("bob"), []);
+        assert_eq!(chat.missed_seqs("cy"), [(2, false)]);
+    }
 }
