@@ -5,9 +5,7 @@ use anyhow::{Context as _, Result};
 use carillon_proto::v1::{
     self, deletion::Reason, list_messages_request::Start, server_frame::Frame,
 };
-use carillon_tests::rpc;
 use carillon_tests::session::Session;
-use futures_util::future::try_join_all;
 
 use crate::fixtures::{Cast, body, deleted_as, newest, reactions, seqs, starting};
 
@@ -117,45 +115,19 @@ async fn changes_continue_from_token_or_revision_of_any_page() -> Result<()> {
 }
 
 #[tokio::test]
-async fn changes_reset_when_revision_is_too_old_or_unknown() -> Result<()> {
-    const REVISIONS_MAX: u64 = 10_000;
-    const MEMBERS: u64 = 100;
+async fn changes_reset_when_revision_is_unknown() -> Result<()> {
     let cast = Cast::new().await?;
     let owner = cast.id("owner");
-    let members: Vec<String> = (0..MEMBERS)
-        .map(|number| cast.id(&format!("m{number}")))
-        .collect();
-    let members: Vec<&str> = members.iter().map(String::as_str).collect();
-    let group = cast.group("team", &owner, &members).await?;
+    let group = cast.group("team", &owner, &[]).await?;
     cast.say_many(&owner, &group, 2).await?;
     cast.pin(&owner, &group, 2).await?;
-    let chat = cast.chat(1)?;
-    let toggle = async |member: &str| {
-        let mut chat = chat.clone();
-        for _ in 0..REVISIONS_MAX / MEMBERS / 2 {
-            let add = v1::AddReactionRequest {
-                conversation_id: group.clone(),
-                seq: 3,
-                reaction: "👍".to_owned(),
-            };
-            let delete = v1::DeleteReactionRequest {
-                conversation_id: group.clone(),
-                seq: 3,
-                reaction: "👍".to_owned(),
-                user_id: String::new(),
-            };
-            chat.add_reaction(rpc::as_user(member, add)).await?;
-            chat.delete_reaction(rpc::as_user(member, delete)).await?;
-        }
-        anyhow::Ok(())
-    };
-    try_join_all(members.iter().map(|member| toggle(member))).await?;
+    cast.pin(&owner, &group, 3).await?;
 
-    let last = REVISIONS_MAX + 1;
+    let last = 2;
     let page = cast.page(&owner, newest(&group)).await?;
     assert_eq!((seqs(&page.messages), page.revision), (vec![3, 2, 1], last));
     for (revision, reset, expected) in [
-        (0, true, &[][..]),
+        (0, false, &[2, 3][..]),
         (1, false, &[3]),
         (last, false, &[]),
         (last + 1, true, &[]),

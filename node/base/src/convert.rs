@@ -5,9 +5,10 @@ use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::ids::MessageId;
+use carillon_core::push::{Address, Outcome, PushResult};
 use carillon_core::records::{
     ContactRecord, ConversationKind, Deletion, EditRecord, Expires, MemberRecord, MessageRecord,
-    ScheduledRecord, SupportRecord, UserRecord,
+    PushTargetRecord, ScheduledRecord, SupportRecord, UserRecord,
 };
 use carillon_core::reply::ConversationSummary;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, Role};
@@ -141,6 +142,37 @@ fn notification_setting(setting: NotificationSetting) -> v1::NotificationSetting
     v1::NotificationSetting {
         level: level.into(),
         until_ms: setting.until.unwrap_or_default().0,
+    }
+}
+
+/// Converts a push target, without its token and keys.
+pub fn push_target(target: &PushTargetRecord) -> v1::PushTarget {
+    let transport = match target.destination.address {
+        Address::Apns { .. } => v1::PushTransport::Apns,
+        Address::FcmFid(_) | Address::FcmToken(_) => v1::PushTransport::Fcm,
+        Address::WebPush(_) => v1::PushTransport::WebPush,
+        Address::Webhook(_) => v1::PushTransport::Webhook,
+    };
+    v1::PushTarget {
+        transport: transport.into(),
+        app_id: target.destination.app_id.as_str().to_owned(),
+        registered_at_ms: target.registered_at.0,
+        last_result: target.last_result.as_ref().map(push_result),
+    }
+}
+
+fn push_result(result: &PushResult) -> v1::PushResult {
+    let outcome = match result.outcome {
+        Outcome::Accepted => v1::push_result::Outcome::Accepted,
+        Outcome::Unavailable { .. } => v1::push_result::Outcome::Unavailable,
+        Outcome::Rejected => v1::push_result::Outcome::Rejected,
+        Outcome::Unregistered { .. } => v1::push_result::Outcome::Unregistered,
+    };
+    v1::PushResult {
+        outcome: outcome.into(),
+        status: result.status.into(),
+        message: result.message.as_str().to_owned(),
+        attempted_at_ms: result.at.0,
     }
 }
 
@@ -361,9 +393,9 @@ pub fn edit(conversation: &ConversationId, seq: Seq, former: EditRecord) -> v1::
     }
 }
 
-/// Converts a conversation for clients.
-pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
-    let kind = match summary.kind {
+/// Converts the kind of a conversation.
+pub fn conversation_kind(kind: ConversationKind) -> v1::ConversationKind {
+    match kind {
         ConversationKind::Direct => v1::ConversationKind::Direct,
         ConversationKind::Group => v1::ConversationKind::Group,
         ConversationKind::Channel => v1::ConversationKind::Channel,
@@ -371,7 +403,12 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
         ConversationKind::SupportTeam => v1::ConversationKind::SupportTeam,
         ConversationKind::Support => v1::ConversationKind::Support,
         ConversationKind::Broadcast => v1::ConversationKind::Broadcast,
-    };
+    }
+}
+
+/// Converts a conversation for clients.
+pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
+    let kind = conversation_kind(summary.kind);
     v1::Conversation {
         conversation_id: summary.conversation.as_str().to_owned(),
         kind: kind.into(),

@@ -16,20 +16,13 @@ pub const REACTIONS_MAX: usize = 20;
 pub const OWN_REACTIONS_MAX: usize = 8;
 /// The maximum number of pinned messages in a conversation.
 pub const PINS_MAX: usize = 100;
-/// The number of newest revisions of a conversation whose changes can be listed. It bounds the work
-/// of one such query.
-pub const REVISIONS_MAX: u64 = 10_000;
+/// The number of most recently changed messages of a conversation that can be listed. It bounds the
+/// work of one such query.
+pub const CHANGED_MESSAGES_MAX: u32 = 10_000;
 
 /// The number of a change of any message in a conversation: 1, 2, 3 … without gaps; 0: none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub struct Revision(pub u64);
-
-impl Revision {
-    /// Whether the changes after `earlier` can be listed while this is the last revision.
-    pub fn reaches(self, earlier: Revision) -> bool {
-        earlier <= self && self.0 - earlier.0 <= REVISIONS_MAX
-    }
-}
 
 /// Why a text is not a valid [`Reaction`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

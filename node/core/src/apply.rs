@@ -8,6 +8,7 @@
 //! and continuing would spread the damage.
 
 mod annotations;
+mod attempts;
 mod budget;
 mod contacts;
 mod conversation_state;
@@ -20,12 +21,16 @@ mod groups;
 mod importing;
 mod inbox;
 mod invitations;
+mod jobs;
 mod joining;
 mod large;
 mod members;
 mod messages;
+mod notifications;
 mod offloading;
 mod open_group;
+mod push;
+mod push_deletion;
 mod readers;
 mod retention;
 mod revisions;
@@ -50,10 +55,12 @@ use crate::command::{Command, TypedCommand, with_command};
 use crate::conversation_state::ConversationState;
 use crate::error::CommandError;
 use crate::ids::{
-    ConversationId, DeviceId, InboxSeq, Replica, Seq, ShardId, Slot, SlotRange, TimestampMs, UserId,
+    ConversationId, DeviceId, InboxSeq, MessageId, Replica, Seq, ShardId, Slot, SlotRange,
+    TimestampMs, UserId,
 };
 use crate::keys::{Key, SlotKeys};
 use crate::merge::{MergeId, MergeState};
+use crate::notifications::Wakeup;
 use crate::records::{
     ContactRecord, MessageRecord, Record, RoleRecord, ShardClock, ShardRole, UserRecord,
 };
@@ -103,6 +110,10 @@ pub struct ApplyContext<'a> {
     with_deliveries: bool,
     batch: BatchContext,
     timer_set: Option<TimestampMs>,
+    /// The jobs for notifications that were set in this context.
+    wakeups: Vec<Wakeup>,
+    /// The result of [`Self::version`] for the command that is being applied.
+    version: Option<MessageId>,
     /// The side effect of the command that is being applied.
     side_effect: Option<SideEffect>,
     scratch: BytesMut,
@@ -128,6 +139,8 @@ impl<'a> ApplyContext<'a> {
             with_deliveries: true,
             batch: BatchContext::default(),
             timer_set: None,
+            wakeups: Vec::new(),
+            version: None,
             side_effect: None,
             scratch: BytesMut::with_capacity(256),
         }
@@ -163,6 +176,17 @@ impl<'a> ApplyContext<'a> {
     /// The earliest timer that was set in this context.
     pub fn timer_set(&self) -> Option<TimestampMs> {
         self.timer_set
+    }
+
+    /// The jobs for notifications that were set in this context.
+    pub fn wakeups(&self) -> &[Wakeup] {
+        &self.wakeups
+    }
+
+    /// A number that is unique in the cluster, and the same during one command.
+    fn version(&mut self) -> MessageId {
+        let (clock, shard, at) = (&mut *self.clock, self.shard, self.at);
+        *self.version.get_or_insert_with(|| clock.stamp(shard, at).1)
     }
 
     /// The key of the role of the shard that begins with `first`.
@@ -420,6 +444,7 @@ pub fn apply<V: View>(view: &mut V, context: &mut ApplyContext<'_>, command: Com
     if !command.allowed_while_read_only() && context.role(view).role != ShardRole::Primary {
         return Effects::reply(Reply::ReadOnly);
     }
+    context.version = None;
     with_command!(command, command => command.effects(view, context))
 }
 

@@ -11,9 +11,16 @@ pub struct BatchContext {
     pub webhooks: WebhookPolicy,
     /// The retention of new inbox entries, in seconds; 0: unlimited.
     pub inbox_ttl_s: u32,
+    /// The delay of notifications, in milliseconds; none: the cluster sends none.
+    pub push_delay_ms: Option<u32>,
 }
 
 impl BatchContext {
+    /// When the leader first decides on news of this time.
+    pub(crate) fn push_due(self, at: TimestampMs) -> TimestampMs {
+        at.later(self.push_delay_ms.unwrap_or(0).into())
+    }
+
     /// The expiry time of an inbox entry created now; none: never.
     pub(crate) fn expires(self, now: TimestampMs) -> Option<TimestampMs> {
         let ttl_ms = i64::from(self.inbox_ttl_s) * 1_000;
@@ -25,7 +32,7 @@ impl From<WebhookPolicy> for BatchContext {
     fn from(webhooks: WebhookPolicy) -> Self {
         BatchContext {
             webhooks,
-            inbox_ttl_s: 0,
+            ..BatchContext::default()
         }
     }
 }

@@ -11,6 +11,7 @@ mod batch;
 mod borrowed;
 mod groups;
 mod messages;
+mod push;
 mod roles;
 mod shards;
 mod users;
@@ -31,6 +32,10 @@ pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
     UpdateReceipt,
 };
+pub use self::push::{
+    AdvanceJob, BeginNotifications, ChangePushTarget, ClaimPushToken, CompleteNotifications,
+    NotifyMembers, ReleasePushToken, SendNotification, SetPushTarget,
+};
 pub use self::roles::{RoleStep, RunRoleStep};
 pub use self::shards::{
     AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver, NextVersion,
@@ -47,8 +52,8 @@ use crate::devices::{ConcurrentDevices, DeviceEvent};
 use crate::ids::{Slot, SlotRange};
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
-    GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden, ReadMarked,
-    RelationChanged, Reply, RoleProgress,
+    GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent, MessagesHidden,
+    PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
 use crate::user_settings::UserSettings;
 use crate::version::ClusterVersion;
@@ -247,6 +252,15 @@ commands! {
         56 SpendUploadBudget(user) -> ();
         57 RewindInbox(user) -> ();
         60 RunRoleStep() -> RoleProgress, ALLOWED_WHILE_READ_ONLY;
+        61 SetPushTarget(user) -> PushTargetSet;
+        62 ChangePushTarget(user) -> ();
+        63 ClaimPushToken(token) -> TokenClaimed;
+        64 ReleasePushToken(token) -> ();
+        65 SendNotification(user) -> ();
+        66 NotifyMembers() -> ItemsAccepted;
+        67 BeginNotifications() -> ItemsAccepted;
+        68 CompleteNotifications() -> ();
+        69 AdvanceJob(job) -> ();
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

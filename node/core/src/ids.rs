@@ -253,6 +253,11 @@ text_id!(
     |id| OTHER_CHARACTERS.check("request id", id, ID_BYTES_MAX)
 );
 text_id!(
+    /// The id that the application backend chose for a custom notification.
+    NotificationId, "notification id", ID_BYTES_MAX,
+    |id| OTHER_CHARACTERS.check("notification id", id, ID_BYTES_MAX)
+);
+text_id!(
     /// A tag that the application backend gives to users, to address them with broadcasts.
     UserTag, "tag", ID_BYTES_MAX,
     |id| OTHER_CHARACTERS.check("tag", id, ID_BYTES_MAX)
@@ -532,6 +537,14 @@ impl Seq {
     #[must_use]
     pub const fn previous(self) -> Seq {
         Seq(self.0.saturating_sub(1))
+    }
+}
+
+impl TimestampMs {
+    /// The time this number of milliseconds later.
+    #[must_use]
+    pub const fn later(self, ms: i64) -> TimestampMs {
+        TimestampMs(self.0.saturating_add(ms))
     }
 }
 

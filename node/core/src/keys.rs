@@ -104,6 +104,8 @@ pub enum SharedErasure {
     WithMessages,
     /// [`crate::command::EraseConsentRecords`] removes the user from them.
     WithConsent,
+    /// The deletion of the user's push targets leaves jobs that remove the user from them.
+    WithPushTargets,
 }
 
 /// Whether each kind is cached, by its number. Does not compile if two kinds have the same number.

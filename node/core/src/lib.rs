@@ -24,6 +24,9 @@
 //! - [`user_settings`]: privacy, notifications and quiet hours.
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
+//! - [`push`]: push targets, and the claims of their tokens.
+//! - [`notifications`]: pending notifications, and the steps that send them.
+//! - [`decision`]: what each push target gets for a pending notification.
 //! - [`annotations`]: reactions, pins and revisions.
 //! - [`delivery`]: mentions and other properties of entries that matter for their delivery.
 //! - [`system_message`]: the contents of system messages.
@@ -54,6 +57,7 @@ pub mod command;
 pub mod consent;
 pub mod contacts;
 pub mod conversation_state;
+pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
@@ -62,8 +66,10 @@ pub mod joining;
 pub mod keys;
 pub mod memory;
 pub mod merge;
+pub mod notifications;
 pub mod offloading;
 pub mod permissions;
+pub mod push;
 pub mod read;
 pub mod records;
 pub mod reply;

@@ -16,9 +16,12 @@ mod devices;
 mod erasure;
 mod feed;
 mod invitations;
+mod jobs;
 mod joining;
 mod large;
 mod live;
+pub(crate) mod notification_sources;
+pub(crate) mod notifications;
 pub(crate) mod offloading;
 mod pages;
 mod readers;
@@ -45,11 +48,14 @@ pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub use self::feed::{FeedPage, FeedQuery, feed};
 pub use self::invitations::{invitations, invite_code, offer};
+pub use self::jobs::{DueJobs, JobPlan, due_jobs, job_plan};
 pub use self::joining::join_requests;
 pub use self::large::{
     LargeGroupSummaries, LargeGroupSummary, large_group_summary, large_rows, recipients,
 };
 pub use self::live::LiveAudience;
+pub use self::notification_sources::{NotificationSource, notification_source};
+pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};
 pub use self::offloading::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
     next_offloaded_range, offloaded_range_at, offloaded_to, tombstones, trimmed_through,

@@ -8,6 +8,7 @@ use crate::contacts::ContactStatus;
 use crate::conversation_state::ConversationState;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, ConversationName, MessageId, Seq, TimestampMs, UserId};
+use crate::push::TokenOwner;
 use crate::records::{
     BlockedUsers, ContactRecord, ConversationHead, ConversationInfo, ConversationKind,
     ScheduledRecord, ShardClock, SupportRecord, UserRecord,
@@ -147,6 +148,31 @@ pub struct RelationChanged {
     pub system_message_seq: Option<Seq>,
 }
 
+/// The push target is stored.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct PushTargetSet {
+    /// As in [`crate::records::PushTargetRecord`].
+    pub registration: MessageId,
+    /// The target owned the token before, so the registration needs no further step.
+    pub is_confirmed: bool,
+}
+
+/// The claim of a token after [`ClaimPushToken`](crate::command::ClaimPushToken).
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct TokenClaimed {
+    /// False if the claim is full. Revoke and release its owners, and claim again.
+    pub is_claimed: bool,
+    /// The earlier owners, whose targets must be revoked.
+    pub earlier: Vec<TokenOwner>,
+}
+
+/// Which items of a command the shard has accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ItemsAccepted {
+    /// One value for each item, in their order.
+    pub accepted: Vec<bool>,
+}
+
 /// How far a [`RunRoleStep`](crate::command::RunRoleStep) has come.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum RoleProgress {
@@ -241,6 +267,15 @@ pub enum Reply {
     /// See [`RoleProgress`].
     #[codec(tag = 21)]
     RoleProgress(RoleProgress),
+    /// See [`PushTargetSet`].
+    #[codec(tag = 22)]
+    PushTargetSet(PushTargetSet),
+    /// See [`TokenClaimed`].
+    #[codec(tag = 23)]
+    TokenClaimed(TokenClaimed),
+    /// See [`ItemsAccepted`].
+    #[codec(tag = 24)]
+    ItemsAccepted(ItemsAccepted),
 }
 
 impl Record for Reply {
@@ -287,6 +322,9 @@ conversions! {
     ReadMarked(ReadMarked),
     UserSettings(UserSettings),
     RoleProgress(RoleProgress),
+    PushTargetSet(PushTargetSet),
+    TokenClaimed(TokenClaimed),
+    ItemsAccepted(ItemsAccepted),
 }
 
 impl From<()> for Reply {

@@ -45,6 +45,12 @@ impl<const BYTES_MAX: usize> Text<BYTES_MAX> {
         Ok(Text(text))
     }
 
+    /// As much of the start of a text as fits.
+    pub fn cut(text: &str) -> Self {
+        let end = text.floor_char_boundary(BYTES_MAX);
+        Text(Bytes::copy_from_slice(&text.as_bytes()[..end]))
+    }
+
     /// The text.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("texts are checked to be UTF-8 when created")

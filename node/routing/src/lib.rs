@@ -8,6 +8,7 @@
 //! - [`scatter_gather`]: sends one query to many shards. [`resolve`]: reads the messages that
 //!   references point to.
 //! - [`first_message`]: the send that begins a direct conversation, which needs up to three shards.
+//! - `push`, [`notifications`]: the steps across shards of push targets and notifications.
 //! - [`local`]: the shards of this node, and [`sessions`]: its clients. Upper layers implement
 //!   these traits.
 //! - [`frames`]: the frames of the links between nodes. [`pushes`]: those for subscribed nodes.
@@ -30,7 +31,9 @@ pub mod identity;
 pub mod join;
 pub mod local;
 mod moved;
+pub mod notifications;
 pub mod operation;
+mod push;
 pub mod pushes;
 pub mod query;
 pub mod resolve;

@@ -72,6 +72,7 @@ queries! {
         16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
+        19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
     }
     of_several_slots {
         50 MessagesByRef: MessagesByRefQuery(refs) -> internal::MessagesByRefAnswer;
@@ -88,6 +89,10 @@ queries! {
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;
+        61 NotificationSources: NotificationSourcesQuery(conversation_ids)
+            -> internal::NotificationSourcesAnswer;
+        62 MemberSummaries: MemberSummariesQuery(conversation_ids)
+            -> internal::MemberSummariesAnswer;
     }
 }
 

@@ -50,6 +50,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_control::map::{META_SHARD, Split};
+use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, TypedCommand as _};
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::merge::{MergeId, MergeState};
@@ -62,7 +63,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::checksums::Checksums;
 use crate::conversation_list_cache::ConversationListCache;
-use crate::events::ShardObserver;
+use crate::events::Observers;
 use crate::fanout::Fanout;
 use crate::load::Load;
 use crate::machine::MachineEnded;
@@ -116,8 +117,8 @@ pub struct Services {
     pub disk_monitor: Arc<DiskMonitor>,
     /// The tracer, if tracing is configured.
     pub tracer: Option<Arc<Tracer>>,
-    /// The webhook worker, if webhooks are configured.
-    pub observer: Option<Arc<dyn ShardObserver>>,
+    /// The workers for webhooks and notifications, as far as they are configured.
+    pub observers: Observers,
     /// The worker for due timers.
     pub timers: Timers,
     /// The cold tier, if configured.
@@ -126,6 +127,19 @@ pub struct Services {
     pub search: Option<Arc<Search>>,
     /// Minimum time that inboxes keep entries, in seconds; 0: no limit.
     pub inbox_ttl_s: u32,
+}
+
+impl Services {
+    /// The settings that apply to all commands that this node proposes to shards.
+    pub fn batch_context(&self) -> BatchContext {
+        let observers = || self.observers.iter();
+        let webhooks = observers().find_map(|observer| observer.webhook_policy());
+        BatchContext {
+            webhooks: webhooks.unwrap_or_default(),
+            inbox_ttl_s: self.inbox_ttl_s,
+            push_delay_ms: observers().find_map(|observer| observer.push_delay_ms()),
+        }
+    }
 }
 
 /// The state that a replica shares with its state machine.

@@ -141,6 +141,7 @@ impl Machine for ShardMachine {
         let before = self.state.merges();
         let mut merges = before;
         let mut timer = None;
+        let mut wakeups = Vec::new();
         let mut batch = self.state.begin();
         for entry in entries {
             let Some(payload) = &entry.payload else {
@@ -238,6 +239,9 @@ impl Machine for ShardMachine {
             merges = context.merge_state();
             let set = context.timer_set();
             timer = timer.into_iter().chain(set).min();
+            if is_active {
+                wakeups.extend_from_slice(context.wakeups());
+            }
             all.push(effects);
         }
         let committed = match (&split, &merged) {
@@ -276,6 +280,9 @@ impl Machine for ShardMachine {
         if let Some(at) = timer {
             // Later scans will find the timer.
             self.shared.wakeup.set(at);
+        }
+        if !wakeups.is_empty() {
+            self.fanout.on_jobs_set(self.shard, &wakeups);
         }
         if let Some((new_shard, at, _)) = split {
             failpoint::hit("shard.split_applied");

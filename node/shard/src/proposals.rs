@@ -271,15 +271,10 @@ impl Replica {
 
     /// The settings that apply to all commands proposed now.
     pub(super) fn batch_context(&self) -> BatchContext {
-        let services = &self.services;
         if self.shard == META_SHARD {
             return BatchContext::default();
         }
-        let observer = services.observer.as_ref();
-        BatchContext {
-            webhooks: observer.map_or_else(Default::default, |observer| observer.policy()),
-            inbox_ttl_s: services.inbox_ttl_s,
-        }
+        self.services.batch_context()
     }
 
     /// Handles the outcome of a proposed entry, and answers all of its commands.

@@ -40,7 +40,7 @@ impl Replica {
                 },
                 Origin::Deliver { message, .. },
             ) => {
-                if let Some(observer) = &self.services.observer {
+                for observer in self.services.observers.iter() {
                     let mut users = deliveries.iter().map(|delivery| &delivery.user);
                     observer.delivered(self.shard, &mut users);
                 }
@@ -91,7 +91,7 @@ impl Replica {
                 self.push_entry(EntryKind::Contact, &subject.into(), [target].into_iter());
             }
             (SideEffect::DeadLettersEvicted { events }, _) => {
-                if let Some(observer) = &self.services.observer {
+                for observer in self.services.observers.iter() {
                     observer.on_dead_letters_dropped(events);
                 }
             }

@@ -9,6 +9,8 @@ use carillon_control::streams::NodeReport;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, BatchReader};
 use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
+use carillon_core::notifications::{Priority, SourceQuery, SummaryQuery};
+use carillon_core::read::LargeGroupSummary;
 use carillon_core::records::*;
 use carillon_core::user_settings::UserSettings;
 use carillon_core::{Command, ConversationId, Reply, Slot, TimestampMs, UserId, system_message};
@@ -35,7 +37,8 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
-    RoleRecord SourceShard
+    RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
+    MembersMarker SourceQuery SummaryQuery LargeGroupSummary
 };
 
 fn parser_of(name: &str) -> Option<Parser> {
@@ -77,6 +80,7 @@ fn key(key: &Bytes) -> bool {
     let accepted = [
         SlotKeys(slot).dead_letters().parse(key).is_ok(),
         SlotKeys(slot).timers().parse(key).is_ok(),
+        SlotKeys(slot).jobs(Priority::Direct).parse(key).is_ok(),
         ConversationKeys::in_slot(slot, ConversationKeys::head)
             .parse(key)
             .is_ok(),

@@ -10,6 +10,7 @@
 //! messages are in no inbox of the recipient, and the recipient cannot see them.
 
 use super::inbox::append_state_entry;
+use super::notifications::{self, Change};
 use super::timeline::{NewEntry, append, create_direct};
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
@@ -282,6 +283,12 @@ impl Apply for UpdateContact {
                 None => blocked.remove(&contact),
             }
             cx.save(view, &keys.blocked(), &blocked);
+        }
+        let has_answered = record.state != before.state || record.block_mode.is_some();
+        if before.state == ContactState::RequestReceived && has_answered {
+            let direct = ConversationId::direct(&user, &contact);
+            let row = keys.rows().get(view, &direct).unwrap_or_default();
+            notifications::changed(view, cx, &user, (&direct, &row), Change::Other);
         }
         if record.shown() == before.shown() {
             return Ok(Box::new(record));

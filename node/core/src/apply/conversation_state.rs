@@ -6,6 +6,7 @@
 //! Invariant: a draft exists exactly when the row says so.
 
 use super::inbox::append_state_entry;
+use super::notifications::{self, Change};
 use super::unread::{check_position, clear_read_timeline_only, discount, read_through};
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::{MarkRead, NotifyHidden, UpdateConversationState};
@@ -113,6 +114,9 @@ impl Apply for UpdateConversationState {
         let inbox_seq = append_state_entry(view, cx, &keys, &user, &entry);
         row.changed = inbox_seq;
         cx.save(view, &keys.rows().key(&conversation), &row);
+        if row.read_seq > before.read_seq {
+            notifications::changed(view, cx, &user, (&conversation, &row), Change::Read);
+        }
         let state = Box::new(ConversationState {
             next_mention: read::next_mention(view, &user, &conversation, &row),
             row,
@@ -172,6 +176,10 @@ impl Apply for NotifyHidden {
         if seqs.iter().any(|seq| *seq > last_known) {
             // The message would count as unread when it arrives.
             return Err(CommandError::NotDeliveredYet);
+        }
+        if let Some((first, last)) = seqs.iter().min().zip(seqs.iter().max()) {
+            let change = Change::Removed(*first, *last);
+            notifications::changed(view, cx, &user, (&conversation, &row), change);
         }
         let mut entries = Vec::with_capacity(seqs.len());
         for seq in seqs {

@@ -5,7 +5,8 @@
 //! user's own messages are in their inbox for their other devices. They neither count as unread nor
 //! move the read position.
 
-use super::inbox::{inbox_head, plan_expiry};
+use super::inbox::{CachedInbox, plan_expiry};
+use super::notifications::{self, Delivered};
 use super::rewind::rewind;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
 use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, webhooks};
@@ -62,7 +63,9 @@ impl Apply for Deliver {
             }
             row.is_invited = invitation == Some(InvitationChange::Begin);
             let head_key = keys.inbox_head();
-            let inbox_seq = inbox_head(view, &head_key, &user).next();
+            let mut inbox = CachedInbox::read(view, &head_key, &user);
+            let inbox_seq = inbox.head.next();
+            inbox.head = inbox_seq;
             record.sender_is_self = user == self.sender;
             let counts = self.countable && !record.sender_is_self;
             record.previous = row.last_inbox_seq;
@@ -131,7 +134,17 @@ impl Apply for Deliver {
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
             cx.save(view, &row_key, &row);
-            view.cache_value(&head_key, inbox_seq.0);
+            if cx.batch.push_delay_ms.is_some() && !inbox.lacks_push_targets {
+                let delivered = Delivered {
+                    entry: &record,
+                    sender: &self.sender,
+                    delivery_info: &self.delivery_info,
+                    row: &row,
+                    was_outside,
+                };
+                inbox.lacks_push_targets = !notifications::delivered(view, cx, &user, &delivered);
+            }
+            inbox.cache(view, &head_key);
             plan_expiry(view, cx, &keys, inbox_seq);
             if counts && cx.batch.webhooks.missed {
                 webhooks::mark_pending(view, cx, &keys.webhook(), inbox_seq.0 - 1);

@@ -2,11 +2,11 @@
 //!
 //! Invariant: a user has at most [`DEVICES_MAX`] stored devices.
 
-use super::{Apply, ApplyContext, SideEffect};
+use super::{Apply, ApplyContext, SideEffect, push_deletion};
 use crate::command::{DeleteDevice, UpdateDevice};
 use crate::devices::{ConcurrentDevices, DEVICES_MAX, DeviceEvent};
 use crate::error::CommandError;
-use crate::ids::{DeviceId, NodeId, UserId};
+use crate::ids::{DeviceId, NodeId, TimestampMs, UserId};
 use crate::keys::UserKeys;
 use crate::read;
 use crate::records::{DeviceRecord, UserRecord};
@@ -43,7 +43,7 @@ impl Apply for UpdateDevice {
             ) => {
                 let disconnected =
                     disconnect_others(view, cx, &user, &device, (&platform, concurrent_devices));
-                let known = known.unwrap_or_else(|| DeviceRecord {
+                let known = known.filter(has_connected).unwrap_or_else(|| DeviceRecord {
                     first_at: cx.at,
                     ..DeviceRecord::default()
                 });
@@ -86,7 +86,7 @@ pub(super) fn report_presence(cx: &mut ApplyContext<'_>, user: UserId) {
 }
 
 /// Disconnects the devices that may not be connected together with a new one, and returns them.
-/// When too many devices are stored, removes the least recently seen one.
+/// They lose their push targets, also if they are offline.
 fn disconnect_others(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -95,23 +95,18 @@ fn disconnect_others(
     (platform, concurrent_devices): (&crate::devices::Platform, ConcurrentDevices),
 ) -> Vec<DeviceId> {
     let keys = UserKeys::new(user);
-    let mut others = read::devices(view, user);
-    others.retain(|(other, _)| other != device);
-    if others.len() >= DEVICES_MAX {
-        let oldest = others.iter().min_by_key(|(_, record)| record.seen_at);
-        if let Some((oldest, _)) = oldest.cloned() {
-            view.delete(&keys.devices().key(&oldest));
-            view.delete(&keys.cursors().key(&oldest));
-            others.retain(|(other, _)| *other != oldest);
-        }
-    }
     let mut disconnected = Vec::new();
-    for (other, mut record) in others {
+    for (other, mut record) in evict_for(view, cx, user, device) {
         let has_to_go = match concurrent_devices {
             ConcurrentDevices::Unlimited => false,
-            ConcurrentDevices::OnePerPlatform => record.platform == *platform,
+            ConcurrentDevices::OnePerPlatform => {
+                has_connected(&record) && record.platform == *platform
+            }
             ConcurrentDevices::One => true,
         };
+        if has_to_go {
+            push_deletion::delete_target(view, cx, user, &other);
+        }
         if has_to_go && record.node != NodeId(0) {
             record.node = NodeId(0);
             cx.save(view, &keys.devices().key(&other), &record);
@@ -121,12 +116,56 @@ fn disconnect_others(
     disconnected
 }
 
+/// False for a device that has only set a push target.
+fn has_connected(record: &DeviceRecord) -> bool {
+    record.first_at != TimestampMs(0)
+}
+
+/// Removes the least recently seen device if the user has too many to store `device`. Returns the
+/// user's other devices.
+fn evict_for(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    device: &DeviceId,
+) -> Vec<(DeviceId, DeviceRecord)> {
+    let mut others = read::devices(view, user);
+    others.retain(|(other, _)| other != device);
+    if others.len() >= DEVICES_MAX {
+        let oldest = others.iter().min_by_key(|(_, record)| record.seen_at);
+        if let Some((oldest, _)) = oldest.cloned() {
+            delete(view, cx, user, &oldest);
+            others.retain(|(other, _)| *other != oldest);
+        }
+    }
+    others
+}
+
+/// Stores a device that may never have connected, so that its user can list and delete it.
+pub(super) fn ensure_device(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    device: &DeviceId,
+) {
+    let key = UserKeys::new(user).devices().key(device);
+    if view.get(&key).is_none() {
+        evict_for(view, cx, user, device);
+        cx.save(view, &key, &DeviceRecord::default());
+    }
+}
+
+/// Deletes a device with its cursor and its push target.
+fn delete(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId, device: &DeviceId) {
+    let keys = UserKeys::new(user);
+    view.delete(&keys.devices().key(device));
+    view.delete(&keys.cursors().key(device));
+    push_deletion::delete_target(view, cx, user, device);
+}
+
 impl Apply for DeleteDevice {
-    /// Also deletes the cursor of the device.
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let keys = UserKeys::new(&self.user);
-        view.delete(&keys.devices().key(&self.device));
-        view.delete(&keys.cursors().key(&self.device));
+        delete(view, cx, &self.user, &self.device);
         report_disconnected(cx, self.user, vec![self.device]);
         Ok(())
     }

@@ -14,12 +14,54 @@ use crate::view::View;
 /// The maximum number of entries that one command expires.
 pub const EXPIRED_TOGETHER: u64 = 256;
 
+/// The bit of [`CachedInbox::lacks_push_targets`] in the cached value.
+const LACKS_PUSH_TARGETS: u64 = 1 << 63;
+
+/// What each delivery must know of a user. It is one cached value, so it costs one look-up.
+pub(super) struct CachedInbox {
+    /// The last entry of the inbox.
+    pub head: InboxSeq,
+    /// The user is known to have no push target.
+    pub lacks_push_targets: bool,
+}
+
+impl CachedInbox {
+    /// Reads it from the cache, or else from the state.
+    #[inline]
+    pub fn read(view: &impl View, key: &Key<InboxSeq>, user: &UserId) -> CachedInbox {
+        let value = view.cached_value(key);
+        let value = value.unwrap_or_else(|| read::inbox_head(view, user).0);
+        CachedInbox {
+            head: InboxSeq(value & !LACKS_PUSH_TARGETS),
+            lacks_push_targets: value & LACKS_PUSH_TARGETS != 0,
+        }
+    }
+
+    /// Stores it in the cache.
+    #[inline]
+    pub fn cache(&self, view: &mut impl View, key: &Key<InboxSeq>) {
+        let bit = u64::from(self.lacks_push_targets) * LACKS_PUSH_TARGETS;
+        view.cache_value(key, self.head.0 | bit);
+    }
+
+    /// Whether the cache knows that a user has no push target.
+    pub fn lacks_push_targets(view: &impl View, keys: &UserKeys<'_>) -> bool {
+        let value = view.cached_value(&keys.inbox_head());
+        value.is_some_and(|value| value & LACKS_PUSH_TARGETS != 0)
+    }
+
+    /// Keeps the cache current when a user gets a push target.
+    pub fn add_push_target(view: &mut impl View, keys: &UserKeys<'_>) {
+        let key = keys.inbox_head();
+        if let Some(value) = view.cached_value(&key) {
+            view.cache_value(&key, value & !LACKS_PUSH_TARGETS);
+        }
+    }
+}
+
 /// The last entry of the inbox, from the cache or else from the state.
 pub(super) fn inbox_head(view: &impl View, key: &Key<InboxSeq>, user: &UserId) -> InboxSeq {
-    match view.cached_value(key) {
-        Some(head) => InboxSeq(head),
-        None => read::inbox_head(view, user),
-    }
+    CachedInbox::read(view, key, user).head
 }
 
 /// Appends an inbox entry about a change of the user's own state.
@@ -31,9 +73,11 @@ pub(super) fn append_state_entry(
     entry: &InboxEntry,
 ) -> InboxSeq {
     let head_key = keys.inbox_head();
-    let inbox_seq = inbox_head(view, &head_key, user).next();
+    let mut inbox = CachedInbox::read(view, &head_key, user);
+    let inbox_seq = inbox.head.next();
+    inbox.head = inbox_seq;
     cx.save(view, &keys.inbox().key(inbox_seq), entry);
-    view.cache_value(&head_key, inbox_seq.0);
+    inbox.cache(view, &head_key);
     plan_expiry(view, cx, keys, inbox_seq);
     inbox_seq
 }

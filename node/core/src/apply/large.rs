@@ -10,7 +10,7 @@
 //! after the previous such message was delivered. So an outbox contains at most two ways of
 //! delivery.
 
-use super::ApplyContext;
+use super::{ApplyContext, jobs};
 use crate::delivery::Mentions;
 use crate::ids::{Seq, UserId};
 use crate::keys::{ConversationKeys, Key};
@@ -62,9 +62,11 @@ pub(super) fn index(
     add(view, cx, &keys.timeline_only().key(block), seq);
     let sent = keys.timeline_only_sent(&message.sender).key(block);
     add(view, cx, &sent, seq);
+    let mentions = Mentions::of(&message.content);
+    jobs::announce_message(view, cx, keys, head, (message, &mentions));
     let mut name =
         |user: Option<&UserId>| add(view, cx, &keys.timeline_only_mentions(user).key(block), seq);
-    match Mentions::of(&message.content) {
+    match mentions {
         Mentions::Nobody => {}
         Mentions::Users(users) => users.iter().for_each(|user| name(Some(user))),
         Mentions::Everyone => name(None),

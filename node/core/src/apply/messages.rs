@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::contacts::is_change_shadow_blocked;
 use super::revisions::{annotations_of, next_revision, revise_record};
 use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
-use super::{Apply, ApplyContext, annotations, large, offloading, support};
+use super::{Apply, ApplyContext, annotations, jobs, large, offloading, support};
 use crate::command::{ChangeMessage, EraseMessage};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -111,6 +111,9 @@ fn append_change_message(
     cx.save(view, &keys.messages().key(seq), message);
     support::remove_departed_agent(view, cx, &conversation, head);
     let is_in_inboxes = is_deleted && !large::unindex(view, cx, &keys, seq) && !head.is_open();
+    if is_deleted && !is_in_inboxes && !head.is_open() {
+        jobs::announce_removal(view, cx, &conversation, (seq, seq));
+    }
     let entry = NewEntry {
         deletes: is_in_inboxes.then_some(seq),
         changed: Some(ChangedMessage {

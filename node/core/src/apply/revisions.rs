@@ -1,11 +1,11 @@
 //! Revisions: each change of a message gets the conversation's next one, and an index finds the
 //! messages that changed after a given one.
 //!
-//! Invariant: the index has one record for each message whose last change is among the newest
-//! [`REVISIONS_MAX`], and no others.
+//! Invariant: the index has one record for each of the [`CHANGED_MESSAGES_MAX`] most recently
+//! changed messages, and no others. Further changes of these messages evict nothing.
 
 use super::ApplyContext;
-use crate::annotations::{REVISIONS_MAX, Revision};
+use crate::annotations::{CHANGED_MESSAGES_MAX, Revision};
 use crate::ids::Seq;
 use crate::keys::ConversationKeys;
 use crate::records::{ConversationHead, MessageAnnotations, RevisionRecord};
@@ -20,19 +20,29 @@ pub(super) fn next_revision(
     seq: Seq,
     before: Revision,
 ) -> Revision {
-    if before > Revision(0) && head.revision.0 - before.0 < REVISIONS_MAX {
+    if before > head.evicted_revision {
         view.delete(&keys.revisions().key(before));
+    } else if head.changed_messages < CHANGED_MESSAGES_MAX {
+        head.changed_messages += 1;
+    } else {
+        evict_oldest(view, keys, head);
     }
     head.revision.0 += 1;
     let key = keys.revisions().key(head.revision);
     cx.save(view, &key, &RevisionRecord { seq });
-    if let Some(oldest @ 1..) = head.revision.0.checked_sub(REVISIONS_MAX) {
-        let key = keys.revisions().key(Revision(oldest));
-        if view.get(&key).is_some() {
-            view.delete(&key);
-        }
-    }
     head.revision
+}
+
+/// Removes the least recently changed message from the index.
+fn evict_oldest(view: &mut impl View, keys: &ConversationKeys<'_>, head: &mut ConversationHead) {
+    let next = Revision(head.evicted_revision.0 + 1);
+    // A point read is much cheaper than a scan.
+    let oldest = keys.revisions().get(view, next).map(|_| next);
+    let oldest = oldest.or_else(|| keys.revisions().starting_at(next).ids(view, 1).pop());
+    if let Some(oldest) = oldest {
+        view.delete(&keys.revisions().key(oldest));
+        head.evicted_revision = oldest;
+    }
 }
 
 /// Saves the annotations of a changed message with the next revision. The caller saves `head`.

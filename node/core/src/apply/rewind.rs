@@ -8,6 +8,7 @@
 //! deletions and departures stay, because no entry records them.
 
 use super::inbox::append_state_entry;
+use super::notifications::{self, Change};
 use super::unread::{leave, read_through};
 use super::{Apply, ApplyContext};
 use crate::command::RewindInbox;
@@ -86,6 +87,7 @@ pub(super) fn rewind(
         (row.left, row.is_invited) = (true, false);
         leave(view, &keys, conversation, row);
     }
+    notifications::changed(view, cx, user, (conversation, &*row), Change::Rewound(end));
     row.changed = append_state_entry(view, cx, &keys, user, &state_entry);
 }
 

@@ -76,7 +76,7 @@ impl Apply for SendMessage {
             let info = ConversationInfo::new(ConversationKind::Broadcast, message.at);
             cx.save(view, &keys.info(), &info);
         } else if conversation.is_support() {
-            let sent = (&message.sender, message.at);
+            let sent = (&message.sender, head.last_seq, message.at);
             support::written(view, cx, &conversation, sent, is_new);
         } else if is_new && conversation.is_direct() {
             create_direct(view, cx, &keys, &conversation, message.at);

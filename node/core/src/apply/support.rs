@@ -8,7 +8,7 @@
 
 use super::members::{remove_departed, undelivered_periods};
 use super::timeline::{NewEntry, append, delivered_through};
-use super::{Apply, ApplyContext, EARLIER_PERIODS_MAX};
+use super::{Apply, ApplyContext, EARLIER_PERIODS_MAX, jobs};
 use crate::command::ChangeSupport;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -95,7 +95,7 @@ pub(super) fn written(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: &ConversationId,
-    (sender, at): (&UserId, TimestampMs),
+    (sender, seq, at): (&UserId, Seq, TimestampMs),
     is_new: bool,
 ) {
     let Some((team, customer)) = conversation.support_pair() else {
@@ -123,6 +123,7 @@ pub(super) fn written(
             rating: known.as_ref().and_then(|known| known.rating.clone()),
         };
         save(view, cx, conversation, known.as_ref(), &record);
+        jobs::announce_waiting(view, cx, conversation, seq);
     }
 }
 
@@ -281,6 +282,11 @@ fn append_support_change(
     head.member_count = 1 + u32::from(record.agent.is_some());
     record.since = message.at;
     save(view, cx, conversation, Some(before), record);
+    if record.state == SupportState::Waiting {
+        jobs::announce_waiting(view, cx, conversation, head.last_seq);
+    } else if before.state == SupportState::Waiting {
+        jobs::announce_removal(view, cx, conversation, (head.last_seq, head.last_seq));
+    }
     message
 }
 

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 
 use super::retention::TRIM_EVERY_MS;
 use super::timeline::{NewEntry, append};
-use super::{ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, large, offloading, retention};
+use super::{ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, jobs, large, offloading, retention};
 use crate::annotations::Revision;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
@@ -100,6 +100,9 @@ pub(super) fn trim(
         return Ok(());
     }
     let was_in_inboxes = !head.is_large || first < head.resized_seq;
+    if !was_in_inboxes && !head.is_open() {
+        jobs::announce_removal(view, cx, &conversation, (first, through));
+    }
     let system_message = NewEntry {
         reads: was_in_inboxes.then_some(through),
         ..NewEntry::system_message(trimmed.swap_remove(0).1.sender, |_| {

@@ -1,6 +1,6 @@
 //! Changes of profiles, settings and accounts.
 
-use super::{Apply, ApplyContext, devices};
+use super::{Apply, ApplyContext, devices, notifications, push_deletion};
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
 use crate::ids::{TimestampMs, UserId};
@@ -79,6 +79,10 @@ impl Apply for ChangeAccount {
             }
         };
         let may_stay = !signs_out && account.check(cx.at).is_ok();
+        // A ban only pauses the push targets.
+        if signs_out || matches!(account, Account::Deleted { .. }) {
+            push_deletion::delete_targets(view, cx, &user);
+        }
         let record = UserRecord {
             account,
             ..before.clone()
@@ -105,6 +109,8 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
             }
             UserErasure::DeleteDrafts => delete_drafts(view, cx, &keys),
             UserErasure::DeleteScheduled => delete_scheduled(view, &keys),
+            UserErasure::DeletePushTargets => push_deletion::delete_targets(view, cx, &user),
+            UserErasure::DeleteNotifications => notifications::delete_all(view, cx, &user),
             UserErasure::ClearProfile => clear_profile(view, cx, &user),
         }
     }

@@ -14,15 +14,17 @@ use crate::offloading::SegmentId;
 use crate::webhooks::WebhookPolicy;
 
 /// The version of a batch, in the lower half of its first byte. The upper half describes the
-/// [`BatchContext`]: two bits for webhooks, and one that is set when the header ends with
-/// [`BatchContext::inbox_ttl_s`].
+/// [`BatchContext`]: two bits for webhooks, and one each if the header ends with
+/// [`BatchContext::inbox_ttl_s`] and with [`BatchContext::push_delay_ms`].
 const BATCH_VERSION: u8 = 1;
 const HAS_INBOX_TTL: u8 = 1 << 6;
-/// The length of the header without a TTL, in bytes.
+const HAS_PUSH_DELAY: u8 = 1 << 7;
+const HAS_SETTINGS: u8 = HAS_INBOX_TTL | HAS_PUSH_DELAY;
+/// The length of the header without these settings, in bytes.
 const BATCH_HEADER_BYTES: usize = 1 + 8 + 4;
-const TTL_BYTES: usize = 4;
+const SETTING_BYTES: usize = 4;
 /// The maximum length of the header, in bytes.
-pub const BATCH_HEADER_BYTES_MAX: usize = BATCH_HEADER_BYTES + TTL_BYTES;
+pub const BATCH_HEADER_BYTES_MAX: usize = BATCH_HEADER_BYTES + 2 * SETTING_BYTES;
 
 /// Appends the header of a batch of `count` commands, with the leader's time.
 pub fn encode_batch_header(
@@ -36,20 +38,21 @@ pub fn encode_batch_header(
     } else {
         0
     };
-    out.put_u8(BATCH_VERSION | batch_context.webhooks.bits() << 4 | has_ttl);
+    let has_delay = batch_context.push_delay_ms.map_or(0, |_| HAS_PUSH_DELAY);
+    out.put_u8(BATCH_VERSION | batch_context.webhooks.bits() << 4 | has_ttl | has_delay);
     out.put_i64(at.0);
     out.put_u32(count);
     if has_ttl != 0 {
         out.put_u32(batch_context.inbox_ttl_s);
     }
+    if let Some(delay_ms) = batch_context.push_delay_ms {
+        out.put_u32(delay_ms);
+    }
 }
 
 /// The length of the header that begins with this byte.
 fn header_bytes(first: u8) -> usize {
-    match first & HAS_INBOX_TTL {
-        0 => BATCH_HEADER_BYTES,
-        _ => BATCH_HEADER_BYTES_MAX,
-    }
+    BATCH_HEADER_BYTES + SETTING_BYTES * (first & HAS_SETTINGS).count_ones() as usize
 }
 
 /// Appends an encoded command to a batch.
@@ -127,7 +130,7 @@ impl BatchReader {
     pub fn new(batch: Bytes) -> Result<BatchReader, DecodeError> {
         let mut reader = Reader::borrowed("batch", &batch);
         let first = reader.u8()?;
-        let webhooks = WebhookPolicy::from_bits((first & !HAS_INBOX_TTL) >> 4);
+        let webhooks = WebhookPolicy::from_bits((first & !HAS_SETTINGS) >> 4);
         let Some(webhooks) = webhooks.filter(|_| first & 0xf == BATCH_VERSION) else {
             return Err(reader.corrupt("unknown version"));
         };
@@ -136,6 +139,10 @@ impl BatchReader {
         let inbox_ttl_s = match first & HAS_INBOX_TTL {
             0 => 0,
             _ => u32::from_be_bytes(reader.array()?),
+        };
+        let push_delay_ms = match first & HAS_PUSH_DELAY {
+            0 => None,
+            _ => Some(u32::from_be_bytes(reader.array()?)),
         };
         if remaining_commands as usize > reader.remaining() {
             return Err(reader.corrupt("the batch has fewer commands than its header says"));
@@ -147,6 +154,7 @@ impl BatchReader {
             batch_context: BatchContext {
                 webhooks,
                 inbox_ttl_s,
+                push_delay_ms,
             },
             at: TimestampMs(at),
             remaining_commands,

@@ -8,7 +8,7 @@ use crate::consent::InviteCode;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
 use crate::records::{
     AnnotationRecord, ConversationHead, ConversationInfo, DedupRecord, DepartureRecord, EditRecord,
-    InvitationRecord, JoinRecord, MemberRecord, MessageAnnotations, MessageRecord,
+    InvitationRecord, JoinRecord, MemberRecord, MembersMarker, MessageAnnotations, MessageRecord,
     OffloadedRangeRecord, OutboxRecord, OwnReactions, ReaderRecord, Relation, RevisionRecord,
     SeqBlock, SupportRecord, WebhookRecord,
 };
@@ -77,6 +77,8 @@ crate::kinds! {
     DEPARTURE = 44: departures() -> Table<UserId, DepartureRecord>, erase: WithConsent;
     /// The invite code of the group, as plain text.
     INVITE_CODE = 45: invite_code() -> Key<InviteCode>, erase: Keep;
+    /// The marker that exists while members must be told of news that reach no inbox.
+    MEMBERS_MARKER = 54: members_marker() -> Key<MembersMarker>, erase: Keep;
 }
 
 impl<'a> ConversationKeys<'a> {

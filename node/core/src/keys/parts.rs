@@ -4,7 +4,11 @@ use bytes::Bytes;
 
 use super::RawKey;
 use crate::annotations::{Reaction, Revision};
-use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, TimestampMs, UserId};
+use crate::ids::{
+    ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, NotificationId, Seq,
+    TimestampMs, UserId,
+};
+use crate::push::TokenHash;
 
 /// A value in a key. The bytes sort like the values.
 pub trait Part {
@@ -76,6 +80,8 @@ numbers! {
     Seq: u64, Seq::get, Seq;
     InboxSeq: u64, InboxSeq::get, InboxSeq;
     Revision: u64, |revision| revision.0, Revision;
+    MessageId: u64, MessageId::get, MessageId;
+    TokenHash: u128, |hash| hash.0, TokenHash;
     // A negative time would sort last.
     TimestampMs: i64, |at| at.0.max(0), TimestampMs;
 }
@@ -97,7 +103,13 @@ macro_rules! ids {
     )*};
 }
 
-ids!(ClientMessageId, ConversationId, DeviceId, UserId);
+ids!(
+    ClientMessageId,
+    ConversationId,
+    DeviceId,
+    NotificationId,
+    UserId
+);
 
 impl Part for Reaction {
     fn write(&self, key: &mut RawKey) {

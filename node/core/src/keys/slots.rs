@@ -5,7 +5,9 @@ use bytes::Bytes;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::ids::{Slot, TimestampMs};
-use crate::records::{DeadLetterRecord, RoleRecord, SourceShard};
+use crate::notifications::{Due, Job, Priority};
+use crate::push::TokenHash;
+use crate::records::{DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
 use crate::timers::Timer;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
 
@@ -20,6 +22,11 @@ crate::kinds! {
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
+    /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
+    /// them.
+    JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
+    /// The claims of push tokens.
+    TOKEN_OWNERS = 56: token_owners() -> Table<TokenHash, TokenOwners>, erase: WithPushTargets;
     /// The role of the shard.
     ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
     /// On a standby: the role that the shard of the source has there.
@@ -38,6 +45,11 @@ impl SlotKeys {
     /// The first key and the end of the keys that only a standby has.
     pub fn of_standby(&self) -> (RawKey, RawKey) {
         (self.prefix(SOURCE_ROLE), self.prefix(STAGED + 1))
+    }
+
+    /// The key of a job. It equals the key in [`Self::jobs`], but needs no copy of the job.
+    pub fn job(&self, due: Due, job: &Job) -> Key<()> {
+        self.prefix(JOB).with(&(due.priority, (due.at, job))).into()
     }
 
     /// The dead letters that were rejected at this time or later.
@@ -76,6 +88,38 @@ impl ParsePart for Timer {
             Timer::PURGE_REACTIONS => {
                 ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))
             }
+            _ => None,
+        }
+    }
+}
+
+impl Part for Priority {
+    const BYTES: Option<usize> = Some(1);
+
+    fn write(&self, key: &mut RawKey) {
+        key.push(&[*self as u8]);
+    }
+}
+
+impl Part for Job {
+    fn write(&self, key: &mut RawKey) {
+        match self {
+            Job::Notify(user, subject) => (Job::NOTIFY, (user, subject)).write(key),
+            Job::Members(of) => (Job::MEMBERS, of).write(key),
+            Job::Mentions(of, seq) => (Job::MENTIONS, (of, seq)).write(key),
+            Job::Release(token, id) => (Job::RELEASE, (token, id)).write(key),
+        }
+    }
+}
+
+impl ParsePart for Job {
+    fn parse(bytes: &[u8]) -> Option<Job> {
+        let (tag, rest) = bytes.split_first()?;
+        match *tag {
+            Job::NOTIFY => ParsePart::parse(rest).map(|(user, subject)| Job::Notify(user, subject)),
+            Job::MEMBERS => ParsePart::parse(rest).map(Job::Members),
+            Job::MENTIONS => ParsePart::parse(rest).map(|(of, seq)| Job::Mentions(of, seq)),
+            Job::RELEASE => ParsePart::parse(rest).map(|(token, id)| Job::Release(token, id)),
             _ => None,
         }
     }

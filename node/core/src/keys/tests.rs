@@ -6,7 +6,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
-use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, UserId};
+use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, Seq, UserId};
+use crate::notifications::{Due, Job, Priority, Subject};
+use crate::push::TokenHash;
 use crate::support::SupportState;
 use crate::timers::Timer;
 use crate::webhooks::{EventId, TimelineId};
@@ -90,6 +92,7 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&keys.invitations().key(&al), 43, "team\0al");
     check(&keys.departures().key(&al), 44, "team\0al");
     check(&keys.invite_code(), 45, "team\0");
+    check(&keys.members_marker(), 54, "team\0");
 }
 
 #[test]
@@ -129,12 +132,35 @@ fn user_keys_keep_their_stored_bytes() {
     check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");
     check(&keys.upload_budget(), 50, "al\0");
+    check(&keys.push_devices(), 51, "al\0");
+    check(&keys.push_targets().key(&device), 52, "al\0d1");
+    let subject = Subject::Conversation(team);
+    check(&keys.notifications().key(subject), 53, "al\0\x01team");
 }
 
 #[test]
 fn shard_keys_keep_their_stored_bytes() {
     let keys = SlotKeys(Slot(300));
     let check = |key: &[u8], kind, rest| assert_layout(key, Slot(300), kind, rest);
+    check(&keys.token_owners().key(TokenHash(7)), 56, "#\0#\x07");
+    let custom = Subject::Custom("n1".parse().expect("valid"));
+    let (priority, at) = (Priority::Group, TimestampMs(9));
+    for (job, rest) in [
+        (Job::Notify(user("al"), custom), "\x02#\x09\x01al\0\x02n1"),
+        (Job::Members(group("team")), "\x02#\x09\x02team"),
+        (
+            Job::Mentions(group("team"), Seq(7)),
+            "\x02#\x09\x03team\0#\x07",
+        ),
+        (
+            Job::Release(TokenHash(7), MessageId(8)),
+            "\x02#\x09\x04#\0#\x07#\x08",
+        ),
+    ] {
+        let key = keys.job(Due { priority, at }, &job);
+        check(&key, 55, rest);
+        assert_eq!(keys.jobs(priority).parse(&key), Ok((at, job)));
+    }
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
     check(&keys.source_shard(), 62, "");

@@ -1,11 +1,13 @@
 //! The keys of a user.
 
-use super::{Key, KeyRange, Keys, Table};
+use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, Table};
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, TimestampMs, UserId};
+use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord,
-    ScheduledRecord, SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
+    NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord, SeqBlock,
+    UploadBudgetRecord, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -25,6 +27,10 @@ pub enum UserErasure {
     DeleteDrafts,
     /// Deletes the scheduled messages and their timers.
     DeleteScheduled,
+    /// Deletes the push targets, and releases their tokens.
+    DeletePushTargets,
+    /// Deletes the notifications and their jobs.
+    DeleteNotifications,
     /// Clears the profile, and marks the account as deleted.
     ClearProfile,
 }
@@ -76,6 +82,13 @@ crate::kinds! {
     BLOCKED = 49: blocked() -> Key<BlockedUsers>, erase: Delete;
     /// The budget of uploads.
     UPLOAD_BUDGET = 50: upload_budget() -> Key<UploadBudgetRecord>, erase: Delete;
+    /// The devices that have a push target.
+    PUSH_DEVICES = 51: push_devices() -> Key<PushDevices>, erase: DeletePushTargets;
+    /// The push targets.
+    PUSH_TARGET = 52: push_targets() -> Table<DeviceId, PushTargetRecord>, erase: DeletePushTargets;
+    /// The notifications that are pending, or that a device may show.
+    NOTIFICATION = 53: notifications() -> Table<Subject, NotificationRecord>,
+        erase: DeleteNotifications;
 }
 
 /// The kinds of message blocks that belong to a user and a conversation.
@@ -124,5 +137,25 @@ impl<'a> UserKeys<'a> {
     /// The key of [`Timer::Send`].
     pub fn sending(&self, at: TimestampMs, id: &ClientMessageId) -> Key<()> {
         self.timer(at, Timer::SEND, id)
+    }
+}
+
+impl Part for Subject {
+    fn write(&self, key: &mut RawKey) {
+        match self {
+            Subject::Conversation(id) => (Subject::CONVERSATION, id).write(key),
+            Subject::Custom(id) => (Subject::CUSTOM, id).write(key),
+        }
+    }
+}
+
+impl ParsePart for Subject {
+    fn parse(bytes: &[u8]) -> Option<Subject> {
+        let (tag, rest) = bytes.split_first()?;
+        match *tag {
+            Subject::CONVERSATION => ParsePart::parse(rest).map(Subject::Conversation),
+            Subject::CUSTOM => ParsePart::parse(rest).map(Subject::Custom),
+            _ => None,
+        }
     }
 }

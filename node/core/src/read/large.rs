@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use carillon_codec::{Decode, Encode, Record};
+
 use super::{message, offer, row};
 use crate::consent::InvitationChange;
 use crate::ids::{ConversationId, Seq, UserId};
@@ -112,7 +114,7 @@ fn each(
 
 /// The state of a large group for one of its members, which the member's own shard does not know.
 /// Also for groups that were large before.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct LargeGroupSummary {
     /// The group is large now.
     pub is_large: bool,
@@ -131,6 +133,10 @@ pub struct LargeGroupSummary {
     pub mentions: u32,
     /// The first of these messages that mentions the member; 0: none.
     pub next_mention: Seq,
+}
+
+impl Record for LargeGroupSummary {
+    const NAME: &'static str = "large group summary";
 }
 
 /// The summary of a group for a member who has read through `read_seq`; none for users who are not

@@ -207,6 +207,12 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         Some((seq, message(self.view, self.conversation, seq)?))
     }
 
+    /// The last `limit` messages of users in a range, without hidden and deleted ones, newest first.
+    pub(super) fn newest_messages(&self, (first, last): (Seq, Seq), limit: usize) -> Vec<Seq> {
+        let range = (first.max(self.first), last.min(self.head.last_seq));
+        self.seqs(range, Direction::Backward, &EntryClass::ALL, limit)
+    }
+
     /// Reads a page from one end of a range.
     fn walk(
         &self,
@@ -328,8 +334,9 @@ pub fn changes(
     limit: PageLimit,
     mut is_included: impl FnMut(Seq) -> bool,
 ) -> Option<Changes> {
-    let mut last = revision(view, conversation);
-    if !last.reaches(after) {
+    let before = head(view, conversation);
+    let mut last = before.revision;
+    if !(before.evicted_revision..=last).contains(&after) {
         return None;
     }
     // One scan sees one state of the index. It does not end at `last`, because a message that
@@ -352,7 +359,7 @@ pub fn changes(
         });
     }
     // The oldest records may have been deleted before the scan.
-    if !revision(view, conversation).reaches(after) {
+    if after < head(view, conversation).evicted_revision {
         return None;
     }
     let (messages, read) = entries(view, conversation, &seqs, limit);

@@ -129,6 +129,12 @@ pub struct ConversationHead {
     /// The number of users who are banned from a room.
     #[codec(default)]
     pub bans: u32,
+    /// The number of messages in the index of revisions.
+    #[codec(default)]
+    pub changed_messages: u32,
+    /// The last revision that this index has evicted. It has all changes after it.
+    #[codec(default)]
+    pub evicted_revision: Revision,
 }
 
 /// The newest message of a user in a conversation; all 0: there is none.

@@ -10,7 +10,7 @@ use crate::ids::{NodeId, TimestampMs};
 pub struct DeviceRecord {
     /// The platform that the device reports.
     pub platform: Platform,
-    /// When it first connected.
+    /// When it first connected; 0: it has only set a push target.
     pub first_at: TimestampMs,
     /// When it was last connected, approximately.
     pub seen_at: TimestampMs,

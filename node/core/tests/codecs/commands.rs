@@ -8,7 +8,9 @@ use carillon_core::conversation_state::{ConversationStateChange, HideHistory, Re
 use carillon_core::delivery::{ContactLink, DeliveryInfo, Mentions};
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::merge::MergeId;
+use carillon_core::notifications::CustomContent;
 use carillon_core::offloading::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
+use carillon_core::push::{Address, Destination, TokenHash};
 use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
 use carillon_core::support::SupportChange;
@@ -241,6 +243,42 @@ fn any_device_command() -> impl Strategy<Value = Command> {
         }),
         (any_user(), any_device())
             .prop_map(|(user, device)| Command::from(DeleteDevice { user, device })),
+    ]
+}
+
+fn any_push_command() -> impl Strategy<Value = Command> {
+    let address = prop_oneof![
+        (any_text(), any::<bool>())
+            .prop_map(|(token, is_sandbox)| Address::Apns { token, is_sandbox }),
+        any_text().prop_map(Address::WebPush),
+    ];
+    let destination = (any_text(), address, any_bytes(), any_bytes());
+    let destination =
+        destination.prop_map(|(app_id, address, public_key, auth_secret)| Destination {
+            app_id,
+            address,
+            public_key,
+            auth_secret,
+        });
+    let content = (any_text(), any_text(), any_text());
+    let content = content.prop_map(|(title, text, data)| CustomContent { title, text, data });
+    prop_oneof![
+        (any_user(), any_device(), destination).prop_map(|(user, device, destination)| {
+            Command::from(SetPushTarget {
+                user,
+                device,
+                destination,
+            })
+        }),
+        any::<(u128, u64)>().prop_map(|(token, registration)| Command::from(ReleasePushToken {
+            token: TokenHash(token),
+            registration: MessageId(registration),
+        })),
+        (any_user(), content).prop_map(|(user, content)| Command::from(SendNotification {
+            user,
+            id: "n1".parse().expect("a valid id"),
+            content,
+        })),
     ]
 }
 
@@ -582,6 +620,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
         any_own_command(),
         any_contact_command(),
         any_device_command(),
+        any_push_command(),
         any_user_command(),
         any_timed_command(),
         (any_user(), "[a-z]{1,64}", any::<u64>()).prop_map(|(user, device, inbox_seq)| {

@@ -86,10 +86,11 @@ proptest! {
         entries: bool,
         missed: bool,
         inbox_ttl_s in prop_oneof![Just(0), any::<u32>()],
+        push_delay_ms: Option<u32>,
         commands in prop::collection::vec(any_command(), 0..20),
     ) {
         let webhooks = WebhookPolicy { entries, missed };
-        let batch_context = BatchContext { webhooks, inbox_ttl_s };
+        let batch_context = BatchContext { webhooks, inbox_ttl_s, push_delay_ms };
         let encoded: Vec<Bytes> = commands.iter().map(Command::encoded).collect();
         let batch = encode_batch(batch_context, TimestampMs(at), &encoded);
         let size: usize = encoded.iter().map(|command| pushed_bytes(command.len())).sum();
@@ -159,6 +160,8 @@ proptest! {
             is_channel: at % 11 == 0,
             has_withheld: at % 13 == 0,
             bans: summary.join_requests,
+            changed_messages: summary.member_count,
+            evicted_revision: Revision(numbers[4] / 2),
         })?;
         round_trip(&JoinRecord {
             at: TimestampMs(at),
@@ -365,11 +368,17 @@ proptest! {
             let _ = ScheduledRecord::decode(&versioned);
             let _ = JoinRecord::decode(&versioned);
             let _ = ShardClock::decode(&versioned);
+            let _ = PushDevices::decode(&versioned);
+            let _ = PushTargetRecord::decode(&versioned);
+            let _ = TokenOwners::decode(&versioned);
+            let _ = NotificationRecord::decode(&versioned);
+            let _ = MembersMarker::decode(&versioned);
         }
         let _ = Seq::parse(&bytes);
         let _ = <(ConversationId, ())>::parse(&bytes);
         let _ = <(ConversationId, (Seq, u32))>::parse(&bytes);
         let _ = <(UserId, UserId)>::parse(&bytes);
+        let _ = notifications::Job::parse(&bytes);
         let timers = keys::SlotKeys(Slot(0)).timers();
         let _ = timers.parse(&bytes);
         let _ = timers.parse(&[&[0, 0, keys::TIMER][..], &bytes].concat());

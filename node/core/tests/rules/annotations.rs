@@ -1,6 +1,6 @@
 //! Reactions and pins: their cost, and their records after deletion, erasure and retention.
 
-use carillon_core::annotations::{Annotation, OWN_REACTIONS_MAX, REVISIONS_MAX, Reaction};
+use carillon_core::annotations::{Annotation, OWN_REACTIONS_MAX, Reaction};
 use carillon_core::apply::MEMBERS_CHANGED_MAX;
 use carillon_core::command::{AnnotateMessage, EraseMessage};
 use carillon_core::settings::SettingsChange;
@@ -138,20 +138,6 @@ fn reaction_costs_the_same_in_groups_of_any_size() {
         costs
     });
     assert_eq!(costs, [costs[0]; 3]);
-}
-
-#[test]
-fn reaction_makes_seven_writes_when_the_oldest_revision_ends() {
-    let (mut chat, first) = group(10);
-    let (second, _) = chat.sent("team", "al", "second");
-    chat.react("team", "u1", first, "👍");
-    chat.toggle("team", second, REVISIONS_MAX - 1);
-    let (effects, cost) = chat.apply_counted(reaction("team", "u1", second, "👍"));
-    assert_eq!(
-        (effects.reply, cost.writes),
-        (changed(REVISIONS_MAX + 1), 7)
-    );
-    assert_eq!(chat.keys_of(keys::REVISION), 1);
 }
 
 #[test]

@@ -61,6 +61,7 @@ pub struct Chat {
     /// The enabled webhooks.
     pub webhooks: WebhookPolicy,
     pub inbox_ttl_s: u32,
+    pub push_delay_ms: Option<u32>,
 }
 
 impl Chat {
@@ -71,6 +72,7 @@ impl Chat {
             now: START,
             webhooks: WebhookPolicy::NONE,
             inbox_ttl_s: 0,
+            push_delay_ms: None,
         }
     }
 
@@ -83,6 +85,7 @@ impl Chat {
         let batch_context = BatchContext {
             webhooks: self.webhooks,
             inbox_ttl_s: self.inbox_ttl_s,
+            push_delay_ms: self.push_delay_ms,
         };
         let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, self.now, &mut self.clock)
             .with_batch_context(batch_context);

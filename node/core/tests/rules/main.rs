@@ -20,6 +20,7 @@ mod notifications;
 mod offloading;
 mod pages;
 mod permissions;
+mod push;
 mod receipts;
 mod revisions;
 mod rewind;

@@ -1,13 +1,15 @@
 //! Revisions: the changes that a device can ask for, and pages that cost the same after many.
 
-use carillon_core::annotations::{REVISIONS_MAX, Revision};
+use carillon_core::annotations::{CHANGED_MESSAGES_MAX, Revision};
 use carillon_core::read::{Membership, PageLimit, PageQuery, PageStart, VisibleTimeline};
 use carillon_core::records::SEQ_BLOCK;
 use carillon_core::*;
 
+use crate::annotations::reaction;
 use crate::chat::{ChangingView, Chat, conversation, user};
 use crate::counting::CountingView;
 
+const CHANGED: u64 = CHANGED_MESSAGES_MAX as u64;
 const LIMIT: PageLimit = PageLimit {
     messages: 50,
     bytes: usize::MAX,
@@ -98,7 +100,7 @@ fn page_skips_thousands_of_deletions_with_few_reads() {
 }
 
 #[test]
-fn changes_are_reset_after_ten_thousand_revisions() {
+fn many_changes_of_one_message_cause_no_reset() {
     let mut chat = team(2);
     assert_eq!(changes(&chat.view, "team", 0), Some(vec![]));
     assert_eq!(
@@ -107,41 +109,58 @@ fn changes_are_reset_after_ten_thousand_revisions() {
         "the revision is beyond the last one"
     );
     chat.react("team", "bo", 2, "👍");
-    chat.toggle("team", 3, 9_999);
+    chat.toggle("team", 3, CHANGED + 1);
     assert_eq!(changes(&chat.view, "team", 0), Some(vec![2, 3]));
-    chat.react("team", "bo", 3, "👍");
-    assert_eq!(changes(&chat.view, "team", 0), None);
-    assert_eq!(changes(&chat.view, "team", 1), Some(vec![3]));
-    // A message whose last change is too old comes back with its next one.
-    chat.react("team", "bo", 2, "🎉");
-    assert_eq!(changes(&chat.view, "team", 2), Some(vec![3, 2]));
     assert_eq!(chat.keys_of(keys::REVISION), 2);
 }
 
-/// A query reads several keys while commands are applied. It must return each changed message
-/// once, or tell the device to read all again.
+#[test]
+fn changes_are_reset_after_ten_thousand_changed_messages() {
+    let mut chat = team(CHANGED + 1);
+    // The first message gets the revisions 1 to 3, and the second one 4.
+    chat.toggle("team", 2, 3);
+    for seq in 3..=CHANGED + 1 {
+        chat.react("team", "bo", seq, "👍");
+    }
+    let first = |chat: &Chat, after| changes(&chat.view, "team", after).map(|seqs| seqs[0]);
+    assert_eq!(first(&chat, 0), Some(2));
+    let before = chat.view.clone();
+    let (_, cost) = chat.apply_counted(reaction("team", "bo", CHANGED + 2, "👍"));
+    assert!(cost.writes <= 6, "{cost:?}");
+    assert_eq!((first(&chat, 2), first(&chat, 3)), (None, Some(3)));
+    // A query that runs meanwhile has the evicted message, or tells the device to read all again.
+    for reads in 0..4 {
+        let view = ChangingView {
+            before: &before,
+            after: &chat.view,
+            reads_left: reads.into(),
+        };
+        let seqs = changes(&view, "team", 0);
+        assert!(seqs.is_none_or(|seqs| seqs[0] == 2), "after {reads} reads");
+    }
+    // An evicted message comes back with its next change.
+    chat.react("team", "bo", 2, "🎉");
+    assert_eq!((first(&chat, 3), first(&chat, 4)), (None, Some(4)));
+    assert_eq!(first(&chat, CHANGED + 3), Some(2));
+    assert_eq!(chat.keys_of(keys::REVISION) as u64, CHANGED);
+}
+
+/// A query reads several keys while commands are applied. It must return each changed message once.
 #[test]
 fn no_change_is_lost_while_messages_change_again() {
-    for later_revisions in [1, REVISIONS_MAX] {
-        let mut chat = team(2);
-        chat.react("team", "bo", 2, "👍");
-        chat.react("team", "bo", 3, "👍");
-        let before = chat.view.clone();
-        chat.toggle("team", 2, later_revisions);
-        for reads in 0..8 {
-            let view = ChangingView {
-                before: &before,
-                after: &chat.view,
-                reads_left: reads.into(),
-            };
-            let first = read::changes(&view, &conversation("team"), Revision(0), LIMIT, |_| true);
-            let Some(first) = first else {
-                assert_eq!(later_revisions, REVISIONS_MAX);
-                continue;
-            };
-            let mut seqs: Vec<_> = first.messages.iter().map(|(seq, _)| seq.0).collect();
-            seqs.sort_unstable();
-            assert_eq!(seqs, [2, 3], "after {reads} reads");
-        }
+    let mut chat = team(2);
+    chat.react("team", "bo", 2, "👍");
+    chat.react("team", "bo", 3, "👍");
+    let before = chat.view.clone();
+    chat.toggle("team", 2, 1);
+    for reads in 0..8 {
+        let view = ChangingView {
+            before: &before,
+            after: &chat.view,
+            reads_left: reads.into(),
+        };
+        let mut seqs = changes(&view, "team", 0).expect("no reset");
+        seqs.sort_unstable();
+        assert_eq!(seqs, [2, 3], "after {reads} reads");
     }
 }

@@ -7,6 +7,7 @@ mod changes;
 mod commands;
 mod consent;
 mod fixture;
+mod push;
 mod records;
 mod replies;
 
@@ -40,6 +41,7 @@ fn binary_forms_are_unchanged() {
     replies::add(&mut forms);
     records::add(&mut forms);
     consent::add(&mut forms);
+    push::add(&mut forms);
     forms.compare();
 }
 
@@ -51,13 +53,15 @@ fn binary_form_of_batches_is_unchanged() {
             missed: false,
         },
         inbox_ttl_s: 300,
+        push_delay_ms: Some(9),
     };
     let batch = encode_batch(context, TimestampMs(7), &[Checksum { nonce: 5 }.encoded()]);
-    let expected: [&[u8]; 5] = [
-        &[0x51],
+    let expected: [&[u8]; 6] = [
+        &[0xd1],
         &[0, 0, 0, 0, 0, 0, 0, 7],
         &[0, 0, 0, 1],
         &[0, 0, 1, 44],
+        &[0, 0, 0, 9],
         &[2, 32, 5],
     ];
     assert_eq!(batch[..], expected.concat());

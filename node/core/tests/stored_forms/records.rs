@@ -123,6 +123,8 @@ fn add_conversation_records(forms: &mut Forms) {
         is_channel: false,
         has_withheld: false,
         bans: 311,
+        changed_messages: 312,
+        evicted_revision: Revision(313),
     };
     add_with_flags(
         forms,

@@ -8,8 +8,8 @@ use carillon_core::ids::{MessageId, Seq, TimestampMs};
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::{ConversationKind, ConversationRow};
 use carillon_core::reply::{
-    ConversationSummary, GroupChanged, GroupCreated, MessageChanged, MessageSent, MessagesHidden,
-    ReadMarked, RelationChanged, Reply, RoleProgress,
+    ConversationSummary, GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent,
+    MessagesHidden, PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
 use carillon_core::user_settings::UserSettings;
 
@@ -100,6 +100,17 @@ fn replies() -> Vec<Reply> {
         Reply::MergePending,
         Reply::ReadOnly,
         Reply::RoleProgress(RoleProgress::Outdated),
+        Reply::PushTargetSet(PushTargetSet {
+            registration: MessageId(300),
+            is_confirmed: true,
+        }),
+        Reply::TokenClaimed(TokenClaimed {
+            is_claimed: true,
+            earlier: vec![crate::push::owner()],
+        }),
+        Reply::ItemsAccepted(ItemsAccepted {
+            accepted: vec![true, false],
+        }),
     ]
 }
 

@@ -25,12 +25,11 @@ impl Node {
         let Some(cold) = self.services.cold.clone() else {
             return;
         };
-        let observer = self.services.observer.as_ref();
         let context = OffloaderContext {
             replicas: self.replicas().clone(),
             router: self.services.router.clone(),
             flusher: self.flusher.clone(),
-            webhooks_enabled: observer.is_some_and(|webhooks| webhooks.policy().entries),
+            webhooks_enabled: self.services.batch_context().webhooks.entries,
         };
         tokio::spawn(Offloader::new(cold.clone(), context).run());
         tokio::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));

@@ -74,7 +74,7 @@ use carillon_services::media::Media;
 use carillon_services::search::Search;
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
-use carillon_shard::events::ShardObserver;
+use carillon_shard::events::{Observers, ShardObserver};
 use carillon_shard::fanout::Fanout;
 use carillon_shard::flush::{self, Flusher, NodeLog};
 use carillon_shard::proposal_batcher::ProposalBatcher;
@@ -453,15 +453,17 @@ impl Node {
             ),
             None => None,
         };
-        let observer = webhooks
+        let observers: Observers = webhooks
             .clone()
-            .map(|webhooks| webhooks as Arc<dyn ShardObserver>);
+            .map(|webhooks| webhooks as Arc<dyn ShardObserver>)
+            .into_iter()
+            .collect();
         let fanout = Fanout::new(
             config.raft.deferral_interval,
             cluster.clone(),
             router.clone(),
             replicas.clone(),
-            observer.clone(),
+            observers.clone(),
         );
         let timers = Timers::new(router.clone(), config.clients.consent_rules()?.can_message);
         let batcher = ProposalBatcher::new(&config.raft);
@@ -481,7 +483,7 @@ impl Node {
                 metrics: node_metrics,
                 disk_monitor: disk_monitor.clone(),
                 tracer,
-                observer,
+                observers,
                 timers,
                 cold,
                 search,

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
+use carillon_core::notifications::Wakeup;
 use carillon_core::records::MessageRecord;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ pub use batch::DeliverBatch;
 use state::{FanoutState, Recipients, Source};
 
 use crate::deferral::Deferral;
-use crate::events::ShardObserver;
+use crate::events::Observers;
 use crate::replicas::Replicas;
 use carillon_base::clock;
 use carillon_routing::cluster::{Cluster, Routing};
@@ -60,7 +61,7 @@ pub struct Fanout {
     overdue: Notify,
     /// An outbox can be advanced.
     advanced: Notify,
-    observer: Option<Arc<dyn ShardObserver>>,
+    observers: Observers,
     me: Weak<Fanout>,
 }
 
@@ -71,7 +72,7 @@ impl Fanout {
         cluster: Arc<Cluster>,
         router: Arc<Router>,
         replicas: Arc<Replicas>,
-        observer: Option<Arc<dyn ShardObserver>>,
+        observers: Observers,
     ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             cluster,
@@ -83,7 +84,7 @@ impl Fanout {
             wake: Notify::new(),
             overdue: Notify::new(),
             advanced: Notify::new(),
-            observer,
+            observers,
             me: me.clone(),
         })
     }
@@ -94,7 +95,7 @@ impl Fanout {
         if let Some(replica) = self.replicas.get(shard) {
             replica.push_timeline_entries(entries);
         }
-        if let Some(observer) = &self.observer {
+        for observer in self.observers.iter() {
             let mut conversations = entries.iter().map(|(conversation, ..)| conversation);
             observer.stored(shard, &mut conversations);
         }
@@ -110,7 +111,7 @@ impl Fanout {
     /// Called when this node starts or stops leading a shard, after everything committed before is
     /// applied. Reads the outbox on a separate thread, because it may be long.
     pub fn on_leadership_change(&self, shard: ShardId, is_leader: bool) {
-        if let Some(observer) = &self.observer {
+        for observer in self.observers.iter() {
             observer.on_leadership_change(shard, is_leader);
         }
         let generation = {
@@ -121,6 +122,13 @@ impl Fanout {
             state.begin_recovery(shard)
         };
         self.read_outbox(shard, generation);
+    }
+
+    /// Tells the observers of the jobs for notifications that a shard led here has set.
+    pub fn on_jobs_set(&self, shard: ShardId, wakeups: &[Wakeup]) {
+        for observer in self.observers.iter() {
+            observer.on_jobs_set(shard, wakeups);
+        }
     }
 
     /// Pushes the live messages of a shard led here to their nodes.
@@ -136,7 +144,7 @@ impl Fanout {
     /// worker stops delivering for the absorbed shard. If this node leads the absorbing shard, it
     /// continues with both outboxes.
     pub fn on_absorbed(&self, shard: ShardId, absorbed: ShardId, is_leader: bool) {
-        if let Some(observer) = &self.observer {
+        for observer in self.observers.iter() {
             observer.on_leadership_change(absorbed, false);
             observer.on_leadership_change(shard, is_leader);
         }

@@ -1,5 +1,6 @@
 //! Queries for the devices of users.
 
+use carillon_base::convert;
 use carillon_core::read;
 use carillon_core::users::Account;
 use carillon_core::view::ReadView;
@@ -11,6 +12,7 @@ use crate::query::{Answerable, QueryError};
 
 /// Lists the devices of users. The shard's leader adds whether they are online. Users who block the
 /// reader appear without devices and status, and users who hide their presence without devices.
+/// Only the reader's own devices have their push targets.
 impl Answerable for internal::DevicesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let requester = UserId::copied(&self.reader_id)?;
@@ -27,6 +29,11 @@ impl Answerable for internal::DevicesQuery {
             } else {
                 read::devices(reader, &user)
             };
+            let targets = if user == requester {
+                read::push_targets(reader, &user)
+            } else {
+                Vec::new()
+            };
             let devices = known.into_iter().map(|(device, record)| KnownDevice {
                 node_id: record.node.0,
                 device: Some(v1::Device {
@@ -36,6 +43,10 @@ impl Answerable for internal::DevicesQuery {
                     last_seen_ms: record.seen_at.0,
                     online: false,
                     client: record.client.as_str().to_owned(),
+                    push_target: targets
+                        .iter()
+                        .find(|(other, _)| *other == device)
+                        .map(|(_, target)| convert::push_target(target)),
                 }),
             });
             let record = read::user(reader, &user);

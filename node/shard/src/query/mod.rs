@@ -22,6 +22,8 @@ mod large;
 mod members;
 mod messages;
 mod messages_by_sender;
+mod notifications;
+mod push;
 mod resolve;
 mod schedule;
 mod search_names;

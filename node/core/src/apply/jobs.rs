@@ -1,0 +1,205 @@
+//! The jobs for notifications, and the markers of news that reach no inbox: messages of large
+//! groups, and waiting customers.
+//!
+//! Invariant: a [`MembersMarker`] has exactly one job. A pass over the members of a large group
+//! begins at least a minute after the previous one.
+
+use super::{Apply, ApplyContext};
+use crate::command::AdvanceJob;
+use crate::delivery::Mentions;
+use crate::error::CommandError;
+use crate::ids::{ConversationId, Seq, Slot};
+use crate::keys::{ConversationKeys, SlotKeys};
+use crate::notifications::{
+    Announcement, Due, DueJob, Job, JobStep, NewMessages, Priority, Wakeup,
+};
+use crate::read::notification_sources::may_mention_all;
+use crate::records::{ConversationHead, MembersMarker, MessageRecord};
+use crate::view::View;
+
+/// The pause between two passes over the members of a large group, in milliseconds.
+const PASS_INTERVAL_MS: i64 = 60_000;
+/// The interval of checks while a job waits for the fan-out, in milliseconds.
+const POSTPONE_MS: i64 = 500;
+
+impl ApplyContext<'_> {
+    /// Creates, moves or deletes the key of a job.
+    pub(super) fn move_job(
+        &mut self,
+        view: &mut impl View,
+        slot: Slot,
+        job: Job,
+        from: Option<Due>,
+        to: Option<Due>,
+    ) {
+        if from == to {
+            return;
+        }
+        if let Some(due) = from {
+            view.delete(&SlotKeys(slot).job(due, &job));
+        }
+        if let Some(due) = to {
+            view.put(&SlotKeys(slot).job(due, &job), b"");
+            self.wakeups.push(Wakeup { slot, due });
+        }
+    }
+}
+
+/// Plans the notifications for the new last message of a large group.
+pub(super) fn announce_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    (message, mentions): (&MessageRecord, &Mentions),
+) {
+    let is_imported = message.reads.is_some();
+    if cx.batch.push_delay_ms.is_none() || head.is_open() || is_imported {
+        return;
+    }
+    let (conversation, seq) = (keys.conversation(), head.last_seq);
+    if matches!(mentions, Mentions::Users(_)) {
+        let due = Due {
+            priority: Priority::Direct,
+            at: cx.batch.push_due(cx.at),
+        };
+        let job = Job::Mentions(conversation.clone(), seq);
+        cx.move_job(view, conversation.slot(), job, None, Some(due));
+    }
+    let messages = NewMessages {
+        first: seq,
+        last: seq,
+        at: cx.at,
+        has_mention: *mentions == Mentions::Everyone
+            && may_mention_all(view, keys, &message.sender),
+        is_channel: head.is_channel,
+    };
+    let news = Announcement {
+        messages: Some(messages),
+        ..Announcement::default()
+    };
+    announce(view, cx, &conversation, news);
+}
+
+/// Plans the end of the notifications for entries that are in no inbox.
+pub(super) fn announce_removal(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    removed: (Seq, Seq),
+) {
+    let news = Announcement {
+        removed: Some(removed),
+        ..Announcement::default()
+    };
+    announce(view, cx, conversation, news);
+}
+
+/// Plans the notifications of a support team for a customer who begins to wait with an entry.
+pub(super) fn announce_waiting(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    seq: Seq,
+) {
+    let news = Announcement {
+        waiting: Some((seq, cx.at)),
+        ..Announcement::default()
+    };
+    announce(view, cx, conversation, news);
+}
+
+fn announce(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    news: Announcement,
+) {
+    if cx.batch.push_delay_ms.is_none() {
+        return;
+    }
+    let key = ConversationKeys::new(conversation).members_marker();
+    let mut marker = key.get(view).unwrap_or_else(|| {
+        let due = Due {
+            priority: if conversation.is_support() {
+                Priority::Direct
+            } else {
+                Priority::Bulk
+            },
+            at: cx.batch.push_due(cx.at),
+        };
+        let job = Job::Members(conversation.clone());
+        cx.move_job(view, conversation.slot(), job, None, Some(due));
+        MembersMarker {
+            due,
+            current: Announcement::default(),
+            has_begun: false,
+            after: None,
+            next: Announcement::default(),
+        }
+    });
+    // A pass whose news kept changing would never get beyond its first page.
+    if marker.current.is_empty() || (!marker.has_begun && cx.at < marker.due.at) {
+        marker.current.merge(news);
+    } else {
+        marker.next.merge(news);
+    }
+    cx.save(view, &key, &marker);
+}
+
+impl Apply for AdvanceJob {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let DueJob { slot, due, job } = self.job;
+        if view.get(&SlotKeys(slot).job(due, &job)).is_none() {
+            return Ok(());
+        }
+        let postponed = Due {
+            at: cx.at.later(POSTPONE_MS),
+            ..due
+        };
+        let next = match (&job, self.step) {
+            (Job::Members(conversation), step) => {
+                advance_marker(view, cx, conversation, step, postponed)
+            }
+            (Job::Notify(..), _) | (_, JobStep::Page { .. }) => return Ok(()),
+            (_, JobStep::Postpone) => Some(postponed),
+            (_, JobStep::Finish) => None,
+        };
+        cx.move_job(view, slot, job, Some(due), next);
+        Ok(())
+    }
+}
+
+/// Stores the progress of a pass. Returns when its job is due; none if the marker is deleted.
+fn advance_marker(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    step: JobStep,
+    postponed: Due,
+) -> Option<Due> {
+    let key = ConversationKeys::new(conversation).members_marker();
+    let mut marker = key.get(view)?;
+    match step {
+        JobStep::Postpone => (marker.due, marker.has_begun) = (postponed, true),
+        JobStep::Page {
+            announcement,
+            after,
+            next,
+        } if *announcement == marker.current && after == marker.after => {
+            (marker.has_begun, marker.after) = (next.is_some(), next);
+            if !marker.has_begun {
+                let needs_pause = !conversation.is_support() && !announcement.is_empty();
+                marker.current = std::mem::take(&mut marker.next);
+                if marker.current.is_empty() && !needs_pause {
+                    view.delete(&key);
+                    return None;
+                }
+                marker.due.at = cx.at.later(if needs_pause { PASS_INTERVAL_MS } else { 0 });
+            }
+        }
+        JobStep::Page { .. } | JobStep::Finish => return Some(marker.due),
+    }
+    cx.save(view, &key, &marker);
+    Some(marker.due)
+}

@@ -1,0 +1,360 @@
+//! Pending notifications: the news that begin them, and the changes that make the leader decide
+//! again. [`super::attempts`] stores its decisions.
+//!
+//! Invariant: a user without push targets causes no write, and after the first delivery no read.
+
+use super::inbox::CachedInbox;
+use super::{Apply, ApplyContext};
+use crate::command::{NotifyMembers, SendNotification};
+use crate::delivery::DeliveryInfo;
+use crate::error::CommandError;
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::keys::UserKeys;
+use crate::notifications::{
+    CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, Job, MessageSpan, Priority, Request,
+    RequestKind, Subject,
+};
+use crate::read::notifications::{Recipient, is_blocked};
+use crate::records::{
+    ConversationRow, InboxRecord, NotificationRecord, PushDevices, TargetProgress,
+};
+use crate::reply::ItemsAccepted;
+use crate::user_settings::NotificationLevel;
+use crate::view::View;
+
+/// What begins a notification.
+enum News {
+    Messages(MessageSpan),
+    Request(Request),
+    Custom(CustomContent),
+}
+
+/// Why a notification may no longer hold.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    /// The user has read further.
+    Read,
+    /// The entries in this range were deleted or hidden.
+    Removed(Seq, Seq),
+    /// The conversation has lost the entries after this one. New ones get their positions.
+    Rewound(Seq),
+    /// The user's membership, invitation or contact has changed.
+    Other,
+}
+
+/// Stores a changed record and moves its job, or deletes both if no target needs the record.
+pub(super) fn save(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    subject: &Subject,
+    mut record: NotificationRecord,
+) {
+    // Nothing clears or replaces a custom notification that was sent.
+    let may_change = record.custom.is_none();
+    record.targets.retain(|target| {
+        let has_got = target.settled.is_some() || target.is_shown;
+        target.next_check().is_some() || (has_got && may_change)
+    });
+    let key = UserKeys::new(user).notifications().key(subject);
+    let before = record.due;
+    record.due = (!record.targets.is_empty()).then(|| record.next_due());
+    let job = Job::Notify(user.clone(), subject.clone());
+    cx.move_job(view, user.slot(), job, before, record.due);
+    if record.due.is_some() {
+        record.version = cx.version();
+        cx.save(view, &key, &record);
+    } else {
+        view.delete(&key);
+    }
+}
+
+/// Adds news for all targets of a user. A target that waits already keeps its time, so a busy
+/// conversation notifies, too.
+fn add(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (user, listed): (&UserId, &PushDevices),
+    subject: &Subject,
+    news: News,
+    (priority, at): (Priority, TimestampMs),
+) {
+    let stored = UserKeys::new(user).notifications().get(view, subject);
+    let mut record = stored.unwrap_or_default();
+    let is_waiting = |target: &TargetProgress| target.next_check().is_some();
+    record.priority = if record.targets.iter().any(is_waiting) {
+        record.priority.min(priority)
+    } else {
+        priority
+    };
+    record.changed_at = record.changed_at.max(at);
+    match news {
+        News::Messages(new) => {
+            let known = record.messages.unwrap_or(new);
+            record.messages = Some(MessageSpan {
+                first: known.first.min(new.first),
+                last: known.last.max(new.last),
+                ..new
+            });
+        }
+        News::Request(request) => record.request = Some(request),
+        News::Custom(content) => record.custom = Some((Seq(cx.version().0), content)),
+    }
+    let mut known = std::mem::take(&mut record.targets);
+    for device in &listed.devices {
+        let mut target = match known.iter().position(|target| target.device == *device) {
+            Some(index) => known.swap_remove(index),
+            None => TargetProgress::new(device.clone()),
+        };
+        target.waits_since.get_or_insert(at);
+        target.check_at.get_or_insert(cx.batch.push_due(at));
+        record.targets.push(target);
+    }
+    save(view, cx, user, subject, record);
+}
+
+/// Makes the leader decide again on a user's notification of a conversation, if there is one.
+pub(super) fn changed(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    (conversation, row): (&ConversationId, &ConversationRow),
+    change: Change,
+) {
+    let keys = UserKeys::new(user);
+    if cx.batch.push_delay_ms.is_none() || CachedInbox::lacks_push_targets(view, &keys) {
+        return;
+    }
+    let subject = Subject::Conversation(conversation.clone());
+    let Some(mut record) = keys.notifications().get(view, &subject) else {
+        return;
+    };
+    match change {
+        Change::Removed(first, last) => {
+            let overlaps = |span: MessageSpan| first <= span.last && span.first <= last;
+            if record.request.is_none() && !record.messages.is_some_and(overlaps) {
+                return;
+            }
+        }
+        Change::Rewound(end) => {
+            record.messages.take_if(|span| span.first > end);
+            record.request.take_if(|request| request.seq > end);
+            if let Some(span) = &mut record.messages {
+                span.last = span.last.min(end);
+            }
+            for target in &mut record.targets {
+                target.settled.take_if(|seq| *seq > end);
+                target.attempt = None;
+            }
+        }
+        Change::Read | Change::Other => {}
+    }
+    let recipient = Recipient {
+        user,
+        conversation,
+        row,
+    };
+    record
+        .messages
+        .take_if(|span| !recipient.is_unread(span.last));
+    record
+        .request
+        .take_if(|request| !recipient.is_open(view, *request));
+    let has_news = record.messages.is_some() || record.request.is_some();
+    // Most messages are read before they notify. Their record ends here, without the leader.
+    record.targets.retain(|target| has_news || target.is_shown);
+    let soon = cx.batch.push_due(cx.at);
+    for target in &mut record.targets {
+        target.check_at = Some(target.check_at.map_or(soon, |at| at.min(soon)));
+        if !has_news {
+            target.waits_since = None;
+        } else if change == Change::Read {
+            // The user is reading, and gets the whole delay for the rest.
+            target.waits_since = target.waits_since.map(|_| cx.at);
+        }
+    }
+    record.changed_at = record.changed_at.max(cx.at);
+    save(view, cx, user, &subject, record);
+}
+
+/// An entry that was just added to an inbox.
+pub(super) struct Delivered<'a> {
+    pub entry: &'a InboxRecord,
+    pub sender: &'a UserId,
+    pub delivery_info: &'a DeliveryInfo,
+    /// The user's row after the entry.
+    pub row: &'a ConversationRow,
+    /// The user was no member before it.
+    pub was_outside: bool,
+}
+
+/// Handles a delivery to a user. Returns whether the user has push targets.
+#[inline(never)]
+pub(super) fn delivered(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    delivered: &Delivered<'_>,
+) -> bool {
+    let Some(listed) = UserKeys::new(user).push_devices().get(view) else {
+        return false;
+    };
+    let (entry, info, row) = (delivered.entry, delivered.delivery_info, delivered.row);
+    let (conversation, seq) = (&entry.conversation, entry.seq);
+    if delivered.was_outside || row.left || info.reads.is_some() || info.contact_link.is_some() {
+        changed(view, cx, user, (conversation, row), Change::Other);
+    } else if let Some(deleted) = info.deletes {
+        let change = Change::Removed(deleted, deleted);
+        changed(view, cx, user, (conversation, row), change);
+    }
+    let recipient = Recipient {
+        user,
+        conversation,
+        row,
+    };
+    let request = |kind| (News::Request(Request { kind, seq }), true);
+    let (news, is_personal) = if entry.sender_is_self {
+        return true;
+    } else if row.is_invited {
+        request(RequestKind::Invitation)
+    } else if info.contact_link.is_some_and(|link| !link.is_mutual) {
+        request(RequestKind::Contact)
+    } else if entry.countable && recipient.is_unread(seq) {
+        let span = MessageSpan {
+            first: seq,
+            last: seq,
+            default_level: NotificationLevel::All,
+        };
+        (News::Messages(span), info.mentions.include(user))
+    } else {
+        return true;
+    };
+    if recipient.wants(view, NotificationLevel::All, is_personal, cx.at)
+        && !is_blocked(view, user, delivered.sender)
+    {
+        let priority = if is_personal || !conversation.is_group() {
+            Priority::Direct
+        } else {
+            Priority::Group
+        };
+        let (subject, when) = (
+            Subject::Conversation(conversation.clone()),
+            (priority, cx.at),
+        );
+        add(view, cx, (user, &listed), &subject, news, when);
+    }
+    true
+}
+
+impl Apply for NotifyMembers {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<ItemsAccepted, CommandError> {
+        let mut accepted = Vec::with_capacity(self.users.len());
+        for user in &self.users {
+            let is_here = cx.slots.contains(user.slot());
+            if is_here {
+                notify_member(view, cx, &self, user);
+            }
+            accepted.push(is_here);
+        }
+        Ok(ItemsAccepted { accepted })
+    }
+}
+
+fn notify_member(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    command: &NotifyMembers,
+    user: &UserId,
+) {
+    let keys = UserKeys::new(user);
+    if CachedInbox::lacks_push_targets(view, &keys) {
+        return;
+    }
+    let Some(listed) = keys.push_devices().get(view) else {
+        return;
+    };
+    let (conversation, announcement) = (&command.conversation, &command.announcement);
+    let row = &keys.rows().get(view, conversation).unwrap_or_default();
+    if let Some((first, last)) = announcement.removed {
+        let change = Change::Removed(first, last);
+        changed(view, cx, user, (conversation, row), change);
+    }
+    let recipient = Recipient {
+        user,
+        conversation,
+        row,
+    };
+    let (news, at, is_wanted) = match (announcement.messages, announcement.waiting) {
+        (Some(new), _) if recipient.is_unread(new.last) => {
+            let span = MessageSpan {
+                first: new.first,
+                last: new.last,
+                default_level: if row.is_large() && !new.is_channel {
+                    NotificationLevel::Mentions
+                } else {
+                    NotificationLevel::All
+                },
+            };
+            let is_wanted = recipient.wants(view, span.default_level, new.has_mention, cx.at);
+            (News::Messages(span), new.at, is_wanted)
+        }
+        (_, Some((seq, at))) => {
+            let kind = RequestKind::Support;
+            let is_wanted = recipient.wants(view, NotificationLevel::All, true, cx.at);
+            (News::Request(Request { kind, seq }), at, is_wanted)
+        }
+        _ => return,
+    };
+    if is_wanted && cx.at < at.later(EXPIRY_MS) {
+        let subject = Subject::Conversation(conversation.clone());
+        let when = (command.priority, at);
+        add(view, cx, (user, &listed), &subject, news, when);
+    }
+}
+
+impl Apply for SendNotification {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let (user, subject) = (&self.user, Subject::Custom(self.id));
+        let keys = UserKeys::new(user);
+        let Some(listed) = keys.push_devices().get(view) else {
+            return Ok(());
+        };
+        // Custom subjects sort last.
+        let last = keys.notifications().all().reversed(true);
+        let mut others = last.records(view, CUSTOM_NOTIFICATIONS_MAX);
+        others.retain(|(other, record)| *other != subject && record.custom.is_some());
+        if others.len() == CUSTOM_NOTIFICATIONS_MAX {
+            let number = |record: &NotificationRecord| record.custom.as_ref().map(|(seq, _)| *seq);
+            let oldest = others.into_iter().min_by_key(|(_, record)| number(record));
+            if let Some((oldest, record)) = oldest {
+                delete(view, cx, user, &oldest, record);
+            }
+        }
+        let (news, when) = (News::Custom(self.content), (Priority::Group, cx.at));
+        add(view, cx, (user, &listed), &subject, news, when);
+        Ok(())
+    }
+}
+
+fn delete(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    subject: &Subject,
+    mut record: NotificationRecord,
+) {
+    record.targets.clear();
+    save(view, cx, user, subject, record);
+}
+
+/// Deletes all notifications of a user, with their jobs.
+pub(super) fn delete_all(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
+    let all = UserKeys::new(user).notifications().all();
+    for (subject, record) in all.records(view, usize::MAX) {
+        delete(view, cx, user, &subject, record);
+    }
+}

@@ -1,0 +1,52 @@
+//! The deletion of push targets.
+//!
+//! Invariant: each deleted target leaves a job that releases its token.
+
+use super::ApplyContext;
+use crate::ids::{DeviceId, UserId};
+use crate::keys::UserKeys;
+use crate::notifications::{Due, Job, Priority};
+use crate::view::View;
+
+/// How long the release of an unconfirmed target waits, in milliseconds. Its claim may be in flight.
+const UNCONFIRMED_RELEASE_MS: i64 = 60_000;
+
+/// Deletes the target of a device, if it has one.
+pub(super) fn delete_target(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: &UserId,
+    device: &DeviceId,
+) {
+    let keys = UserKeys::new(user);
+    let key = keys.push_targets().key(device);
+    let Some(target) = key.get(view) else {
+        return;
+    };
+    view.delete(&key);
+    let mut listed = keys.push_devices().get(view).unwrap_or_default();
+    listed.devices.retain(|other| other != device);
+    if listed.devices.is_empty() {
+        view.delete(&keys.push_devices());
+    } else {
+        cx.save(view, &keys.push_devices(), &listed);
+    }
+    let due = Due {
+        priority: Priority::Group,
+        at: if target.is_confirmed {
+            cx.at
+        } else {
+            cx.at.later(UNCONFIRMED_RELEASE_MS)
+        },
+    };
+    let job = Job::Release(target.destination.address.token_hash(), target.registration);
+    cx.move_job(view, user.slot(), job, None, Some(due));
+}
+
+/// Deletes all targets of a user.
+pub(super) fn delete_targets(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
+    let listed = UserKeys::new(user).push_devices().get(view);
+    for device in listed.unwrap_or_default().devices {
+        delete_target(view, cx, user, &device);
+    }
+}

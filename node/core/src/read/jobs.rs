@@ -1,0 +1,149 @@
+//! Queries on the due jobs for notifications.
+
+use std::ops::ControlFlow;
+
+use super::{members_page, message, outbox_marker};
+use crate::command::{AdvanceJob, NotifyMembers, ReleasePushToken};
+use crate::delivery::Mentions;
+use crate::ids::{ConversationId, Seq, Slot, TimestampMs, UserId};
+use crate::keys::{ConversationKeys, SlotKeys};
+use crate::notifications::{
+    Announcement, Due, DueJob, Job, JobStep, NewMessages, Priority, Wakeup,
+};
+use crate::view::ReadView;
+
+/// The number of members who are told at once. Their shards apply nothing else meanwhile.
+const MEMBERS_PAGE: usize = 256;
+
+/// The due jobs of one slot and priority.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DueJobs {
+    /// The jobs, earliest first.
+    pub jobs: Vec<DueJob>,
+    /// When the next job is due; none: no other one exists.
+    pub next: Option<Wakeup>,
+}
+
+/// Reads at most `limit` due jobs of a slot. Leaves out those for which `is_running` returns true.
+pub fn due_jobs(
+    view: &impl ReadView,
+    (slot, priority): (Slot, Priority),
+    now: TimestampMs,
+    limit: usize,
+    is_running: impl Fn(&Job) -> bool,
+) -> DueJobs {
+    let mut found = DueJobs::default();
+    SlotKeys(slot).jobs(priority).all().scan(view, |entry| {
+        let (at, job) = entry.id();
+        let due = Due { priority, at };
+        if at > now || found.jobs.len() >= limit {
+            found.next = Some(Wakeup { slot, due });
+            return ControlFlow::Break(());
+        }
+        if !is_running(&job) {
+            found.jobs.push(DueJob { slot, due, job });
+        }
+        ControlFlow::Continue(())
+    });
+    found
+}
+
+/// The commands that run a job, or its next page.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobPlan {
+    /// The command for the shards of some users. Each shard gets its own users.
+    pub notify: Option<NotifyMembers>,
+    /// The command for the shard of a token.
+    pub release: Option<ReleasePushToken>,
+    /// The command that follows when these have succeeded.
+    pub advance: AdvanceJob,
+}
+
+/// Reads the next step of a job. None for [`Job::Notify`], and for a job that has ended.
+pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
+    let (mut notify, mut release) = (None, None);
+    let step = match &job.job {
+        Job::Notify(..) => return None,
+        Job::Release(token, registration) => {
+            release = Some(ReleasePushToken {
+                token: *token,
+                registration: *registration,
+            });
+            JobStep::Finish
+        }
+        Job::Mentions(group, seq) if is_undelivered(view, group, *seq) => JobStep::Postpone,
+        Job::Mentions(group, seq) => {
+            notify = mentions(view, group, *seq);
+            JobStep::Finish
+        }
+        Job::Members(conversation) => {
+            let keys = ConversationKeys::new(conversation);
+            let marker = keys.members_marker().get(view)?;
+            let (announcement, after) = (marker.current, marker.after);
+            let last = announcement.messages.map(|messages| messages.last);
+            if last.is_some_and(|last| is_undelivered(view, conversation, last)) {
+                JobStep::Postpone
+            } else {
+                let mut next = None;
+                if !announcement.is_empty() {
+                    let team = conversation.support_pair().map(|(team, _)| team);
+                    let group = team.as_ref().unwrap_or(conversation);
+                    let page = members_page(view, group, after.as_ref(), MEMBERS_PAGE);
+                    next = page.next;
+                    notify = Some(NotifyMembers {
+                        conversation: conversation.clone(),
+                        announcement: announcement.clone(),
+                        priority: job.due.priority,
+                        users: page.members.into_iter().map(|(user, _)| user).collect(),
+                    });
+                }
+                JobStep::Page {
+                    announcement: Box::new(announcement),
+                    after,
+                    next,
+                }
+            }
+        }
+    };
+    let job = job.clone();
+    Some(JobPlan {
+        notify,
+        release,
+        advance: AdvanceJob { job, step },
+    })
+}
+
+/// Whether the fan-out has not reached an entry. The rows of members may then lack their joining.
+fn is_undelivered(view: &impl ReadView, group: &ConversationId, seq: Seq) -> bool {
+    outbox_marker(view, group).is_some_and(|delivered| delivered < seq)
+}
+
+/// The command for the members whom a message mentions by name; none if it is deleted.
+fn mentions(view: &impl ReadView, group: &ConversationId, seq: Seq) -> Option<NotifyMembers> {
+    let keys = ConversationKeys::new(group);
+    let (head, message) = (keys.head().get(view)?, message(view, group, seq)?);
+    // An edit notifies no user, so the first content counts.
+    let first = keys.edit_records().get(view, (seq, 0));
+    let content = first.map_or(message.content, |first| first.content);
+    let Mentions::Users(mut users) = Mentions::of(&content) else {
+        return None;
+    };
+    let is_member = |user: &UserId| head.find_member(keys.members().get(view, user)).is_some();
+    users.retain(|user| *user != message.sender && is_member(user));
+    let messages = NewMessages {
+        first: seq,
+        last: seq,
+        at: message.at,
+        has_mention: true,
+        is_channel: head.is_channel,
+    };
+    Some(NotifyMembers {
+        conversation: group.clone(),
+        announcement: Announcement {
+            messages: Some(messages),
+            ..Announcement::default()
+        },
+        priority: Priority::Direct,
+        users,
+    })
+}

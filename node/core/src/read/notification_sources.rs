@@ -1,0 +1,156 @@
+//! What a conversation's shard knows about notifications: the entry that a user's targets should
+//! show.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use super::{VisibleTimeline, head_and_member, message, offer, support};
+use crate::ids::{Seq, UserId};
+use crate::keys::{ConversationKeys, Table};
+use crate::notifications::{Candidate, NotificationKind, RequestKind, SourceQuery};
+use crate::records::{ConversationInfo, MessageRecord, SeqBlock};
+use crate::settings::Role;
+use crate::support::SupportState;
+use crate::view::ReadView;
+
+/// The maximum number of messages, and of mentions of each kind, that one query checks. Only own
+/// messages and those of blocked users make it check more than one.
+const CHECKED_MAX: usize = 256;
+
+/// The answer to a [`SourceQuery`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotificationSource {
+    /// The entry that notifies.
+    pub candidate: Candidate,
+    /// Its record; none if the user must not see its content.
+    pub message: Option<MessageRecord>,
+    /// The conversation.
+    pub info: ConversationInfo,
+}
+
+/// A candidate with its record.
+type Found = (Candidate, Option<MessageRecord>);
+
+/// The newest unread message or open request that notifies a user; none if there is none.
+pub fn notification_source(
+    view: &impl ReadView,
+    query: &SourceQuery,
+) -> Option<NotificationSource> {
+    let both = [newest_message(view, query), open_request(view, query)];
+    let found = both.into_iter().flatten();
+    let (candidate, message) = found.max_by_key(|(candidate, _)| candidate.seq)?;
+    let info = ConversationKeys::new(&query.conversation)
+        .info()
+        .get(view)?;
+    Some(NotificationSource {
+        candidate,
+        message,
+        info,
+    })
+}
+
+fn newest_message(view: &impl ReadView, query: &SourceQuery) -> Option<Found> {
+    let (first, last) = query.unread?;
+    let (user, conversation) = (&query.user, &query.conversation);
+    let keys = ConversationKeys::new(conversation);
+    let member = head_and_member(view, conversation, user)?.1?;
+    let mut timeline = VisibleTimeline::of(view, conversation, user, &member);
+    let range = (first.max(member.joined_seq), last);
+    let seqs = if query.only_mentions {
+        let mut seqs = BTreeSet::from_iter(query.mentioned.iter().copied());
+        for named in [Some(user), None] {
+            let blocks = keys.timeline_only_mentions(named);
+            seqs.extend(newest_in_blocks(view, blocks, range));
+        }
+        seqs.retain(|seq| timeline.is_visible(*seq));
+        seqs.into_iter().rev().collect()
+    } else {
+        timeline.newest_messages(range, CHECKED_MAX)
+    };
+    seqs.into_iter().find_map(|seq| {
+        let message = message(view, conversation, seq)?;
+        let sender = &message.sender;
+        if sender == user || message.changes().deleted.is_some() || query.blocked.contains(sender) {
+            return None;
+        }
+        let names = |named: Option<&UserId>| {
+            let blocks = keys.timeline_only_mentions(named);
+            let block = blocks.get(view, SeqBlock::of(seq));
+            block.is_some_and(|block| block.contains(seq))
+        };
+        let is_mention = query.mentioned.contains(&seq)
+            || names(Some(user))
+            || (names(None) && may_mention_all(view, &keys, sender));
+        let candidate = Candidate {
+            kind: if is_mention {
+                NotificationKind::Mention
+            } else {
+                NotificationKind::Message
+            },
+            seq,
+            sender: Some(sender.clone()),
+        };
+        (is_mention || !query.only_mentions).then_some((candidate, Some(message)))
+    })
+}
+
+fn open_request(view: &impl ReadView, query: &SourceQuery) -> Option<Found> {
+    let request = query.request?;
+    let (user, conversation, seq) = (&query.user, &query.conversation, request.seq);
+    let (kind, sender, message) = match request.kind {
+        RequestKind::Contact => {
+            let message = message(view, conversation, seq)?;
+            let sender = message.sender.clone();
+            (NotificationKind::Request, sender, Some(message))
+        }
+        RequestKind::Invitation => {
+            let offer = offer(view, conversation, user).filter(|offer| offer.seq == seq)?;
+            (NotificationKind::Request, offer.inviter, None)
+        }
+        RequestKind::Support => {
+            let (_, customer) = conversation.support_pair()?;
+            let is_in_team = head_and_member(view, conversation, user)?.1.is_some();
+            if !is_in_team || support(view, conversation)?.state != SupportState::Waiting {
+                return None;
+            }
+            let message = message(view, conversation, seq).filter(|message| message.countable);
+            (NotificationKind::Support, customer, message)
+        }
+    };
+    if sender == *user || query.blocked.contains(&sender) {
+        return None;
+    }
+    let sender = Some(sender);
+    Some((Candidate { kind, seq, sender }, message))
+}
+
+/// Whether `mentions_all` of a sender notifies the members of a large group.
+pub(crate) fn may_mention_all(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    sender: &UserId,
+) -> bool {
+    let member = keys.members().get(view, sender);
+    member.is_some_and(|member| member.role != Role::Member)
+}
+
+/// The last [`CHECKED_MAX`] messages of a range that are in these blocks, newest first.
+pub(super) fn newest_in_blocks(
+    view: &impl ReadView,
+    blocks: Table<u64, SeqBlock>,
+    (first, last): (Seq, Seq),
+) -> Vec<Seq> {
+    let mut seqs = Vec::new();
+    let range = blocks.range(SeqBlock::of(first), SeqBlock::of(last) + 1);
+    range.reversed(true).scan(view, |entry| {
+        let all = entry.record().seqs(entry.id()).into_iter().rev();
+        seqs.extend(all.filter(|seq| (first..=last).contains(seq)));
+        if seqs.len() < CHECKED_MAX {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    });
+    seqs.truncate(CHECKED_MAX);
+    seqs
+}

@@ -1,0 +1,98 @@
+//! The registration of a push target, whose steps `carillon_core::push` describes.
+//!
+//! Has no state.
+
+use carillon_base::error::Failure;
+use carillon_core::command::{
+    ChangePushTarget, ClaimPushToken, ReleasePushToken, RoutedCommand, SetPushTarget,
+};
+use carillon_core::push::{PushTargetChange, TOKEN_OWNERS_MAX, TokenOwner};
+use carillon_core::records::{PushTargetRecord, Record as _};
+use carillon_core::{CommandError, DeviceId, UserId};
+use carillon_proto::internal;
+use tokio::time::Instant;
+
+use crate::operation::OperationError;
+use crate::router::Router;
+
+/// How often a registration tries a claim that is full.
+const CLAIMS_MAX: usize = 3;
+
+impl Router {
+    /// Sets the push target of a device, and deletes all other targets with its token. After an
+    /// error the device may have no target, so the caller must retry.
+    pub async fn set_push_target(
+        &self,
+        command: &SetPushTarget,
+        deadline: Instant,
+    ) -> Result<Result<(), CommandError>, OperationError> {
+        let set = match self.command(command, deadline).await? {
+            Ok(set) if !set.is_confirmed => set,
+            other => return Ok(other.map(drop)),
+        };
+        let claim = ClaimPushToken {
+            token: command.destination.address.token_hash(),
+            owner: TokenOwner {
+                user: command.user.clone(),
+                device: command.device.clone(),
+                registration: set.registration,
+            },
+        };
+        let change = |owner: &TokenOwner, change| ChangePushTarget {
+            user: owner.user.clone(),
+            device: owner.device.clone(),
+            change,
+        };
+        for _ in 0..CLAIMS_MAX {
+            let claimed = self.accepted(&claim, deadline).await?;
+            for owner in &claimed.earlier {
+                let revoke = change(owner, PushTargetChange::Revoke(owner.registration));
+                self.accepted(&revoke, deadline).await?;
+                if !claimed.is_claimed {
+                    let release = ReleasePushToken {
+                        token: claim.token,
+                        registration: owner.registration,
+                    };
+                    self.accepted(&release, deadline).await?;
+                }
+            }
+            if claimed.is_claimed {
+                let confirm = change(&claim.owner, PushTargetChange::Confirm(set.registration));
+                return self.command(&confirm, deadline).await;
+            }
+        }
+        Err(OperationError::Overloaded {
+            limit: "token_owners_max",
+            max: TOKEN_OWNERS_MAX as u64,
+        })
+    }
+
+    /// Reads the confirmed push targets of a user, with their tokens and keys, by device id.
+    pub async fn push_targets(
+        &self,
+        user: &UserId,
+        deadline: Instant,
+    ) -> Result<Vec<(DeviceId, PushTargetRecord)>, Failure> {
+        let query = internal::PushTargetsQuery {
+            user_id: user.as_str().to_owned(),
+        };
+        let answer = self.query(user.slot(), query, deadline).await??;
+        let mut targets = Vec::new();
+        for (device, target) in answer.device_ids.iter().zip(&answer.targets) {
+            let target = PushTargetRecord::decode(target)
+                .map_err(|error| Failure::internal(error.to_string()))?;
+            targets.push((DeviceId::copied(device)?, target));
+        }
+        Ok(targets)
+    }
+
+    /// Executes a command that no shard rejects.
+    pub(crate) async fn accepted<C: RoutedCommand>(
+        &self,
+        command: &C,
+        deadline: Instant,
+    ) -> Result<C::Reply, OperationError> {
+        let reply = self.command(command, deadline).await?;
+        reply.map_err(|error| OperationError::unexpected_answer("a push command", error))
+    }
+}

@@ -1,0 +1,144 @@
+//! The parts of notifications that the shards of conversations know: the message, and the unread
+//! counts of large groups.
+
+use bytes::Bytes;
+use carillon_base::convert;
+use carillon_core::notifications::{NotificationKind, SourceQuery, SummaryQuery};
+use carillon_core::read::{self, NotificationSource};
+use carillon_core::records::{MessageRecord, Record};
+use carillon_core::view::ReadView;
+use carillon_proto::v1::notification::Kind;
+use carillon_proto::v1::system_message::Change;
+use carillon_proto::v1::text_style::Style;
+use carillon_proto::v1::{attachment, message::Body};
+use carillon_proto::{internal, v1};
+
+use crate::query::{Answerable, QueryError};
+
+/// The maximum length of a notification's text, in bytes. A lock screen shows less.
+const TEXT_BYTES_MAX: usize = 1_000;
+
+fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
+    R::decode(query).map_err(|_| QueryError::Malformed)
+}
+
+impl Answerable for internal::NotificationSourcesQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let mut answer = internal::NotificationSourcesAnswer::default();
+        for query in &self.queries {
+            let query: SourceQuery = decoded(query)?;
+            let source = read::notification_source(reader, &query);
+            let found = source.map(|source| notification(&query, source));
+            answer.notifications.push(found.unwrap_or_default());
+        }
+        Ok(answer)
+    }
+}
+
+fn notification(query: &SourceQuery, source: NotificationSource) -> v1::Notification {
+    let (candidate, info) = (source.candidate, source.info);
+    let kind = match candidate.kind {
+        NotificationKind::Message => Kind::Message,
+        NotificationKind::Mention => Kind::Mention,
+        NotificationKind::Request => Kind::Request,
+        NotificationKind::Support => Kind::Support,
+        NotificationKind::Custom => Kind::Custom,
+    };
+    let body = |record: MessageRecord| {
+        let expires = record.expires.is_some();
+        let body = convert::message(&query.conversation, candidate.seq, record).body?;
+        Some(preview(body, expires))
+    };
+    let (mut text, attachment_kind) = source.message.and_then(body).unwrap_or_default();
+    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    let sender_id = candidate.sender.map(|sender| sender.as_str().to_owned());
+    v1::Notification {
+        kind: kind.into(),
+        user_id: query.user.as_str().to_owned(),
+        conversation_id: query.conversation.as_str().to_owned(),
+        conversation_kind: convert::conversation_kind(info.kind).into(),
+        conversation_name: info.name.as_str().to_owned(),
+        seq: candidate.seq.0,
+        sender_id: sender_id.unwrap_or_default(),
+        text,
+        attachment_kind: attachment_kind.to_owned(),
+        ..Default::default()
+    }
+}
+
+/// The text that a lock screen may show, and the kind of the first attachment.
+fn preview(body: Body, expires: bool) -> (String, &'static str) {
+    match body {
+        Body::Content(content) => {
+            let spoiler = Some(Style::Emphasis(v1::Emphasis::Spoiler.into()));
+            let is_secret = expires || content.styles.iter().any(|part| part.style == spoiler);
+            let first = content.attachments.first();
+            let kind = first.and_then(|first| first.kind.as_ref());
+            let kind = kind.map_or("", attachment_kind);
+            let text = if is_secret {
+                String::new()
+            } else {
+                content.text
+            };
+            (text, kind)
+        }
+        Body::System(system) => match system.change {
+            Some(Change::ContactRequested(request)) => (request.message, ""),
+            _ => Default::default(),
+        },
+        Body::Deletion(_) => Default::default(),
+    }
+}
+
+fn attachment_kind(kind: &attachment::Kind) -> &'static str {
+    match kind {
+        attachment::Kind::Image(_) => "image",
+        attachment::Kind::File(_) => "file",
+        attachment::Kind::Link(_) => "link",
+        attachment::Kind::Encrypted(_) => "encrypted",
+        attachment::Kind::Custom(_) => "custom",
+        attachment::Kind::Audio(_) => "audio",
+        attachment::Kind::Video(_) => "video",
+        attachment::Kind::Sticker(_) => "sticker",
+        attachment::Kind::Location(_) => "location",
+        attachment::Kind::Contact(_) => "contact",
+        attachment::Kind::Forwarded(_) => "forwarded",
+    }
+}
+
+impl Answerable for internal::MemberSummariesQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let mut answer = internal::MemberSummariesAnswer::default();
+        for query in &self.queries {
+            let query: SummaryQuery = decoded(query)?;
+            let (group, user) = (&query.conversation, &query.user);
+            let summary = read::large_group_summary(reader, group, user, query.read_seq);
+            let encoded = summary.map(|summary| summary.encoded());
+            answer.summaries.push(encoded.unwrap_or_default());
+        }
+        Ok(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spoilers_and_expiring_messages_give_no_text() {
+        let styled = |emphasis: v1::Emphasis| {
+            Body::Content(v1::Content {
+                text: "the butler".to_owned(),
+                styles: vec![v1::TextStyle {
+                    start: 4,
+                    length: 6,
+                    style: Some(Style::Emphasis(emphasis.into())),
+                }],
+                ..Default::default()
+            })
+        };
+        assert_eq!(preview(styled(v1::Emphasis::Bold), false).0, "the butler");
+        assert_eq!(preview(styled(v1::Emphasis::Bold), true).0, "");
+        assert_eq!(preview(styled(v1::Emphasis::Spoiler), false).0, "");
+    }
+}
