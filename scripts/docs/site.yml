@@ -39,6 +39,7 @@ nav:
           - chat/contacts.md
           - chat/consent.md
           - chat/devices.md
+          - chat/push.md
   - SDKs:
       - sdks/README.md
       - sdks/typescript.md
