@@ -361,6 +361,7 @@ impl Config {
         self.validate_tracing()?;
         self.validate_public_addresses()?;
         self.validate_webhooks()?;
+        crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
         self.clients.rate_limits()?;
         self.clients.consent_rules()?;
         self.web.validate(self.listen.web.is_some())?;

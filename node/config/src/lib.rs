@@ -13,7 +13,7 @@
 //!   own.
 //! - `checks`: validation. `fit`: smaller sizes for small disks and little memory.
 //! - [`address`]: URLs of object stores. [`rate_limits`]: the rate limits of clients. [`reserve`]:
-//!   the disk reserve. [`consent`]: what users may do to strangers.
+//!   the disk reserve. [`consent`]: what users may do to strangers. [`push`]: notifications.
 //!
 //! Invariant: [`Config::load`] returns only valid configurations.
 
@@ -26,6 +26,7 @@ mod fit;
 mod limits;
 mod log_archive;
 mod media;
+pub mod push;
 mod raft;
 pub mod rate_limits;
 pub mod reserve;
@@ -156,6 +157,8 @@ pub struct Config {
     pub tracing: TracingConfig,
     /// Webhooks for the application backend. Default: none.
     pub webhooks: Option<WebhooksConfig>,
+    /// Notifications for devices whose app is closed. Default: none.
+    pub push: Option<push::PushConfig>,
     /// Storage for files that clients upload. Without it clients cannot upload files.
     pub media: Option<MediaConfig>,
     /// The cold tier. Without it all messages stay on the nodes' disks.

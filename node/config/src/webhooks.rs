@@ -64,6 +64,8 @@ pub enum WebhookEventKind {
     PresenceChanged,
     /// Reactions and pins.
     MessageAnnotated,
+    /// Notifications for push targets with a `webhook_token`. Needs `[push]`.
+    NotificationCreated,
 }
 
 impl WebhookEventKind {

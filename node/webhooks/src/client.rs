@@ -91,11 +91,22 @@ impl WebhookClient {
                 return PostOutcome::Rejected(None);
             }
         };
-        match tokio::time::timeout(self.timeout, self.request(id, &body)).await {
-            Ok(Ok((status, _))) => outcome_of(status),
-            Ok(Err(error)) => PostOutcome::Retry(format!("{error:#}")),
-            Err(_) => PostOutcome::Retry(format!("no answer within {:?}", self.timeout)),
+        match self.post_body(id, &body).await {
+            Ok(status) => outcome_of(status),
+            Err(error) => PostOutcome::Retry(format!("{error:#}")),
         }
+    }
+
+    /// Posts a body once, and returns the status.
+    ///
+    /// # Errors
+    /// If there is no response in time.
+    pub async fn post_body(&self, id: &str, body: &Bytes) -> anyhow::Result<StatusCode> {
+        let answer = tokio::time::timeout(self.timeout, self.request(id, body)).await;
+        let answer = answer.ok();
+        let (status, _) =
+            answer.with_context(|| format!("no answer within {:?}", self.timeout))??;
+        Ok(status)
     }
 
     /// Posts a body once. Returns the response body if the status is 200 to 299.
@@ -138,7 +149,7 @@ impl WebhookClient {
 
 /// Whether a status means that the events were accepted, rejected, or may succeed later. Most codes
 /// from 400 to 499 are rejections.
-fn outcome_of(status: StatusCode) -> PostOutcome {
+pub fn outcome_of(status: StatusCode) -> PostOutcome {
     let retryable = [
         StatusCode::REQUEST_TIMEOUT,
         StatusCode::TOO_EARLY,

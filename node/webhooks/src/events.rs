@@ -50,6 +50,20 @@ pub fn message_missed(
     }
 }
 
+/// The event for a notification. `subject` stands for its conversation, or for its custom id.
+pub fn notification_created(
+    created: v1::NotificationCreated,
+    subject: &str,
+    created_at_ms: i64,
+) -> v1::WebhookEvent {
+    let (user, device) = (&created.user_id, &created.device_id);
+    v1::WebhookEvent {
+        id: format!("notification_created/{user}/{device}/{subject}/{created_at_ms}"),
+        event: Some(v1::webhook_event::Event::NotificationCreated(created)),
+        ..Default::default()
+    }
+}
+
 /// Gives an event its history generation, also at the end of its id. After a rewind, new events
 /// have the positions of lost ones, and the backend would drop them as duplicates.
 pub fn set_generation(event: &mut v1::WebhookEvent, generation: &str) {
@@ -70,7 +84,10 @@ pub fn parse_id(id: &str) -> Option<(EventId, &str)> {
 }
 
 /// Encodes the body of a request.
-pub(crate) fn to_json(events: &[v1::WebhookEvent]) -> anyhow::Result<Bytes> {
+///
+/// # Errors
+/// If an event has no JSON form.
+pub fn to_json(events: &[v1::WebhookEvent]) -> anyhow::Result<Bytes> {
     let batch = v1::WebhookBatch {
         events: events.to_vec(),
     };

@@ -7,8 +7,8 @@
 //! - [`transient`]: events that are sent once and not stored, such as read positions.
 //!
 //! The gateway asks for reviews and sends transient events. `carillon_jobs::webhooks` sends the
-//! events of stored messages. This crate uses only `carillon-config`, `carillon-base` and the
-//! libraries below.
+//! events of stored messages, and `carillon-push` those of notifications. This crate uses only
+//! `carillon-config`, `carillon-base` and the libraries below.
 
 mod breaker;
 pub mod client;
